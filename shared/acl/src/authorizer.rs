@@ -21,18 +21,19 @@ pub enum DefaultPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DownPolicy {
     Allow,
-    /// Also for tokens that it remembers, once their time is over.
+    /// Denies everything, also to cached tokens once their cache entry has expired.
     Deny,
     /// Remembered tokens keep their permissions until a server answers again.
     ExtendCache,
-    /// As `ExtendCache`. Also, a remembered token never waits for a server: it is asked in the background.
+    /// Like `ExtendCache`, but a request with a cached token never waits for a server: the token is refreshed in the
+    /// background.
     AsyncCache,
 }
 
 impl DownPolicy {
     pub const ALL: [Self; 4] = [Self::Allow, Self::Deny, Self::ExtendCache, Self::AsyncCache];
 
-    /// The value of the key.
+    /// The value of `acl.down_policy` that selects this policy.
     pub fn name(self) -> &'static str {
         match self {
             Self::Allow => "allow",
@@ -46,12 +47,13 @@ impl DownPolicy {
 /// The combined rules of a token. Immutable. An answer takes as long with a thousand policies as with one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
-    /// In the order of [`Resource`].
+    /// The rules for each kind of resource, in the order of [`Resource`].
     named: [NamedRules; Resource::ALL.len()],
-    /// In the order of [`Scope`].
+    /// The access that the rules grant to each scope, in the order of [`Scope`].
     scopes: [Option<Access>; Scope::ALL.len()],
     default: DefaultPolicy,
-    /// In the order of [`Resource`]: whether it may read all of them. Asked for every read of a list.
+    /// Whether the token may read all resources of a kind, in the order of [`Resource`]. Computed once, because every
+    /// read of a list asks.
     reads_all: [bool; Resource::ALL.len()],
     holder: Holder,
     token: Option<TokenInfo>,
@@ -62,7 +64,7 @@ pub struct Authorizer {
 pub struct TokenInfo {
     pub accessor: String,
     pub description: String,
-    /// In microseconds; 0 if it is unknown.
+    /// The time of the token's creation in microseconds; 0 if it is unknown.
     pub create_time: i64,
 }
 
@@ -95,7 +97,7 @@ impl Authorizer {
         all
     }
 
-    /// May do everything, access control included.
+    /// An authorizer that allows everything, including the management of ACLs.
     pub fn unrestricted() -> Self {
         Self { scopes: [Some(Access::Write); Scope::ALL.len()], ..Self::new([], DefaultPolicy::Allow) }
     }
@@ -110,7 +112,7 @@ impl Authorizer {
         Self { token: Some(token), ..self }
     }
 
-    /// None unless these are the rules of a stored token.
+    /// The token that these rules belong to. `None` unless that is a stored token.
     pub fn token(&self) -> Option<&TokenInfo> {
         self.token.as_ref()
     }
@@ -119,17 +121,17 @@ impl Authorizer {
         &self.holder
     }
 
-    /// Like [`Self::allows`], with the reason.
+    /// Like [`Self::allows`], but a refusal is an error that names the missing permission.
     pub fn require(&self, resource: Resource, name: &str, access: Access) -> Result<(), Denial> {
         self.deny_unless(self.allows(resource, name, access), resource.name(), Some(name), access)
     }
 
-    /// Like [`Self::allows_all_below`], with the reason.
+    /// Like [`Self::allows_all_below`], but a refusal is an error that names the missing permission.
     pub fn require_all_below(&self, resource: Resource, prefix: &str, access: Access) -> Result<(), Denial> {
         self.deny_unless(self.allows_all_below(resource, prefix, access), resource.name(), Some(prefix), access)
     }
 
-    /// Like [`Self::allows_scope`], with the reason.
+    /// Like [`Self::allows_scope`], but a refusal is an error that names the missing permission.
     pub fn require_scope(&self, scope: Scope, access: Access) -> Result<(), Denial> {
         self.deny_unless(self.allows_scope(scope, access), scope.name(), None, access)
     }
@@ -221,7 +223,8 @@ fn longest_prefix(rules: &BTreeMap<String, Access>, name: &str) -> Option<Access
         if end.starts_with(prefix.as_str()) {
             return Some(*access);
         }
-        // Every key that `name` starts with sorts before this one, and so starts no later than the two differ.
+        // Any other key that is a prefix of `name` sorts before the key just found, so it ends within the part that the
+        // two have in common. The search continues with that part.
         let common = end.bytes().zip(prefix.bytes()).take_while(|(a, b)| a == b).count();
         end = &end[..end.floor_char_boundary(common)];
     }

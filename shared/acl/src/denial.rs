@@ -9,19 +9,20 @@ const DENIED: &str = "Permission denied";
 /// The token that an authorizer belongs to, as a denial names it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Holder {
-    /// It has no accessor, like the recovery token of an agent.
+    /// A token without an accessor, such as the recovery token of an agent.
     #[default]
     Unnamed,
     Anonymous,
     Accessor(String),
 }
 
-/// The default has no cause.
+/// The cause of a refusal by ACLs. The default value is a denial that gives no cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Denial(Box<str>);
 
 impl Denial {
-    /// `name` is none for access control itself, the keyring and the operator's endpoints.
+    /// A denial that says which permission `holder` lacks. `name` is `None` for the scopes `acl`, `keyring` and
+    /// `operator`, whose rules have no names.
     pub(super) fn new(holder: &Holder, kind: &str, name: Option<&str>, access: Access) -> Self {
         let lacks = format!("lacks permission '{kind}:{}'", access.name());
         let on = name.map(|name| format!(" on {name:?}")).unwrap_or_default();

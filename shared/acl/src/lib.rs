@@ -1,5 +1,8 @@
-//! ACLs as pure functions: `rules` parses the text of a policy, `authorizer` combines the rules of a token and
-//! decides what it may do. Knows no requests.
+//! ACLs as pure functions: `rules` parses the text of a policy, and `authorizer` combines the rules of a token and
+//! decides what the token may do.
+//!
+//! The package knows no requests and no storage, so that the agent enforces permissions and the console explains them
+//! with the same code.
 
 mod authorizer;
 mod denial;
@@ -81,7 +84,7 @@ pub enum Scope {
 /// The access that a rule grants. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access {
-    /// Also overrides other policies of the same token.
+    /// Grants nothing, and overrides what other policies of the same token grant for this name.
     Deny,
     Read,
     /// Only for keys: to list all below a prefix, if `acl.enable_key_list_policy` is set.

@@ -20,7 +20,7 @@ impl Permission {
         }
     }
 
-    /// The narrowest rule that grants it.
+    /// The text of the narrowest rule that grants this permission.
     pub fn granting_rule(&self) -> String {
         match self {
             Self::Named(resource, name, access) => {
@@ -30,7 +30,7 @@ impl Permission {
         }
     }
 
-    /// The rule that decides among these. None if they leave the decision to the default policy.
+    /// The rule among `rules` that decides this permission. `None` if they leave the decision to the default policy.
     pub fn deciding_rule(&self, rules: &Rules) -> Option<MatchingRule> {
         match self {
             Self::Named(resource, name, _) => {
@@ -73,7 +73,7 @@ pub struct MatchingRule {
 }
 
 impl MatchingRule {
-    /// Whether it denies, and no further rule can take precedence over it.
+    /// Whether this rule denies access, and no other rule can take precedence over it.
     pub fn is_final_denial(&self) -> bool {
         self.is_exact && self.denies
     }

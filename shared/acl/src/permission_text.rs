@@ -4,7 +4,7 @@ use super::{Access, Permission, Resource, Scope};
 
 const LACKS: &str = "lacks permission '";
 
-/// How an error has the name between its quotes.
+/// How the text of a permission error writes the resource's name between quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quoting {
     /// Quorate escapes quotes, backslashes and unprintable characters.
@@ -14,12 +14,14 @@ pub enum Quoting {
 }
 
 impl Permission {
-    /// Takes `key:write app/db`, its own `Display`, or an error with `lacks permission 'key:write' on "app/db"`.
+    /// Parses `key:write app/db`, the `Display` form of a permission, or an error that contains
+    /// `lacks permission 'key:write' on "app/db"`.
     pub fn parse(text: &str) -> Option<Self> {
         Self::parse_with(text, Quoting::Escaped)
     }
 
-    /// `quoting` counts only for the name in an error, and only if both programs can have written it.
+    /// Like [`Self::parse`]. `quoting` applies only to the name in a pasted error, and only if either Consul or Quorate
+    /// could have written that error.
     pub fn parse_with(text: &str, quoting: Quoting) -> Option<Self> {
         if let Some((permission, rest)) = split_permission(text) {
             return with_name(permission, typed_name(rest));
@@ -58,7 +60,7 @@ fn with_name(permission: Permission, name: Option<String>) -> Option<Permission>
     }
 }
 
-/// The empty name is typed as `""`.
+/// Parses the resource name that an operator has typed after the permission. The empty name is typed as `""`.
 fn typed_name(text: &str) -> Option<String> {
     if text.starts_with("on \"") {
         return denied_name(text, Quoting::Escaped);
@@ -92,7 +94,8 @@ fn escaped_name(quoted: &str) -> Option<(String, &str)> {
     Some((name, rest))
 }
 
-/// Quotes within the name are taken to be in pairs. If they are not, the last quote ends it.
+/// Reads a quoted name whose inner quotes are not escaped. They are assumed to come in pairs; otherwise the last quote
+/// ends the name.
 fn verbatim_name(quoted: &str) -> Option<String> {
     let text = quoted.strip_prefix('"')?;
     let mut unpaired = text.match_indices('"').map(|(at, _)| at).step_by(2);

@@ -43,14 +43,14 @@ pub enum SyntaxError {
     NotObject,
 }
 
-/// Why a text is no rules. The beginnings of the texts are Consul's.
+/// Why a text is not valid as ACL rules. Each message begins with Consul's wording.
 #[derive(Debug, thiserror::Error)]
 pub enum RulesError {
     #[error("Failed to parse ACL rules: {0}")]
     Syntax(SyntaxError),
     #[error("Failed to parse ACL rules: {0:?} needs a name and a block with its policy")]
     WithoutBlock(&'static str),
-    /// Consul accepts these in silence.
+    /// A rule of an unknown kind. Consul accepts such a rule silently.
     #[error("Failed to parse ACL rules: there is no rule {0:?}")]
     UnknownRule(String),
     #[error("Failed to parse ACL rules: the policy of {0:?} was already set: remove one")]
@@ -132,7 +132,8 @@ impl Rules {
             let text = value.as_str().unwrap_or_default();
             return match Access::of(text) {
                 Some(access) if access != Access::List => {
-                    // The parsers miss a keyword that is repeated in another case.
+                    // The parsers do not notice a keyword that is repeated in another letter case, so that conflict is
+                    // checked here.
                     if !is_stored && self.scopes.iter().any(|before| before.0 == scope && before.1 != access) {
                         return Err(RulesError::TwoPolicies(scope.name().to_owned()));
                     }
@@ -193,7 +194,7 @@ impl NamedRule {
     }
 }
 
-/// Consul ignores `name =` at the end of the text.
+/// Removes a dangling `name =` from the end of the rules, which Consul ignores.
 fn without_last_name(text: &str) -> &str {
     let before = text.trim_end().strip_suffix('=').map(str::trim_end);
     before.map_or(text, |before| before.trim_end_matches(|c: char| c.is_alphanumeric() || c == '_'))

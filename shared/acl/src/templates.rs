@@ -1,4 +1,4 @@
-//! The built-in templates of policies. Whoever resolves a token expands them.
+//! The built-in policy templates, such as `builtin/service`. They are expanded into rules when a token is resolved.
 
 use super::is_identity_name;
 
@@ -20,7 +20,7 @@ pub struct Template {
     rules: &'static [Rule],
 }
 
-/// Sorted by name.
+/// All built-in templates, sorted by name.
 pub static TEMPLATES: [Template; 6] = [
     Template {
         name: "builtin/api-gateway",
@@ -73,7 +73,7 @@ impl Template {
         self.rules.iter().any(|(_, name, _)| name.is_some_and(|name| name.contains(VARIABLE)))
     }
 
-    /// The rules in HCL, with the place of the variable.
+    /// The template's rules in HCL, with a placeholder for the variable.
     pub fn text(&self) -> String {
         let rule = |(keyword, name, access): &Rule| match name {
             Some(name) => format!("{keyword} \"{name}\" {{\n\tpolicy = \"{access}\"\n}}\n"),
@@ -82,7 +82,8 @@ impl Template {
         self.rules.iter().map(rule).collect()
     }
 
-    /// The rules for a name. None if it needs one, and this is none: it could end the quotes and add rules.
+    /// The template's rules with `name` filled in. `None` if the template needs a name and this one is invalid: such a
+    /// name could close the quotes and inject rules.
     pub fn render(&self, name: &str) -> Option<String> {
         (!self.needs_name() || is_identity_name(name)).then(|| self.text().replace(VARIABLE, name))
     }

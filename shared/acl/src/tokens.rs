@@ -1,17 +1,17 @@
 //! The tokens that an agent uses itself.
 
-/// Secrets; empty when they are not set. `Debug` hides them.
+/// The secrets of the agent's configured tokens; empty when not set. `Debug` hides them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AclTokens {
     /// The first leader creates this token, which may do everything.
     pub master: String,
     /// Only this agent knows this token. It works without servers.
     pub agent_master: String,
-    /// For the agent's own work.
+    /// The token for the agent's own requests.
     pub agent: String,
-    /// For requests without a token.
+    /// The token for requests that carry none.
     pub default: String,
-    /// For the services and checks of configuration files that have none.
+    /// The token that registers services and checks from configuration files, unless they have their own.
     pub config_file_service_registration: String,
     pub dns: String,
     pub replication: String,

@@ -5,7 +5,7 @@ use super::{Rules, RulesError, SyntaxError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{cause}", .line.map(|line| format!("line {line}: ")).unwrap_or_default())]
 pub struct InvalidRules {
-    /// Counts from 1.
+    /// The line of the mistake, counted from 1, if it was found.
     pub line: Option<usize>,
     pub cause: String,
 }
@@ -28,7 +28,7 @@ pub fn validate(text: &str) -> Result<(), InvalidRules> {
     Err(InvalidRules { line, cause: error.to_string().trim_start_matches("Failed to parse ACL rules: ").to_owned() })
 }
 
-/// The search of [`line_of_rule`] ends at a longer rule, since its work grows with the square of this.
+/// The longest rule that [`line_of_rule`] can locate. Its work grows with the square of a rule's length.
 const RULE_LINES_MAX: usize = 50;
 
 /// Parsed rules have no positions, so this parses the rules of HCL one by one until one has the same error.

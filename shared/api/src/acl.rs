@@ -22,7 +22,7 @@ pub struct Link {
 pub struct ServiceIdentity {
     #[serde(rename = "ServiceName")]
     pub service: String,
-    /// Empty: valid in all.
+    /// The datacenters in which the identity is valid. Empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub datacenters: Vec<String>,
 }
@@ -40,24 +40,24 @@ pub struct NodeIdentity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TemplatedPolicy {
-    /// Follows from the name.
+    /// The ID of the template, which follows from its name.
     #[serde(rename = "TemplateID", skip_serializing_if = "String::is_empty")]
     pub template_id: String,
     pub template_name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template_variables: Option<TemplateVariables>,
-    /// Empty: valid in all.
+    /// The datacenters in which the templated policy is valid. Empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub datacenters: Vec<String>,
 }
 
 impl TemplatedPolicy {
-    /// The only variable. Empty if there is none.
+    /// The value of `name`, the only variable that templates have. Empty if it is not set.
     pub fn name(&self) -> &str {
         self.template_variables.as_ref().map_or("", |variables| &variables.name)
     }
 
-    /// Such as `builtin/service:web` or `builtin/dns`.
+    /// The template and its variable as one label, such as `builtin/service:web` or `builtin/dns`.
     pub fn label(&self) -> String {
         [&self.template_name, self.name()].join(":").trim_end_matches(':').to_owned()
     }
@@ -70,7 +70,7 @@ pub struct TemplateVariables {
 }
 
 impl Serialize for TemplateVariables {
-    /// Consul: in lower case in JSON.
+    /// Consul: the key is `name` in JSON, and `Name` in MessagePack.
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let key = if out.is_human_readable() { "name" } else { "Name" };
         let mut out = out.serialize_struct("TemplateVariables", 1)?;
@@ -94,7 +94,7 @@ pub struct PolicyTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expansion {
-    /// Also those of its roles, identities and templated policies.
+    /// The token's policies, including those of its roles, identities and templated policies.
     #[serde(deserialize_with = "null_as_default")]
     pub expanded_policies: Vec<Policy>,
     #[serde(deserialize_with = "null_as_default")]
@@ -106,16 +106,16 @@ pub struct Expansion {
     pub resolved_by_agent: String,
 }
 
-/// `Debug` shows only the accessor.
+/// An ACL token. `Debug` shows only the accessor, to keep the secret out of logs.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Token {
-    /// The secret again, in the answer to a bootstrap.
+    /// A copy of the secret, which only the response to an ACL bootstrap has.
     #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     #[serde(rename = "AccessorID")]
     pub accessor_id: String,
-    /// None in the lists of Consul before 1.10.
+    /// The token's secret. Consul before 1.10 omits it from lists of tokens.
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
     pub secret_id: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -134,7 +134,7 @@ pub struct Token {
     /// `client` or `management` for the tokens of the API before Consul 1.4.
     #[serde(rename = "Type", skip_serializing_if = "String::is_empty")]
     pub kind: String,
-    /// Only those tokens have rules of their own.
+    /// The rules of a legacy token, made by the API before Consul 1.4. Other tokens have no rules of their own.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub rules: String,
     pub local: bool,
@@ -142,7 +142,7 @@ pub struct Token {
     pub auth_method: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<Time>,
-    /// In nanoseconds. Only in requests.
+    /// The token's lifetime in nanoseconds. Only requests have it.
     #[serde(rename = "ExpirationTTL", skip_serializing_if = "is_default")]
     pub expiration_ttl: i64,
     pub create_time: Time,
@@ -169,7 +169,7 @@ pub struct Policy {
     /// 0 is the present syntax of rules, 1 that of before Consul 1.4.
     #[serde(skip_serializing_if = "is_default")]
     pub syntax: i64,
-    /// Empty: valid in all.
+    /// The datacenters in which the policy is valid. Empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub datacenters: Vec<String>,
     #[serde(with = "hash")]
@@ -186,7 +186,7 @@ pub struct PolicyStub {
     pub id: String,
     pub name: String,
     pub description: String,
-    /// None: valid in all.
+    /// The datacenters in which the policy is valid. `None` means all.
     pub datacenters: Option<Vec<String>>,
     #[serde(with = "hash")]
     pub hash: String,
@@ -236,7 +236,7 @@ pub struct Replication {
     pub replicated_token_index: u64,
     pub last_success: Time,
     pub last_error: Time,
-    /// Empty once it works again. HashiCorp's servers keep it.
+    /// The error of the last failed replication. Quorate clears it after a success, whereas Consul keeps it.
     pub last_error_message: String,
 }
 
@@ -255,7 +255,7 @@ impl Replication {
             (roles, self.replicated_role_index),
             (tokens, self.replicated_token_index),
         ];
-        // An empty table has the index 1 in HTTP, and may have 0 here.
+        // An empty table reports the index 1 over HTTP, while its replicated index may be 0. That difference is no lag.
         tables.into_iter().map(|(theirs, ours)| theirs.saturating_sub(ours.max(1))).max().unwrap_or(0)
     }
 }

@@ -15,7 +15,7 @@ pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
 const SSH: &str = "ssh://";
 const DATACENTER: &str = "?dc=";
 
-/// The address that is connected to, without datacenter and node.
+/// The part of an address that the client connects to: the address without `?dc=NAME` and `#NODE`.
 pub fn gateway(address: &str) -> &str {
     let address = without_node(address);
     address.split_once(DATACENTER).map_or(address, |(gateway, _)| gateway)
@@ -48,13 +48,13 @@ pub fn with_datacenter(address: &str, datacenter: &str) -> String {
 /// The components of a [`gateway`] other than a Unix socket.
 #[derive(Debug)]
 pub struct Parts<'a> {
-    /// With its `://`, or empty.
+    /// The scheme with its `://`, or empty.
     pub scheme: &'a str,
     pub user: Option<&'a str>,
-    /// Without brackets.
+    /// The host, without the brackets of an IPv6 address.
     pub host: &'a str,
     pub port: Option<&'a str>,
-    /// With its first slash, or empty.
+    /// The path with its first slash, or empty.
     pub path: &'a str,
 }
 

@@ -44,10 +44,10 @@ pub struct AgentService {
     pub weights: Weights,
     #[serde(flatten, with = "InService")]
     pub options: ServiceOptions,
-    /// Only in the response for a single service.
+    /// A hash of the service's definition. Only the response for a single service has it.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub content_hash: String,
-    /// Only for proxies and gateways.
+    /// The settings of a proxy or gateway. Other services have none.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub proxy: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none", default)]

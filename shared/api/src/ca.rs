@@ -10,7 +10,7 @@ use crate::options::Options;
 
 /// The only provider that is supported.
 pub const BUILT_IN: &str = "consul";
-/// The option with the operator's own key, and what answers show in its place.
+/// The CA option that holds the operator's own private key, and the placeholder that responses show instead of it.
 pub const PRIVATE_KEY: &str = "PrivateKey";
 pub const HIDDEN: &str = "hidden";
 pub const ROOT_CERT: &str = "RootCert";
@@ -65,7 +65,8 @@ impl Authority {
         }
     }
 
-    /// The CA with nothing but certificates where certificates belong.
+    /// Removes everything but certificates from the fields for certificates, where a private key may have been stored
+    /// too.
     #[must_use]
     pub fn sanitized(mut self) -> Self {
         self.roots.iter_mut().for_each(Root::sanitize);
@@ -93,7 +94,7 @@ impl fmt::Debug for PrivateKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Configuration {
-    /// Makes the trust domain. Empty in answers.
+    /// The cluster's ID, from which the trust domain is derived. Empty in responses.
     #[serde(rename = "ClusterID", skip_serializing_if = "String::is_empty")]
     pub cluster_id: String,
     pub provider: String,
@@ -111,7 +112,8 @@ impl Configuration {
     #[must_use]
     pub fn shown(mut self) -> Self {
         self.sanitize();
-        // Others were stored without effect, and may be a key under a wrong name.
+        // Unknown options were stored without effect. They are hidden, since one may be a private key under a
+        // misspelled name.
         if self.provider == BUILT_IN {
             self.config.0.retain(|key, _| OPTIONS.iter().any(|known| known.eq_ignore_ascii_case(key)));
         }
@@ -165,10 +167,10 @@ pub struct Root {
     pub not_before: Time,
     pub not_after: Time,
     pub root_cert: String,
-    /// This root, signed by the one before.
+    /// This root, cross-signed by the previous root.
     pub intermediate_certs: Option<Vec<String>>,
     pub active: bool,
-    /// None in answers.
+    /// When another root replaced this one. Responses omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotated_out_at: Option<Time>,
     pub private_key_type: String,
@@ -210,10 +212,10 @@ pub struct ProviderState {
 #[serde(rename_all = "PascalCase", default)]
 pub struct IssuedCert {
     pub serial_number: String,
-    /// With the intermediate ones.
+    /// The certificate in PEM, followed by its intermediate certificates.
     #[serde(rename = "CertPEM")]
     pub cert_pem: String,
-    /// Added by the agent that made the key.
+    /// The private key, which the agent that generated it adds to the server's response.
     #[serde(rename = "PrivateKeyPEM", skip_serializing_if = "PrivateKey::is_empty")]
     pub private_key_pem: PrivateKey,
     #[serde(skip_serializing_if = "String::is_empty")]

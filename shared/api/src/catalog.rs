@@ -125,7 +125,7 @@ impl ServiceNode {
             service_kind: service.kind,
             service_id: service.id,
             service_name: service.service,
-            // Consul: these two are never null here, and the next one is if it is empty.
+            // Consul: tags and metadata are never null in this row, whereas empty tagged addresses are.
             service_tags: Some(service.tags.unwrap_or_default()),
             service_meta: Some(service.meta.unwrap_or_default()),
             service_tagged_addresses: service.tagged_addresses.filter(|addresses| !addresses.is_empty()),
@@ -140,7 +140,8 @@ impl ServiceNode {
         }
     }
 
-    /// The node gets the indexes of the service, since the row has no others.
+    /// Splits the row into its node and its service. The node gets the indexes of the service, since the row has no
+    /// others.
     pub fn split(self) -> (Node, NodeService) {
         let create_index = self.create_index;
         let modify_index = self.modify_index;

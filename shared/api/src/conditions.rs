@@ -1,4 +1,5 @@
-//! The body of `/v1/operator/conditions`, which Consul does not have: what is wrong with each agent, by its own account.
+//! The body of `/v1/operator/conditions`, which Consul does not have: what is wrong with each agent, as the agent
+//! itself reports it.
 
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
@@ -11,17 +12,19 @@ pub const FLAPS_MIN: usize = 3;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Conditions {
-    /// The server that has collected them. Empty if none answered: the list then has only those of the asked agent.
+    /// The server that collected the conditions. Empty if no server answered: the list then has only the conditions of
+    /// the agent that was asked.
     pub collector: String,
     /// Why no server answered.
     pub error: String,
-    /// Worst first, then by node.
+    /// The conditions, worst first, then by node.
     pub conditions: Vec<Condition>,
     /// The number of conditions beyond the limits of agents, server and response.
     pub omitted: usize,
-    /// The number of agents whose account is current, with or without conditions.
+    /// The number of agents whose report is current, with or without conditions.
     pub reporting: usize,
-    /// The number of live agents that the server has not heard yet, since it or they have just started.
+    /// The number of live agents that have not reported to the server yet, because the server or they have just
+    /// started.
     pub pending: usize,
     /// The number of live agents that keep no conditions: those of Consul, and of releases before 0.5.0.
     pub unsupported: usize,
@@ -37,13 +40,14 @@ pub struct Condition {
     #[serde(rename = "Type")]
     pub kind: Kind,
     pub severity: Severity,
-    /// The thing that it concerns, as its [`Kind`] says. Empty if it is the agent as a whole, or is withheld.
+    /// The thing that the condition is about, as documented for its [`Kind`]. Empty if that is the agent as a whole, or
+    /// if the subject is withheld.
     pub subject: String,
     /// The agent's latest observation, in English. Empty if it is withheld.
     pub evidence: String,
-    /// By the clock of the agent that answers the request.
+    /// When the condition began, by the clock of the agent that answers the request.
     pub since: WallTime,
-    /// How often the agent has seen it since then.
+    /// How often the agent has observed the condition since it began.
     pub count: u64,
 }
 
@@ -70,7 +74,7 @@ impl Severity {
 /// Defines [`Kind`] by one row for each: its name in the API and in metrics, and its severity.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal, $severity:ident;)*) => {
-        /// Causes come before their effects.
+        /// The kind of a condition. The variants are ordered so that causes come before their effects.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Kind {
             $($(#[$doc])* #[serde(rename = $name)] $kind,)*
@@ -111,7 +115,7 @@ kinds! {
     Descriptors = "descriptors", Warning;
     /// The agent's own certificate has expired, or others will refuse it. The subject is its file.
     CertificateInvalid = "certificate-invalid", Critical;
-    /// A certificate ends soon, or its renewal is overdue. The subject is its file.
+    /// A certificate expires soon, or its renewal is overdue. The subject is its file.
     CertificateExpiring = "certificate-expiring", Warning;
     /// The agent's clock differs from those of the others. The collecting server sets it.
     ClockSkew = "clock-skew", Warning;

@@ -165,7 +165,7 @@ pub(crate) fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + D
     Option::deserialize(input).map(Option::unwrap_or_default)
 }
 
-/// For a text that JSON omits, and MessagePack has as an empty one.
+/// Reads an empty text as `None`, for a field that JSON omits and MessagePack writes as an empty string.
 pub(crate) fn empty_as_none<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
     Ok(Option::<String>::deserialize(input)?.filter(|text| !text.is_empty()))
 }

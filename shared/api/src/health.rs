@@ -15,7 +15,7 @@ pub struct HealthCheck {
     pub name: String,
     pub status: String,
     pub notes: String,
-    /// Scripts print any bytes.
+    /// The output of the check's last run. A script may print any bytes.
     #[serde(deserialize_with = "replace_invalid_utf8")]
     pub output: String,
     #[serde(rename = "ServiceID")]
@@ -24,7 +24,7 @@ pub struct HealthCheck {
     pub service_tags: Option<Vec<String>>,
     #[serde(rename = "Type")]
     pub kind: String,
-    /// In Go's notation, if the agent that runs the check has them.
+    /// The check's interval in Go's notation, if the agent that runs the check has reported it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub interval: String,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::{ByteString, binary, empty_as_none};
 
-/// A key with its value. HashiCorp's agents also have keys whose names are no text: `K` is [`ByteString`] for theirs.
+/// A key with its value. Consul also accepts key names that are not UTF-8, so `K` is [`ByteString`] for keys that come
+/// from Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KvPair<K: Default = String> {
@@ -21,7 +22,7 @@ pub struct KvPair<K: Default = String> {
 }
 
 impl KvPair<ByteString> {
-    /// None if the name of the key is not UTF-8.
+    /// Converts the key's name to a `String`. `None` if the name is not UTF-8.
     pub fn into_text(self) -> Option<KvPair> {
         let Self { lock_index, key, flags, value, session, create_index, modify_index } = self;
         let key = String::from_utf8(key.0).ok()?;

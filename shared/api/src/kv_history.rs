@@ -8,7 +8,7 @@ use shared_time::WallTime;
 
 use crate::encoding::{binary, nanoseconds};
 
-/// A key or prefix follows each of these.
+/// The paths of the history endpoints. A key or a prefix is appended to each.
 pub const HISTORY_PATH: &str = "/v1/kv-history/";
 pub const PURGE_PATH: &str = "/v1/kv-purge/";
 pub const RESTORE_PATH: &str = "/v1/kv-restore/";
@@ -20,7 +20,7 @@ pub struct History {
     /// The prefixes that record any of the selected keys. Empty: the history is off for them.
     pub prefixes: Vec<Prefix>,
     pub versions: Vec<Version>,
-    /// The rows of all pages.
+    /// The number of rows on all pages together.
     pub total: usize,
 }
 
@@ -46,12 +46,12 @@ pub struct Prefix {
     pub since_time: WallTime,
 }
 
-/// For all keys of a prefix together.
+/// The limits of a history. They apply to all keys of its prefix together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Limits {
     pub versions: u64,
-    /// In nanoseconds.
+    /// The longest time for which a version is kept, in nanoseconds.
     #[serde(with = "nanoseconds")]
     pub age: i64,
     pub bytes: u64,
@@ -59,9 +59,9 @@ pub struct Limits {
 
 impl Limits {
     pub const DEFAULT: Self = Self { versions: 100_000, age: 30 * 24 * 3_600 * 1_000_000_000, bytes: 128 << 20 };
-    /// A read of the history scans its versions.
+    /// The highest limit of versions that can be set. It is bounded because a read of the history scans the versions.
     pub const VERSIONS_MAX: u64 = 1_000_000;
-    /// A quarter of the largest state that can be restored.
+    /// The highest limit of bytes that can be set: a quarter of the largest state that can be restored.
     pub const BYTES_MAX: u64 = 1 << 30;
 }
 
@@ -71,7 +71,7 @@ impl Limits {
 pub struct Version {
     pub key: String,
     pub index: u64,
-    /// None for [`Operation::Earlier`].
+    /// The time of the write. `None` for [`Operation::Earlier`].
     pub time: Option<WallTime>,
     pub operation: Operation,
     #[serde(with = "binary")]
@@ -80,7 +80,7 @@ pub struct Version {
     pub deleted: bool,
     /// The value was erased.
     pub purged: bool,
-    /// None without ACLs, and for the servers' own writes.
+    /// Who made the write. `None` without ACLs, and for the servers' own writes.
     pub author: Option<Author>,
     /// The keys that the row stands for: more than 1 only in [`View::Writes`].
     pub keys: usize,
@@ -126,12 +126,12 @@ pub enum View {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestorePlan {
-    /// As `?cas=`, it refuses the restore if a selected key has changed since.
+    /// The index of this preview. A restore that sends it as `?cas=` is refused if a selected key has changed since.
     pub preview_index: u64,
     pub created: usize,
     pub updated: usize,
     pub deleted: usize,
-    /// Ordered by key. A very long list is cut; the counts are whole.
+    /// The changes, ordered by key. A very long list is truncated, but the counts cover all changes.
     pub changes: Vec<PlannedChange>,
 }
 

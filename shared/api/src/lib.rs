@@ -3,6 +3,8 @@
 //!
 //! Missing fields have Go's zero value, unknown ones are ignored. Lists and maps are optional where Go's nil differs from
 //! empty. The store converts its own records, which are validated and typed, to and from these.
+//!
+//! Agent, commands and console all use these types, so that each record of Consul is defined once.
 
 pub mod acl;
 pub mod address;

@@ -20,7 +20,7 @@ pub struct AuthMethod {
     pub display_name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// In nanoseconds. 0: its tokens do not expire.
+    /// The lifetime of the method's tokens in nanoseconds. With 0 they do not expire.
     #[serde(rename = "MaxTokenTTL", with = "nanoseconds", skip_serializing_if = "is_default")]
     pub max_token_ttl: i64,
     /// `local`, which is the default, or `global`.
@@ -29,7 +29,7 @@ pub struct AuthMethod {
     /// The template for the names of its tokens. Empty: they have none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub token_name_format: String,
-    /// None in lists.
+    /// The settings of the method. Lists of auth methods omit them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<Options>,
     pub create_index: u64,
@@ -44,7 +44,7 @@ pub struct BindingRule {
     pub id: String,
     pub description: String,
     pub auth_method: String,
-    /// Empty: matches all.
+    /// The expression that a login must match. An empty one matches every login.
     pub selector: String,
     pub bind_type: String,
     pub bind_name: String,
@@ -56,20 +56,20 @@ pub struct BindingRule {
 }
 
 impl BindingRule {
-    /// Its grant, such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
+    /// What the rule grants, as a label such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
     pub fn target(&self) -> String {
         let variable = self.bind_vars.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
         [self.bind_type.as_str(), &self.bind_name].into_iter().chain(variable).collect::<Vec<_>>().join(":")
     }
 }
 
-/// `Debug` shows only the auth method.
+/// The body of a login. `Debug` shows only the auth method, to keep the bearer token out of logs.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Login {
     pub auth_method: String,
     pub bearer_token: String,
-    /// Becomes a part of the token's description.
+    /// Metadata of the caller, which becomes a part of the token's description.
     #[serde(deserialize_with = "null_as_default")]
     pub meta: BTreeMap<String, String>,
 }

@@ -116,7 +116,7 @@ const DEFINITION: [&str; 26] = [
     "OSService",
     "SessionName",
 ];
-/// Its durations that Consul shows as a text such as `10s`.
+/// The durations of a check's definition that Consul shows as a text such as `10s`.
 pub const SHOWN_DURATIONS: [&str; 3] = ["Interval", "Timeout", "DeregisterCriticalServiceAfter"];
 
 /// The definition of a check.
@@ -143,7 +143,7 @@ fn set_fields(given: &Fields, names: &[&str]) -> Fields {
     set.map(|(name, value)| (name, sorted(value))).collect()
 }
 
-/// Go writes maps in the order of their keys.
+/// Sorts the keys of all maps in a value, as Go does when it writes JSON.
 fn sorted(value: &Value) -> Value {
     match value {
         Value::Object(map) => {

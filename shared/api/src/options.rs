@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shared_go::{duration, strconv};
 
-/// Keys are found in any case. `Debug` shows no values, since some are secrets.
+/// A map of options whose keys are looked up in any letter case. `Debug` shows no values, since some are secrets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options(pub BTreeMap<String, Value>);
 
@@ -19,7 +19,7 @@ pub struct OptionError {
 }
 
 impl Options {
-    /// None if it is absent, null or an empty text.
+    /// The value of an option. `None` if it is absent, null or an empty text.
     pub fn get(&self, key: &str) -> Option<&Value> {
         let found = self.0.get(key).or_else(|| Some(self.0.iter().find(|(it, _)| it.eq_ignore_ascii_case(key))?.1));
         found.filter(|value| !value.is_null() && *value != "")
@@ -62,13 +62,14 @@ impl Options {
         })
     }
 
-    /// One text counts as a list of it.
+    /// Reads an option as a list of strings. A single string counts as a list with one element.
     pub fn texts(&self, key: &'static str) -> Result<Vec<String>, OptionError> {
         let list = |value: &Value| items(value).iter().map(scalar).collect();
         Ok(self.read(key, "a list of strings", list)?.unwrap_or_default())
     }
 
-    /// A list of maps counts as their union: HCL's blocks, and an empty map of PHP or Lua, come as one.
+    /// Reads an option as a map of strings. A list of maps counts as their union, because HCL's blocks arrive as a
+    /// list, and so does an empty map from PHP or Lua.
     pub fn map(&self, key: &'static str) -> Result<BTreeMap<String, String>, OptionError> {
         let map = |value: &Value| {
             let maps: Vec<_> = items(value).iter().map(Value::as_object).collect::<Option<_>>()?;

@@ -12,7 +12,7 @@ use crate::health::ServiceEntry;
 pub struct PreparedQuery {
     #[serde(rename = "ID")]
     pub id: String,
-    /// For a template the prefix of the names that it answers.
+    /// The query's name. For a template, this is the prefix of the names that it answers.
     pub name: String,
     /// The session with which the query ends.
     pub session: String,
@@ -43,14 +43,15 @@ pub struct ServiceQuery {
     pub only_passing: bool,
     #[serde(rename = "IgnoreCheckIDs")]
     pub ignore_check_ids: Option<Vec<String>>,
-    /// A node, `_agent` or `_ip`.
+    /// The place that results are sorted by distance from: a node, `_agent` or `_ip`.
     pub near: String,
-    /// With `!` before a tag that an instance must not have.
+    /// The tags that an instance must have. A tag with a leading `!` is one that it must not have.
     pub tags: Option<Vec<String>>,
     pub node_meta: Option<BTreeMap<String, String>>,
     pub service_meta: Option<BTreeMap<String, String>>,
     pub connect: bool,
-    /// Only read, so that such a query is not taken for one of the local service.
+    /// The cluster peer to query. Peering is not supported: the field is parsed only so that such a query is not
+    /// mistaken for one about the local service.
     #[serde(skip_serializing)]
     pub peer: String,
     #[serde(skip_serializing)]
@@ -58,7 +59,7 @@ pub struct ServiceQuery {
 }
 
 impl ServiceQuery {
-    /// Whether it has fields of cluster peering.
+    /// Whether the query uses a field of cluster peering.
     pub fn needs_peering(&self) -> bool {
         !(self.peer.is_empty() && self.sameness_group.is_empty())
             || self.failover.targets.iter().any(|it| !it.peer.is_empty())
@@ -70,13 +71,13 @@ impl ServiceQuery {
 pub struct QueryFailover {
     pub nearest_n: i64,
     pub datacenters: Option<Vec<String>>,
-    /// Instead of the other two.
+    /// The failover targets, an alternative to `NearestN` and `Datacenters`.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub targets: Vec<FailoverTarget>,
 }
 
 impl QueryFailover {
-    /// The datacenters of either list, in order.
+    /// The datacenters that `datacenters` and `targets` name, in order.
     pub fn named_datacenters(&self) -> impl Iterator<Item = &String> {
         self.datacenters.iter().flatten().chain(self.targets.iter().map(|target| &target.datacenter))
     }
@@ -85,7 +86,7 @@ impl QueryFailover {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverTarget {
-    /// Empty in a stored query.
+    /// The cluster peer to fail over to. It is empty in every stored query, since peering is not supported.
     pub peer: String,
     pub datacenter: String,
 }
@@ -98,7 +99,7 @@ pub struct QueryDns {
     pub ttl: String,
 }
 
-/// The fields about the read at the end of some bodies.
+/// The query metadata that Consul appends to some response bodies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BodyMeta {

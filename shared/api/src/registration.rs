@@ -6,8 +6,9 @@ pub const AGENT_METADATA: &str = "consul-network-segment";
 pub const VERSION_METADATA: &str = "consul-version";
 /// Selects the nodes without [`AGENT_METADATA`] in `/v1/catalog/nodes`.
 pub const UNREGISTERED: &str = r#""consul-network-segment" not in Meta"#;
-/// As `?node-meta` of `/v1/catalog/nodes`, selects these on Quorate's servers, and also restored nodes whose agent has
-/// not registered since. HashiCorp's clients pass it on. Consul: the prefix is reserved, so no agent has such metadata.
+/// A value for `?node-meta` of `/v1/catalog/nodes`. On Quorate's servers it selects the nodes without
+/// [`AGENT_METADATA`], and restored nodes whose agent has not registered since. Consul's clients pass it on, and since
+/// Consul reserves the prefix, no agent has such metadata.
 pub const UNREGISTERED_META: &str = "consul-unregistered";
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The bodies of `/v1/agent/self-test`, which Consul does not have: the paths that an agent has just tried.
+//! The bodies of `/v1/agent/self-test`, which Consul does not have: the results of an agent's network probes, its
+//! recent errors, and the requests that went wrong there.
 
 use std::time::Duration;
 
@@ -8,9 +9,10 @@ pub const PATH: &str = "/v1/agent/self-test";
 pub const DNS_PATH: &str = "/v1/agent/self-test/dns";
 /// The most services in one request to [`DNS_PATH`].
 pub const DNS_SERVICES_MAX: usize = 64;
-/// The `User-Agent` of the console. Its requests make no [`Miss`], no condition and no row of the heaviest callers.
+/// The `User-Agent` of the console. Requests with it are not listed as a [`Miss`], cause no condition, and are not
+/// counted among the heaviest callers.
 pub const CONSOLE_USER_AGENT: &str = "quorate-console";
-/// The method of a [`Miss`] that a server has refused to a client agent.
+/// The `method` of a [`Miss`] that is an RPC call of a client agent, refused by a server.
 pub const RPC_METHOD: &str = "RPC";
 /// The query parameters that decide what a read finds.
 pub const SELECTORS: [&str; 7] = ["dc", "tag", "filter", "node-meta", "passing", "recurse", "keys"];
@@ -29,7 +31,7 @@ pub struct SelfTest {
     pub members_skipped: usize,
     /// The newest warnings and errors of the log, oldest first.
     pub log: Vec<LogLine>,
-    /// The recent requests of programs that got them nothing, or that were slow.
+    /// The recent requests of programs that failed, found nothing, had no effect or were slow.
     pub misses: Vec<Miss>,
     /// The configuration files and certificates that were written, added or removed since the agent last read them.
     pub changed_files: Vec<String>,
@@ -37,7 +39,8 @@ pub struct SelfTest {
     pub pending_restart: Vec<String>,
 }
 
-/// A request that one caller has sent once or more often, and that has not succeeded since.
+/// A request that failed, found nothing, had no effect or was slow, and has not succeeded since. Repetitions by one
+/// caller are counted in one record. The name follows the field `Misses` of the self-test.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Miss {
@@ -50,16 +53,16 @@ pub struct Miss {
     pub outcome: Outcome,
     /// The HTTP status, the DNS response code or the refusal of a call; empty if the caller has not waited for it.
     pub code: String,
-    /// The longest time that it took.
+    /// The duration of the slowest repetition of the request.
     pub milliseconds: u64,
     pub address: String,
     /// The token's accessor; empty without ACLs or without `acl:read`.
     #[serde(rename = "AccessorID")]
     pub accessor_id: String,
     pub token_description: String,
-    /// An estimate, if the agent has more than 32 misses in a second.
+    /// How often the request was sent. This is an estimate if the agent sees more than 32 such requests in a second.
     pub count: u64,
-    /// The age of the last one.
+    /// The time since the request was last sent.
     pub age_milliseconds: u64,
 }
 
@@ -74,12 +77,12 @@ pub enum Outcome {
     Partial,
     /// A conditional write was answered with `false`.
     NoEffect,
-    /// The endpoint has not read some parameters. The miss has only their names.
+    /// The endpoint has ignored some query parameters. Only their names are recorded.
     Ignored,
     Slow,
     /// The caller, or a proxy, has hung up on a blocking query.
     Abandoned,
-    /// Only the code tells more. Also an outcome of a later version.
+    /// The request failed as `code` says. An unknown outcome from a later version is also read as this.
     #[default]
     #[serde(other)]
     Failed,
@@ -91,9 +94,9 @@ pub struct Probe {
     pub path: Path,
     /// The member at the other end; empty if the path leads to no particular one.
     pub node: String,
-    /// Its address with the port that was tried.
+    /// The address of the probed member, with the port that was tried.
     pub address: String,
-    /// `None` if the path works.
+    /// Why the probe failed. `None` if it succeeded.
     pub error: Option<String>,
     /// The duration of the probe. For the catalog sync it is the age of the last success, if there was one.
     pub milliseconds: Option<u64>,
@@ -115,7 +118,7 @@ pub enum Path {
 #[serde(rename_all = "PascalCase", default)]
 pub struct LogLine {
     pub age_milliseconds: u64,
-    /// False for a warning.
+    /// True for an error, false for a warning.
     pub is_error: bool,
     /// `logger: message: key=value`, as in the log.
     pub message: String,

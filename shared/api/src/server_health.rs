@@ -9,7 +9,7 @@ use shared_go::{duration, time};
 use crate::encoding::{Time, null_as_default};
 use crate::operator::{OperatorHealth, ServerHealth};
 
-/// By the number of serf's status.
+/// The names of serf's member statuses, indexed by their numbers.
 const STATUSES: [&str; 5] = ["none", "alive", "leaving", "left", "failed"];
 
 #[derive(Serialize, Deserialize)]
@@ -31,7 +31,7 @@ struct Server {
     serf_status: usize,
     version: String,
     leader: bool,
-    /// Nanoseconds; below zero for a server that does not answer.
+    /// The time since the last contact in nanoseconds; negative for a server that does not answer.
     last_contact: i64,
     last_term: u64,
     last_index: u64,
@@ -93,7 +93,7 @@ impl From<RpcHealth> for OperatorHealth {
     }
 }
 
-/// The same report as the clients of Consul 1.9 ask for it.
+/// Autopilot's health report in the form that clients of Consul 1.9 ask for.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RpcState {

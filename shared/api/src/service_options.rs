@@ -33,7 +33,7 @@ macro_rules! service_options {
             unknown: BTreeMap<String, Value>,
         }
 
-        /// The same for a service that is joined with its node.
+        /// Like [`InService`], for a service that is joined with its node.
         #[derive(Serialize, Deserialize)]
         #[serde(remote = "ServiceOptions")]
         pub struct InServiceNode {
@@ -43,7 +43,7 @@ macro_rules! service_options {
         }
 
         impl ServiceOptions {
-            /// Takes them from a service of Consul. A null, or a value of another type, counts as absent.
+            /// Takes the options from a service in Consul's JSON. A null, or a value of another type, counts as absent.
             pub fn from_consul(service: &Map<String, Value>) -> Self {
                 Self {
                     $($field: service.get($name).and_then(|value| <$type>::deserialize(without_nulls(value)).ok()).unwrap_or_default(),)*
@@ -74,7 +74,7 @@ fn kept_fields<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, V
     Ok(fields.filter_map(kept).collect())
 }
 
-/// Go: a null in a list of structs is an empty one.
+/// Replaces each null in a list by an empty object, since Go decodes a null in a list of structs as an empty struct.
 fn without_nulls(value: &Value) -> Value {
     let element = |it: &Value| if it.is_null() { Map::new().into() } else { it.clone() };
     value.as_array().map_or_else(|| value.clone(), |list| list.iter().map(element).collect())
@@ -83,7 +83,7 @@ fn without_nulls(value: &Value) -> Value {
 service_options! {
     /// Anti-entropy keeps the tags that others changed in the catalog.
     enable_tag_override: bool = "EnableTagOverride", "ServiceEnableTagOverride";
-    /// Instead of the one port.
+    /// Several named ports, which a service can have instead of its single `Port`.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_default")]
     ports: Vec<NamedPort> = "Ports", "ServicePorts";
     #[serde(skip_serializing_if = "is_default")]
@@ -92,7 +92,7 @@ service_options! {
     locality: Option<Box<Locality>> = "Locality", "ServiceLocality";
 }
 
-/// The aliases are the keys of configuration files.
+/// One named port of a service. The serde aliases are the keys of configuration files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NamedPort {

@@ -11,11 +11,11 @@ pub struct Session {
     pub id: String,
     pub name: String,
     pub node: String,
-    /// Nanoseconds.
+    /// The lock-delay in nanoseconds.
     pub lock_delay: i64,
     /// `release` or `delete`.
     pub behavior: String,
-    /// As it was given; empty for a session without a TTL.
+    /// The TTL in the notation of the request; empty for a session without one.
     #[serde(rename = "TTL")]
     pub ttl: String,
     pub node_checks: Option<Vec<String>>,

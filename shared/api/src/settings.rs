@@ -31,7 +31,7 @@ pub struct CheckDefinition(pub String);
 
 impl Serialize for Proxy {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        /// The same as [`default_proxy`], without allocations.
+        /// Serializes like [`default_proxy`], without allocations.
         #[derive(Serialize)]
         #[serde(rename_all = "PascalCase")]
         struct DefaultProxy {
@@ -109,7 +109,7 @@ fn deserialize<'de, D: Deserializer<'de>>(
 #[derive(Serialize)]
 struct Empty {}
 
-/// Go shows a float without a fraction as an integer.
+/// Turns the floats without a fraction into integers, which is how Go prints them.
 fn to_integers(value: &mut Value) {
     match value {
         Value::Number(number) => {

@@ -13,10 +13,10 @@ pub struct Top {
     pub agents: Vec<String>,
     /// The servers that did not answer.
     pub missing: Vec<String>,
-    /// The totals, with the requests that no row has.
+    /// The total rates, including the requests that no row lists.
     pub writes: Rate,
     pub reads: Rate,
-    /// Heaviest first. No request is in two rows.
+    /// The callers, heaviest first. No request is counted in two rows.
     pub rows: Vec<Caller>,
 }
 
@@ -44,6 +44,6 @@ pub struct Caller {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Rate {
     pub requests_per_second: f64,
-    /// The bodies of requests and responses.
+    /// The traffic in the bodies of requests and responses.
     pub bytes_per_second: f64,
 }

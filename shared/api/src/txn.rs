@@ -7,7 +7,7 @@ use crate::encoding::ByteString;
 use crate::health::HealthCheck;
 use crate::kv::KvPair;
 
-/// The result of an operation: one of these.
+/// The result of one operation of a transaction. One of the fields is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TxnResult {

@@ -23,9 +23,9 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Backup,
-    /// Is being written, or was left by a killed process. Its writer locks it.
+    /// A backup that is being written, or that a killed process left behind. A running writer holds a lock on it.
     Partial,
-    /// An empty marker: the command has not succeeded for the backup of this time.
+    /// An empty marker file: the operator's command has not succeeded yet for the backup with this time.
     Unshipped,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Directory {
     path: PathBuf,
     datacenter: String,
     writer: Writer,
-    /// Another kind of writer has the plain names.
+    /// Another kind of [`Writer`] shares the directory and uses the plain file names, so this one must use others.
     is_guest: bool,
 }
 
@@ -53,7 +53,7 @@ impl Directory {
         if !datacenter.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
             return Err(Error::Datacenter(datacenter.to_owned()));
         }
-        // The command may change its working directory.
+        // The path is made absolute because the operator's command may change its working directory.
         let path = std::path::absolute(path).map_err(failed("resolve", path))?;
         Ok(Self { path, datacenter: datacenter.to_owned(), writer, is_guest: false })
     }
@@ -64,7 +64,7 @@ impl Directory {
         let claim = move |path: &Path| {
             let mark = |writer: Writer| path.join(format!(".quorate-{datacenter}.{}", writer.name()));
             if own != Writer::Single && !mark(own).exists() {
-                // A backup fails for the same cause, and reports it.
+                // An error is ignored here: the next backup fails for the same cause, and reports it.
                 let _ = create_private_directory(path).and_then(|()| create_locked(&mark(own)));
             }
             Ok([Writer::Servers, Writer::Schedule].into_iter().any(|other| other < own && mark(other).exists()))
@@ -100,7 +100,7 @@ impl Directory {
     pub(crate) async fn save(&self, source: &dyn Source, at: WallTime, needs_shipping: bool) -> Result<(), Error> {
         on_disk("create", &self.path, Box::new(create_private_directory)).await?;
         for (at, kind) in self.list().await?.into_iter().filter(|(_, kind)| *kind == Kind::Partial) {
-            // That of another user must not stop the backups.
+            // An error is ignored: a partial file that belongs to another user must not stop the backups.
             let _ = on_disk("remove", &self.file(at, kind), Box::new(remove_unless_locked)).await;
         }
         let partial = self.file(at, Kind::Partial);
@@ -109,7 +109,8 @@ impl Directory {
             Ok(()) => self.publish(at, needs_shipping).await,
             failure => failure,
         };
-        // Closing may wait for the disk too. The next backup removes a file that stays.
+        // Closing the file may block on the disk, so it happens off the task too. If the file cannot be removed, the
+        // next backup removes it.
         let clean_up = move |path: &Path| {
             drop(file);
             fs::remove_file(path)
@@ -127,13 +128,14 @@ impl Directory {
         older.retain(|(at, _)| !kept.contains(at));
         let mut result = Ok(());
         for (at, kind) in older {
-            // One file that cannot be removed does not keep the others.
+            // A file that cannot be removed does not stop the removal of the others.
             result = result.and(self.remove(at, kind).await);
         }
         result
     }
 
-    /// Removes the backups that one of `now` would displace, if a newer one is intact. False if there are none.
+    /// Frees space by removing the backups that a new one at `now` would displace anyway, provided that a newer one is
+    /// intact. Returns whether any was removed.
     pub(crate) async fn make_room(&self, now: WallTime, retain: usize) -> Result<bool, Error> {
         let files = self.list().await?;
         let backups = files.iter().rev().filter(|(at, kind)| *at <= now && *kind == Kind::Backup);
@@ -142,11 +144,11 @@ impl Directory {
         let mut has_removed = false;
         for (newer, &(at, kind)) in backups.enumerate() {
             if !has_intact {
-                // A failed read looks like damage, so such a file stays too.
+                // A failed read cannot be told from damage, so a file that fails verification is kept too.
                 has_intact = on_disk("verify", &self.file(at, kind), Box::new(verify)).await.unwrap_or_default();
                 continue;
             }
-            // One file that cannot be removed does not keep the others.
+            // A file that cannot be removed does not stop the removal of the others.
             if newer + 1 >= retain && self.remove(at, kind).await.is_ok() {
                 has_removed = true;
             }
@@ -224,7 +226,8 @@ fn create_private_directory(path: &Path) -> io::Result<()> {
 
 fn create_locked(path: &Path) -> io::Result<File> {
     let file = shared_files::create(path, Access::Owner, IfExists::Fail)?;
-    // On a file system without locks a second writer may remove it. Then the rename fails.
+    // A failed lock is ignored. On a file system without locks a second writer may remove this file, and the rename
+    // then reports that.
     let _ = file.try_lock();
     Ok(file)
 }

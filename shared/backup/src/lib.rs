@@ -1,7 +1,8 @@
-//! Scheduled backups, for servers and for `console backup`: save, verify, ship, and remove the oldest.
+//! Scheduled backups: saves a snapshot, verifies it, ships it with the operator's command, and removes the oldest ones.
+//! Servers and `console backup` share this package, so the caller provides the archives, the command and the time.
 //!
-//! The names in the directory are the state of the schedule, so it holds through restarts, and among servers that share
-//! the directory. The caller provides archives, the command and the time.
+//! The file names in the directory are the whole state of the schedule. It therefore survives restarts, and holds among
+//! servers that share the directory.
 
 mod directory;
 #[cfg(test)]
@@ -20,10 +21,11 @@ use shared_time::{WallTime, backoff};
 use self::directory::{Directory, Kind};
 
 pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The longest pause without a failure. The clock may be set meanwhile, or the machine suspended.
+/// The longest pause between two steps while nothing fails. It is short because the clock may be set, or the machine
+/// suspended, during a pause.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
-/// Each attempt may cost the leader a whole snapshot.
+/// The longest pause before a retry. It is long because each attempt may cost the leader a whole snapshot.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// An error of a [`Source`].
@@ -31,7 +33,7 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// The chunks of a snapshot archive.
 pub type Archive = BoxStream<'static, Result<Bytes, Cause>>;
 
-/// The cluster and the operator's command. Each wait of an implementation has a limit.
+/// Provides the cluster's snapshots, and runs the operator's command. An implementation must limit each of its waits.
 pub trait Source: Sync {
     fn open(&self) -> BoxFuture<'_, Result<Archive, Cause>>;
     /// Runs the command with the path of a verified file.
@@ -41,7 +43,7 @@ pub trait Source: Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub directory: PathBuf,
-    /// Zero: a backup is always due.
+    /// The time between two backups. With zero, a backup is always due.
     pub interval: Duration,
     /// The number of backups to keep, the newest included.
     pub retain: usize,
@@ -50,7 +52,7 @@ pub struct Settings {
 
 /// The kind of program that saves. Each kind counts, ships and removes only its own files.
 ///
-/// Where several share a directory, the one that is listed first has the plain names.
+/// Where several share a directory, the kind that is listed first here uses the plain file names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Writer {
     Servers,
@@ -70,7 +72,7 @@ pub enum Error {
     Verify(#[from] shared_snapshot::Error),
     #[error("{operation} {}", path.display())]
     File { operation: &'static str, path: PathBuf, source: io::Error },
-    /// The file is saved and verified.
+    /// The operator's command failed. The backup itself is saved and verified.
     #[error("ship {}", path.display())]
     Ship { path: PathBuf, source: Cause },
 }
@@ -121,7 +123,8 @@ impl Schedule {
         .boxed()
     }
 
-    /// Saves a backup if one is due, and ships the newest unless that was done. Returns the file that has become good.
+    /// Saves a backup if one is due, and ships the newest unless that was done. Returns the file that this step has
+    /// verified and shipped, if any.
     pub fn step<'a>(
         &'a mut self,
         source: &'a dyn Source,
@@ -156,7 +159,8 @@ impl Schedule {
             self.newest = self.saved;
         }
         let shipped = self.ship_newest(source).await;
-        // Also after a failure of the command, which must not fill the disk.
+        // Old backups are pruned even if the operator's command has failed, so that a broken command cannot fill the
+        // disk.
         let pruned = match self.saved {
             Some(verified) => self.directory.prune(verified, self.settings.retain).await,
             None => Ok(()),
@@ -164,7 +168,7 @@ impl Schedule {
         shipped.and_then(|file| pruned.map(|()| file))
     }
 
-    /// On a full disk it removes the backups that the new one would displace, and tries once more.
+    /// Saves a backup. If the disk is full, removes the backups that the new one would displace, and tries once more.
     async fn save(&self, source: &dyn Source, now: WallTime) -> Result<(), Error> {
         let save = || self.directory.save(source, now, self.settings.command.is_some());
         match save().await {

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 const LINK_NAME: &str = "quorate-askpass";
 
-/// The path at the start: after an upgrade, the system names the deleted file.
+/// The path of this program, read at the start: after an upgrade the system would name the deleted file.
 static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
 
 /// Returns the exit code if `ssh` has started this process. A program that uses `ssh://` calls this first.
@@ -24,7 +24,7 @@ pub fn answer_ssh_prompt() -> Option<ExitCode> {
     let prompt = arguments.next().unwrap_or_default();
     let prompt = prompt.to_string_lossy();
     let is_notice = std::env::var_os("SSH_ASKPASS_PROMPT").is_some_and(|kind| kind == "none");
-    // Without a passphrase `ssh` tries its next key.
+    // A prompt for a passphrase is harmless: without an answer, `ssh` tries its next key.
     if !is_notice && !prompt.contains("passphrase") {
         let question = prompt.lines().next().unwrap_or_default();
         let advice = "use a key, and accept the host key beforehand";
@@ -34,7 +34,7 @@ pub fn answer_ssh_prompt() -> Option<ExitCode> {
     Some(ExitCode::FAILURE)
 }
 
-/// Returns the link in this private directory. Fails unless `ssh` can run it.
+/// Creates the link to this program in a private directory, and returns it. Fails unless `ssh` can run it.
 #[cfg(unix)]
 pub(super) fn link(directory: &Path) -> io::Result<PathBuf> {
     let link = directory.join(LINK_NAME);
@@ -47,7 +47,7 @@ pub(super) fn link(directory: &Path) -> io::Result<PathBuf> {
     Ok(link)
 }
 
-/// Any answer would count as a wrong password.
+/// Ends the `ssh` that started this process, because it would send any answer to the host as a wrong password.
 fn end_parent() {
     #[cfg(unix)]
     if let Some(ssh) = rustix::process::getppid().filter(|parent| !parent.is_init()) {

@@ -18,7 +18,7 @@ use shared_x509::{explain_alert, explain_certificate};
 pub enum Error {
     #[error("Unknown protocol scheme: {0}")]
     Scheme(String),
-    /// A file named by the settings.
+    /// A file that the settings name cannot be used.
     #[error("{what}{cause}")]
     File { what: &'static str, cause: FileError },
     #[error("both client cert and client key must be provided")]
@@ -29,7 +29,7 @@ pub enum Error {
     /// The operator has neither given nor accepted this `ssh://` address.
     #[error("ssh is used for other hosts only with --ssh-servers")]
     LoginWithheld,
-    /// The agent or the client library would normalize the path.
+    /// The path was not sent, because the agent or the HTTP library would normalize it into another one.
     #[error("the path {0} has an empty, \".\" or \"..\" segment, which the HTTP API does not take")]
     Path(String),
     /// The agent would ignore `?dc=`, and answer or act for its own datacenter. Nothing was sent.
@@ -155,7 +155,8 @@ impl Failure {
                 if let Some(found) = Self::from_io(io, error.is_connect() && !is_lookup, address) {
                     return found;
                 }
-                // `source` of an io::Error skips the error that it wraps, so that one is read with `get_ref`.
+                // `source` of an `io::Error` skips the error that it wraps, so the wrapped error is read with
+                // `get_ref`.
                 if let Some(wrapped) = io.get_ref() {
                     last = wrapped.to_string();
                     cause = Some(wrapped);

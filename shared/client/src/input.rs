@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
-/// Far above a token, a configuration, or the bundle of all public CAs.
+/// The size limit of a file of settings: far above a token, a configuration, or the bundle of all public CAs.
 pub const SETTINGS_BYTES_MAX: u64 = 16 << 20;
 
-/// Refuses a larger file before it reads any of it.
+/// Reads a file of at most `bytes_max` bytes. A larger one is refused before any of it is read.
 pub fn read_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     if file.metadata()?.len() > bytes_max {
@@ -20,7 +20,7 @@ pub fn read_stream(stream: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
     let mut limited = stream.take(bytes_max);
     limited.read_to_end(&mut data)?;
-    // Apart from the data, whose buffer would double for one more byte.
+    // The test for more input reads into a separate byte: the buffer of the data would double its capacity for it.
     let has_more = limited.limit() == 0 && limited.into_inner().read(&mut [0])? > 0;
     if has_more { Err(too_large(bytes_max)) } else { Ok(data) }
 }

@@ -20,7 +20,7 @@ impl Answer {
         self.large_json_by(from_go_json, |body| serde_json::from_reader(BufReader::new(body))).await
     }
 
-    /// The same with the caller's decoders, for a whole body and for a stream.
+    /// Like [`Self::large_json`], with the caller's decoders: `whole` for a small body, `stream` for a large one.
     pub async fn large_json_by<T: Send + 'static>(
         self,
         whole: impl FnOnce(&[u8]) -> serde_json::Result<T>,
@@ -54,7 +54,7 @@ impl Answer {
             }
             let mut length = head.len();
             let (sender, rest) = mpsc::channel(QUEUED_CHUNKS_MAX);
-            // The thread ends with the sender, so also when this future is dropped.
+            // The decoder's thread ends when the sender is dropped, and so also when this future is cancelled.
             tokio::task::spawn_blocking(move || decoder(Chunks { current: head.freeze(), rest }));
             while let Some(chunk) = self.chunk().await? {
                 length += chunk.len();

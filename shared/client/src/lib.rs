@@ -43,11 +43,12 @@ use transport::Transport;
 pub use transport::set_user_agent;
 pub use trust::Recipients;
 
-/// Longer than an agent takes for a write that waits for a leader, or for a join with several addresses.
+/// The default time limit of a request. It is longer than an agent takes for a write that waits for a leader, or for a
+/// join with several addresses.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// The time for a user to answer the questions of `ssh`.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
-/// Requests that are sent until a load balancer leads to the wanted node.
+/// The most times that a request is sent through a load balancer in order to reach a particular node.
 pub const BALANCER_ATTEMPTS_MAX: usize = 32;
 /// Large enough for the export of a large KV tree, and small enough to protect the memory.
 const BODY_BYTES_MAX: usize = 512 << 20;
@@ -80,7 +81,7 @@ impl Client {
         Self::pinned(settings, None)
     }
 
-    /// The same, but with `peer` in place of the addresses that the host name resolves to.
+    /// Like [`Self::new`], but connects to `peer`, if given, instead of resolving the host name.
     pub fn pinned(settings: &Settings, peer: Option<SocketAddr>) -> Result<Self, Error> {
         let withholds_secrets = settings.withholds_secrets();
         if withholds_secrets && address::is_ssh(&settings.address) {
@@ -117,7 +118,7 @@ impl Client {
         })
     }
 
-    /// Whether its requests lack the token of its settings, because the address is not trusted.
+    /// Whether requests are sent without the configured token, because the address is not trusted.
     pub fn withholds_secrets(&self) -> bool {
         self.withholds_secrets
     }
@@ -156,8 +157,8 @@ impl Client {
         Self { address: address::gateway(&self.address).to_owned(), scope: Scope::AnyAgent, ..self.clone() }
     }
 
-    /// A client for many requests at once, which then take turns on a few connections. Their time limits begin with
-    /// their turns.
+    /// A client for many concurrent requests, which share a few connections. The time limit of a request begins only
+    /// when it is sent.
     #[must_use]
     pub fn paced(self) -> Self {
         Self { pacing: Some(Arc::new(Pacing::new())), ..self }
@@ -209,7 +210,7 @@ impl Client {
         self.request(Method::DELETE, "Delete", path)
     }
 
-    /// `path` is not escaped yet: `/v1/kv/a b`.
+    /// Begins a request. `path` is not escaped yet, as in `/v1/kv/a b`.
     fn request(&self, method: Method, verb: &'static str, path: &str) -> Request<'_> {
         Request {
             client: self,
@@ -235,7 +236,7 @@ pub struct Request<'a> {
     parameters: Vec<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
-    /// Sent instead of the body.
+    /// A file whose content is sent instead of `body`.
     file: Option<std::fs::File>,
     limit: Option<Duration>,
 }
@@ -322,7 +323,8 @@ impl<'a> Request<'a> {
             if !is_for_node {
                 return self.send_once().await;
             }
-            // An agent refuses a request for another node before any work, so even a write may be repeated.
+            // Through a balancer, the request is repeated until it reaches the wanted node. That is safe even for a
+            // write: any other agent refuses it before doing any work.
             if client.is_balanced {
                 self.headers.insert(MAX_FORWARDS, HeaderValue::from(0));
             }
@@ -471,7 +473,7 @@ impl Answer {
         decode(self.url.clone(), &self.bytes().await?)
     }
 
-    /// Up to `limit` bytes of the body, and whether these are all.
+    /// Reads up to `limit` bytes of the body. Also returns whether that was the whole body.
     async fn bounded(mut self, limit: usize) -> Result<(Bytes, bool), Error> {
         let mut body = BytesMut::new();
         while let Some(chunk) = self.chunk().await? {
@@ -507,7 +509,7 @@ fn decode<T: DeserializeOwned>(url: String, body: &[u8]) -> Result<T, Error> {
     from_go_json(body).map_err(|error| Error::Decode { url, cause: error.to_string() })
 }
 
-/// Go encodes an empty list or map as null.
+/// Decodes JSON that Go has written, where an empty list or map may be `null`.
 fn from_go_json<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
     match serde_json::from_slice(body) {
         Err(error) if body.trim_ascii() == b"null" => {

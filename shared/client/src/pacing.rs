@@ -1,6 +1,8 @@
-//! Lets concurrent requests take turns, so that they share a few connections. An agent admits 200 from one address.
+//! Limits how many requests are in flight, so that they share a few connections: an agent accepts only 200 from one
+//! address.
 //!
-//! A turn is short, so requests that hang, as they do without a leader, cannot hold up the others.
+//! A request holds its permit only for a short turn, so requests that hang, as they do without a leader, cannot hold up
+//! the others.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -9,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 const TURNS: usize = 6;
-/// Far above the response time of an agent in the same network.
+/// The longest time that a request holds its permit: far above the response time of an agent in the same network.
 const TURN: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]

@@ -48,7 +48,7 @@ impl Scope {
         }
     }
 
-    /// Returns whether the request now names a node.
+    /// Adapts a request to this scope. Returns whether the request now names a node.
     pub(super) fn apply(
         &self,
         method: &Method,
@@ -76,7 +76,8 @@ impl Scope {
     }
 }
 
-/// The result of a request for a node. [`Failure::Refused`] is then the node's refusal, never that of the agent between.
+/// Interprets the result of a request that was relayed to a node. [`Failure::Refused`] then means that the node
+/// refused, never the relaying agent.
 pub(super) fn relayed(result: Result<Answer, Error>) -> Result<Answer, Error> {
     let answer = match result {
         Err(Error::Request { method, url, failure: Failure::Refused { address } }) => {

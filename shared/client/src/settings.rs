@@ -17,19 +17,19 @@ use super::{Error, FileError, Recipients, ssh};
 
 /// The most entries of a directory of CA certificates, with those of its subdirectories.
 const CA_ENTRIES_MAX: usize = 4_096;
-/// Larger files in its subdirectories are no certificates.
+/// In the subdirectories of a CA directory, a file above this size is not taken for a certificate.
 const CA_BYTES_MAX: u64 = 4 << 20;
 
 /// The settings of a [`super::Client`]. Files are read when the client is built. `Debug` shows no secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// In one of the forms of [`address`].
+    /// The agent's address, in one of the forms of [`address`].
     pub address: String,
     /// Uses TLS even when the address has no scheme.
     pub is_tls: bool,
     pub is_verified: bool,
     pub token: Option<String>,
-    /// Its content overrides `token`, unless it is empty.
+    /// A file with the token. Unless it is empty, it overrides `token`.
     pub token_file: Option<PathBuf>,
     /// User and password for a proxy in front of the agent.
     pub basic_auth: Option<(String, String)>,
@@ -112,8 +112,8 @@ impl Settings {
         address::gateway(&self.address).strip_prefix("unix://").filter(|path| !path.is_empty())
     }
 
-    /// The scheme, and the authority with a proxy's path: `http`, `127.0.0.1:8500`. Those for a Unix socket only fill
-    /// the request's header.
+    /// The scheme, and the authority with a proxy's path: `http`, `127.0.0.1:8500`. For a Unix socket, the two serve
+    /// only to fill the request's header.
     pub(super) fn endpoint(&self) -> Result<(&'static str, String), Error> {
         if self.unix_socket().is_some() {
             return Ok(("http", "localhost".to_owned()));
@@ -219,7 +219,7 @@ pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
         };
         let path = entry.path();
         if entry.file_type()?.is_dir() {
-            // One that this user may not read, such as `private`, is not meant.
+            // A subdirectory that this user may not read, such as `private`, is skipped.
             open.extend(std::fs::read_dir(&path).ok());
         } else if path.is_file() && (open.len() == 1 || has_certificate(&path)) {
             files.push(path);

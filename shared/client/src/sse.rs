@@ -16,7 +16,7 @@ pub enum Item {
 pub struct Frame {
     /// The `id` of this frame, if it has one.
     pub id: Option<String>,
-    /// Empty when missing.
+    /// The frame's `event` field; empty if it has none.
     pub event: String,
     /// The lines of `data`, joined by line feeds.
     pub data: String,
@@ -72,7 +72,8 @@ impl Parser {
             } else {
                 self.is_oversize = true;
                 if self.line.is_empty() {
-                    // One byte marks the line as not empty.
+                    // Of an oversize line, one byte is kept, so that the line is not taken for the empty one that ends
+                    // a frame.
                     self.line.push(byte);
                 }
             }

@@ -17,19 +17,22 @@ use tokio::time::{Instant, sleep};
 
 use super::{Error, Failure};
 
-/// Far above the servers of a datacenter, and the nodes that an operator changes in a session.
+/// The most tunnels of one process: far above the servers of a datacenter, plus the nodes that an operator changes in a
+/// session.
 const TUNNELS_MAX: usize = 256;
 const POLL_PERIOD: Duration = Duration::from_millis(10);
-/// The error of an `ssh` stands this long before the next one starts: hosts ban clients with many failed logins.
+/// After `ssh` has failed, requests get its error for this long before it is started again, because hosts ban clients
+/// with many failed logins.
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
 /// `ssh` logs a line for each connection that fails. A longer log is emptied.
 const LOG_BYTES_MAX: u64 = 64 << 10;
-/// Reads the process ID of each `ssh`. Its input ends when this process does, even by SIGKILL.
+/// A shell script that cleans up after this process: it kills the latest `ssh`, whose process ID it reads from its
+/// input, and removes the directory. Its input ends when this process does, even by SIGKILL.
 #[cfg(unix)]
 const WATCHDOG: &str = r#"pid=; while read -r line; do pid=$line; done; [ -z "$pid" ] || kill "$pid"; rm -r "$1""#;
 /// The end of the last line after a failed `ProxyJump` or `ProxyCommand`.
 const JUMP_FAILED: &str = "UNKNOWN port 65535";
-/// These lines only follow from an earlier one.
+/// Lines in the log of `ssh` that are only the consequence of an earlier line, which has the cause.
 const CONSEQUENCES: [&str; 3] = [JUMP_FAILED, "kex_exchange_identification", "stdio forwarding failed"];
 
 static TUNNELS: Mutex<BTreeMap<Destination, Arc<Tunnel>>> = Mutex::new(BTreeMap::new());
@@ -69,7 +72,8 @@ impl Destination {
     }
 }
 
-/// Hosts come from gossip, and a `ProxyCommand` hands them to a shell.
+/// Whether a host or user name has only harmless characters. Host names come from gossip, and a `ProxyCommand` passes
+/// them to a shell.
 fn is_plain(name: &str, punctuation: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
     !name.is_empty() && !name.starts_with('-') && name.chars().all(is_allowed)
@@ -105,7 +109,7 @@ impl Processes {
 }
 
 impl Tunnel {
-    /// Does not start `ssh` yet.
+    /// Returns the tunnel to a destination, and creates it if necessary. `ssh` is not started yet.
     pub(super) fn to(destination: Destination) -> Result<Arc<Self>, Error> {
         let mut tunnels = TUNNELS.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(tunnel) = tunnels.get(&destination) {
@@ -127,7 +131,8 @@ impl Tunnel {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", WATCHDOG, "sh"]).arg(directory.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        // The signals of the terminal must not end it first.
+        // The watchdog gets its own process group, so that a signal from the terminal does not end it before it has
+        // cleaned up.
         let watchdog = command.process_group(0).spawn()?;
         let processes = Mutex::new(Processes { watchdog, ssh: None, started: None });
         Ok(Self { destination, directory: directory.keep(), processes })
@@ -186,7 +191,7 @@ impl Tunnel {
         if processes.started.is_some_and(|at| at.elapsed() < RESTART_PAUSE) {
             return Ok(());
         }
-        // The socket of the last session would pass for a login.
+        // The socket of the previous `ssh` is removed, since its presence would be taken for a successful login.
         let _ = fs::remove_file(self.socket());
         let log = shared_files::create(&self.log(), Access::Owner, IfExists::Append)?;
         log.set_len(0)?;
@@ -216,7 +221,8 @@ impl Tunnel {
         Ok(command)
     }
 
-    /// The `ssh` of a jump does not inherit `BatchMode`, and a `ProxyCommand` may be any program that opens the terminal.
+    /// Keeps `ssh` and its children from prompting at the terminal. `BatchMode` is not enough: the `ssh` of a jump host
+    /// does not inherit it, and a `ProxyCommand` may be any program.
     #[cfg(unix)]
     fn detach(&self, command: &mut Command) -> io::Result<()> {
         use std::os::unix::process::CommandExt;

@@ -21,7 +21,8 @@ use super::ssh::{Prompts, Tunnel};
 use super::{Error, Failure, FileError, Settings};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Together, the time that `ssh` gets to listen on a busy machine.
+/// The most attempts to connect to the tunnel. With the pause between attempts, this is the time that `ssh` gets to
+/// listen on a busy machine.
 const LISTEN_ATTEMPTS_MAX: usize = 20;
 const LISTEN_PERIOD: Duration = Duration::from_millis(50);
 
@@ -34,7 +35,7 @@ pub fn set_user_agent(name: &'static str) {
 
 #[derive(Debug)]
 pub(super) struct Transport {
-    /// Built by the first request, and by the first one after [`Self::reconnect`].
+    /// The connection pool. The first request builds it, and so does the first one after [`Self::reconnect`].
     pool: Mutex<Option<reqwest::Client>>,
     headers: HeaderMap,
     tls: rustls::ClientConfig,
@@ -62,7 +63,8 @@ impl Transport {
         let certificate = Arc::new(ClientCertificate { key: client_key(settings, is_tls)?, ..Default::default() });
         let mut tls = Arc::new(trust).into_config().with_client_cert_resolver(certificate.clone());
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // A URL with an IP address would lead there. The verifier checks that kind of name.
+        // A server name that is an IP address cannot go into the URL, which would connect to that address. The verifier
+        // checks such a name instead.
         let name = settings.server_name().filter(|name| is_tls && name.parse::<IpAddr>().is_err());
         let name = name.map(shared_x509::server_name);
         let alias = match peer {
@@ -122,7 +124,8 @@ impl Transport {
         for _ in 0..LISTEN_ATTEMPTS_MAX {
             let copy = local_end.as_ref().and_then(|_| request.try_clone());
             match self.send_once(request, limit).await {
-                // This says nothing about the agent: `ssh` creates its socket before it listens, and leaves it behind.
+                // A refusal at the local end of the tunnel says nothing about the agent: `ssh` creates its socket
+                // before it listens, and leaves it behind when it ends.
                 Err(Failure::Refused { address }) if Some(&address) == local_end.as_ref() => {}
                 result => return result,
             }
@@ -175,7 +178,7 @@ impl Transport {
     }
 }
 
-/// The client's certificate, if it has one, and what became of it.
+/// The client's certificate, if it has one, and what happened when a server asked for it.
 #[derive(Debug, Default)]
 struct ClientCertificate {
     key: Option<Arc<CertifiedKey>>,
@@ -184,8 +187,9 @@ struct ClientCertificate {
 }
 
 impl ClientCertificate {
-    /// With TLS 1.3 a server refuses a client after the client's handshake is complete. Its alert is often lost in the
-    /// reset of the connection, which leaves "broken pipe".
+    /// Replaces a vague failure by one that names the client certificate as the cause. With TLS 1.3 a server refuses a
+    /// client only after the client's handshake is complete, and its alert is often lost in the reset of the
+    /// connection, which leaves "broken pipe".
     fn explain(&self, failure: Failure) -> Failure {
         let is_suspect = self.was_requested.load(Ordering::Relaxed) && !self.was_accepted.load(Ordering::Relaxed);
         let is_broken = matches!(failure, Failure::Closed | Failure::Broken(_) | Failure::Unreachable { .. });

@@ -9,7 +9,8 @@ use shared_api::address;
 
 use super::Settings;
 
-/// The trusted addresses, without node and datacenter. The default trusts the address that it is written beside.
+/// The trusted addresses, without node and datacenter. The default value trusts only the address of the [`Settings`]
+/// that hold it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recipients(Option<BTreeMap<String, Trust>>);
 
@@ -29,7 +30,7 @@ impl Settings {
         addresses.into_iter().map(|address| settings.at(address)).collect()
     }
 
-    /// The same settings for another address. It gets the secrets only if it is trusted already.
+    /// A copy of the settings for another address, which gets the secrets only if it is trusted already.
     #[must_use]
     pub fn at(&self, address: impl Into<String>) -> Self {
         let mut settings = self.clone();
@@ -38,7 +39,7 @@ impl Settings {
         settings
     }
 
-    /// The same for an address that the operator has accepted.
+    /// A copy of the settings for an address that the operator has accepted, and that therefore gets the secrets.
     #[must_use]
     pub fn accepted_at(&self, address: &str) -> Self {
         let mut settings = self.at(address);
@@ -46,17 +47,18 @@ impl Settings {
         settings
     }
 
-    /// Trusts an address that the operator has accepted: by a flag, or by a key while it was in sight.
+    /// Trusts an address that the operator has accepted, by a flag or by pressing a key while the address was shown.
     pub fn accept(&mut self, address: &str) {
         self.trusted().entry(address::gateway(address).to_owned()).or_insert(Trust::Operator);
     }
 
-    /// Trusts an address as far as TLS proves this name there.
+    /// Trusts an address only on connections whose TLS certificate has this name.
     pub fn demand_proof(&mut self, address: &str, name: &str) {
         self.trusted().entry(address::gateway(address).to_owned()).or_insert(Trust::Proof(name.to_owned()));
     }
 
-    /// Whether a handshake proves a name. The CAs of the host sign for anybody, so the operator must have named one.
+    /// Whether a TLS handshake can prove a server's name. That needs a CA which the operator has named, since the
+    /// host's public CAs sign for anybody.
     pub fn can_prove(&self) -> bool {
         let is_tcp = !address::is_ssh(&self.address) && self.unix_socket().is_none();
         let is_tls = self.is_tls || self.address.starts_with("https://");
@@ -83,13 +85,14 @@ impl Settings {
     pub fn as_sent(&self) -> Self {
         match self.trust() {
             Some(Trust::Operator) => self.clone(),
-            // The password is that of a proxy.
+            // A proven server gets the token but not the password, which is meant for a proxy.
             Some(Trust::Proof(_)) => Self { basic_auth: None, ..self.clone() },
             None => self.anonymous(),
         }
     }
 
-    /// For requests that need no token, and that an unknown token would fail.
+    /// A copy of the settings without token and password, for requests that need no token and that an unknown token
+    /// would fail.
     #[must_use]
     pub fn anonymous(&self) -> Self {
         Self { token: None, token_file: None, basic_auth: None, ..self.clone() }
@@ -111,7 +114,8 @@ impl Settings {
         }
     }
 
-    /// The list of trusted addresses. From now on it is independent of the own address.
+    /// The list of trusted addresses. The first call puts the current address into it, so that a later change of
+    /// `address` does not change who is trusted.
     fn trusted(&mut self) -> &mut BTreeMap<String, Trust> {
         self.recipients.0.get_or_insert_with(|| [(address::gateway(&self.address).to_owned(), Trust::Operator)].into())
     }

@@ -17,22 +17,23 @@ const ROWS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Concern {
-    /// The worst of its own and those of its parts.
+    /// The worst mark among this row and its parts.
     pub mark: Mark,
     /// Category in one word: `failed`, `suspect`, `check`, `name`, `raft`.
     pub what: String,
     pub subject: String,
-    /// The number of earlier rows with the same category, subject and member. The four identify a row.
+    /// The number of earlier rows with the same category, subject and member. Those three and this number identify a
+    /// row.
     pub ordinal: usize,
     pub text: String,
-    /// Empty for a problem of the front end itself.
+    /// The suggested fix. Empty for a problem of the front end itself.
     pub fix: String,
     pub since: Option<WallTime>,
     /// The affected LAN member, if any.
     pub member: Option<String>,
-    /// Node and ID, if it is about one check.
+    /// The node and the ID of the check, if the row is about a single check.
     pub check: Option<(String, String)>,
-    /// The problems that it explains, worst first.
+    /// The problems that this one explains, worst first.
     pub parts: Vec<Self>,
 }
 
@@ -61,11 +62,11 @@ impl Concern {
     fn of(finding: Finding) -> Option<Self> {
         let Finding { row, subject, evidence, fix, since, member, check, effects, .. } = finding;
         let (mark, what) = row?;
-        // The word has a column of its own.
+        // The category has a column of its own, so it is removed from the start of the text.
         let rest = evidence.strip_prefix(what).filter(|rest| rest.starts_with([',', ' ']));
         let text = rest.map_or(evidence.as_str(), |rest| rest.trim_start_matches([',', ' '])).to_owned();
         let mut parts: Vec<Self> = effects.into_iter().filter_map(Self::of).collect();
-        // A service that is down would repeat its failing check.
+        // A part that says a service is down is dropped if another part shows that service's failing check.
         let checked: HashSet<String> =
             parts.iter().filter(|it| it.check.is_some()).map(|it| it.subject.clone()).collect();
         parts.retain(|part| part.check.is_some() || !checked.contains(&part.subject));
@@ -91,7 +92,7 @@ pub fn concerns(facts: &Facts<'_>, own: Vec<Concern>) -> Vec<Concern> {
     rows
 }
 
-/// Whether Raft needs no look, so that the list comes before the servers.
+/// Whether Raft is healthy enough that the list of problems is shown before the servers.
 pub fn is_calm(verdict: Verdict, raft: &ObservedRaft, servers: &[ServerRow]) -> bool {
     let is_fine = |row: &ServerRow| matches!(server_mark(row), Mark::Leader | Mark::Good | Mark::Quiet);
     // A token that may not read the votes leaves the verdict unclear.
@@ -99,7 +100,7 @@ pub fn is_calm(verdict: Verdict, raft: &ObservedRaft, servers: &[ServerRow]) -> 
     has_quorum && servers.iter().all(is_fine)
 }
 
-/// Why the list may lack troubles that agents have. `None` if every live agent has reported.
+/// Why the list may be incomplete. `None` if every live agent has reported its conditions.
 pub fn blind_spot(conditions: Option<&Conditions>) -> Option<String> {
     let Some(conditions) = conditions else { return Some(t!("the agents' own reports are unavailable").to_owned()) };
     let unheard = conditions.pending + conditions.unsupported;

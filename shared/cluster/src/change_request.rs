@@ -1,6 +1,6 @@
 //! Requests that change the cluster: as HTTP request and as shell command.
 //!
-//! Plain data. A dialog makes it, and each front end sends it in its own way.
+//! A request is plain data: a dialog makes it, and each front end sends it in its own way.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use shared_i18n::t;
 
 use crate::shell::Shell;
 
-/// Addresses of one join. Their requests run at the same time.
+/// The most addresses in one join. Their requests run concurrently.
 pub const JOIN_ADDRESSES_MAX: usize = 12;
 
 /// One call of Consul's API that changes the cluster.
@@ -45,7 +45,7 @@ pub enum ChangeRequest {
     /// Writes a key if its index is still `index`, or creates it if that is 0.
     WriteKey {
         key: String,
-        /// Left out of recordings.
+        /// The new value. Recordings leave it out.
         #[serde(skip)]
         value: String,
         flags: u64,
@@ -186,7 +186,7 @@ impl ChangeRequest {
     }
 }
 
-/// Why a text is no list of addresses to join.
+/// Why a text is not a valid list of addresses to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinError {
     /// This word is no address, such as a pasted URL.
@@ -231,7 +231,8 @@ pub fn quoted(text: &str) -> String {
     }
 }
 
-/// A key or prefix as the last argument of a `kv` command, where `/` stands for all keys and one leading slash is dropped.
+/// Quotes a key or prefix as the last argument of a `kv` command. That command reads `/` as all keys, and drops one
+/// leading slash.
 pub fn key_argument(name: &str) -> String {
     match name.chars().next() {
         None | Some('/') => quoted(&format!("/{name}")),
@@ -239,7 +240,7 @@ pub fn key_argument(name: &str) -> String {
     }
 }
 
-/// An argument after the flags of a command, which must not be taken for one.
+/// Quotes an argument that follows the flags of a command, with `--` in front if it would be taken for a flag.
 pub fn last_argument(text: &str) -> String {
     if text.starts_with('-') { format!("-- {}", quoted(text)) } else { quoted(text) }
 }

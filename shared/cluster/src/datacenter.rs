@@ -10,18 +10,18 @@ use crate::mark::Mark;
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Datacenter {
     pub name: String,
-    /// The Raft address of its leader; empty without one.
+    /// The Raft address of the datacenter's leader; empty without one.
     pub leader: String,
-    /// Why it did not answer; empty if it did.
+    /// Why the datacenter did not answer; empty if it did.
     pub error: String,
-    /// The error of a request from its servers to the datacenter of the agent; empty after a success.
-    /// Only the doctor asks them.
+    /// The error of a request in the reverse direction, from this datacenter's servers to the datacenter of the agent
+    /// in use; empty after a success. Only the doctor tries that direction.
     #[serde(skip)]
     pub reverse_error: Option<String>,
     pub round_trip_us: Option<u64>,
-    /// How many more of its servers may fail.
+    /// How many more of the datacenter's servers may fail.
     pub failure_tolerance: Option<u64>,
-    /// Its living servers in the WAN pool. Only servers know them.
+    /// The number of the datacenter's live servers in the WAN pool. Only a server can tell it.
     pub servers_alive: Option<usize>,
     pub acls: Option<Acls>,
     /// The numbers of passing and of all instances of the service that was asked for.
@@ -32,7 +32,8 @@ pub struct Datacenter {
 #[serde(rename_all = "snake_case")]
 pub enum Acls {
     Primary,
-    /// `lag` counts entries of the primary's log; it takes acl:read there.
+    /// The datacenter copies the primary's ACLs. `lag` counts entries of the primary's log, and is known only with
+    /// `acl:read` there.
     Replicated {
         primary: String,
         lag: Option<u64>,
@@ -44,7 +45,7 @@ pub enum Acls {
 }
 
 impl Acls {
-    /// `primary` is empty in the primary itself.
+    /// The state of the ACL replication. `primary` is empty in the primary datacenter itself.
     pub fn new(is_stalled: bool, primary: String, cause: String, lag: Option<u64>) -> Self {
         if primary.is_empty() {
             Self::Primary
@@ -64,7 +65,7 @@ impl Datacenter {
         self.reverse_error.as_ref().is_some_and(|reverse| reverse.is_empty() != self.error.is_empty())
     }
 
-    /// All that is known of it, in one line.
+    /// All that is known about the datacenter, in one line.
     pub fn summary(&self) -> (Mark, String) {
         let (mut mark, verdict) = if !self.error.is_empty() {
             (Mark::Warning, self.error.clone())

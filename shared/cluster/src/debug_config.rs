@@ -33,9 +33,9 @@ pub struct DebugConfig {
     pub leaves_on_terminate: bool,
     pub election_timeout: Option<Duration>,
     pub leader_lease: Option<Duration>,
-    /// It has a gossip key or not, and would take or send messages without it.
+    /// The agent would accept or send unencrypted gossip, even if it has a gossip key.
     pub allows_plain_gossip: bool,
-    /// Its HTTP API takes script checks.
+    /// The agent accepts script checks that are registered over HTTP.
     pub has_remote_script_checks: bool,
     pub has_connect: bool,
     pub acls: Acls,
@@ -49,7 +49,8 @@ pub struct Acls {
     pub is_enabled: Option<bool>,
     pub denies_by_default: bool,
     pub has_key_list_policy: bool,
-    /// Consul: since 1.17 DNS may have a token of its own, which reads "hidden" whether it is set or not.
+    /// The agent supports a token of its own for DNS, as Consul does since 1.17. The setting reads "hidden" whether
+    /// it is set or not.
     pub knows_dns_token: bool,
     /// The longest time for which a token, a policy or a role is cached.
     pub cache_time: Duration,
@@ -69,22 +70,22 @@ pub struct Http {
 pub struct Dns {
     /// The TCP listeners.
     pub addresses: Vec<SocketAddr>,
-    /// Without dots at its ends, as is the alternative one.
+    /// The DNS domain without dots at its ends. The alternative domain has the same form.
     pub domain: Option<String>,
     pub alt_domain: Option<String>,
     pub only_passing: bool,
     pub has_recursors: bool,
-    /// 0 is no limit.
+    /// The most records in a DNS answer; 0 means no limit.
     pub record_limit: usize,
     pub udp_answer_limit: usize,
 }
 
-/// The files are those for RPC between agents.
+/// An agent's TLS settings. The files are those for RPC between agents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
     pub verifies_outgoing: bool,
     pub verifies_incoming_rpc: bool,
-    /// It gets its certificate by `auto_encrypt`.
+    /// The agent gets its certificate by `auto_encrypt`.
     pub is_automatic: bool,
     pub has_https_certificate: bool,
     pub certificate_file: Option<String>,
@@ -92,12 +93,12 @@ pub struct Tls {
 }
 
 impl DebugConfig {
-    /// Takes the whole body of `/v1/agent/self`.
+    /// Reads the settings from the whole body of `/v1/agent/self`.
     pub fn of(agent_self: &Value) -> Self {
         let config = &agent_self["DebugConfig"];
         let ip = |name: &str| config[name].as_str()?.parse().ok();
         let entries = |name: &str| texts(&config[name]).map(str::to_owned).collect();
-        // Consul 1.12 has moved these.
+        // Consul 1.12 moved these settings into `StaticRuntimeConfig`, so both places are read.
         let skips = |name: &&str| config[*name] == false || config["StaticRuntimeConfig"][*name] == false;
         Self {
             is_known: config.is_object(),
@@ -126,7 +127,7 @@ impl DebugConfig {
 }
 
 impl Acls {
-    /// Consul 1.11 has moved some into a block.
+    /// Reads the ACL settings. Consul 1.11 moved some of them into `ACLResolverSettings`.
     fn of(config: &Value) -> Self {
         let setting = |name: &str| config.get(name).unwrap_or(&config["ACLResolverSettings"][name]);
         let times = ["ACLTokenTTL", "ACLPolicyTTL", "ACLRoleTTL"].into_iter().filter_map(|it| duration(setting(it)));
@@ -179,7 +180,7 @@ impl Dns {
 }
 
 impl Tls {
-    /// Consul 1.12 has moved these into a block for each protocol.
+    /// Reads the TLS settings. Consul 1.12 moved them into a block for each protocol.
     fn of(config: &Value) -> Self {
         let file =
             |protocol: &str, name: &str| filled(config["TLS"][protocol][name].as_str().or(config[name].as_str()));

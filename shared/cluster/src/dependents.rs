@@ -32,14 +32,15 @@ pub struct AclRecords {
     pub binding_rules: Vec<BindingRule>,
 }
 
-/// The lists have labels for an operator.
+/// Everything that depends on some ACL objects. The lists hold labels to show to an operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependents {
-    /// A changed token is among them.
+    /// The affected tokens. A token that is itself being changed is among them.
     pub tokens: Vec<String>,
     pub roles: Vec<String>,
     pub binding_rules: Vec<String>,
-    /// Agents do not reveal their tokens, so these are the node identities of the tokens.
+    /// The agents that probably use the tokens. Agents do not reveal their tokens, so these are the tokens' node
+    /// identities.
     pub agents: Vec<String>,
     /// The service identities of the tokens.
     pub services: Vec<String>,

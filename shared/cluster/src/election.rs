@@ -16,7 +16,7 @@ use shared_time::WallTime;
 pub const TRANSFER: &str = "leadership transfer";
 
 const ELECTIONS_MAX: usize = 100;
-/// Rows of pre-votes among them, so that a server with a bad link does not displace the elections.
+/// The most rows of pre-votes in the log, so that a server with a bad link does not displace the real elections.
 const PRE_VOTES_MAX: usize = 20;
 const STEPS_MAX: usize = 64;
 /// A round of pre-votes, with the reports of all servers about it, takes at most this long.
@@ -60,7 +60,7 @@ pub struct Vote<'a> {
     pub term: u64,
     pub candidate: &'a str,
     pub voter: &'a str,
-    /// `None` for a request without an answer so far.
+    /// The voter's answer. `None` while the request has none.
     pub answer: Option<VoteAnswer>,
     pub tally: Option<(u32, Option<u32>)>,
     pub pre_vote: bool,
@@ -104,9 +104,9 @@ pub struct Election {
     pub at: WallTime,
     /// Time of the latest step, also of a repeated one.
     pub until: WallTime,
-    /// Empty if unknown.
+    /// Why the candidate stood for election; empty if unknown.
     pub cause: String,
-    /// For pre-votes, the latest answers.
+    /// The answer of each voter. For a series of pre-votes, the latest one.
     pub votes: BTreeMap<String, VoteAnswer>,
     pub tally: Option<u32>,
     pub need: Option<u32>,
@@ -125,7 +125,8 @@ impl Election {
         self.outcome == Outcome::PreVote
     }
 
-    /// The leader handed over, by the cause that our servers report or the console derives from a log.
+    /// Whether the election is a leadership transfer, judged by the cause that Quorate's servers report or the console
+    /// derives from a log.
     pub fn is_transfer(&self) -> bool {
         self.cause.ends_with("handed its leadership over") || self.cause == TRANSFER
     }
@@ -164,7 +165,7 @@ impl Election {
 /// The newest elections.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ElectionLog {
-    /// Oldest first.
+    /// The elections, oldest first.
     rows: VecDeque<Election>,
 }
 
@@ -177,7 +178,7 @@ impl ElectionLog {
         self.rows.is_empty()
     }
 
-    /// Newest first, as displayed.
+    /// The elections, newest first, as they are displayed.
     pub fn newest(&self) -> impl DoubleEndedIterator<Item = &Election> + ExactSizeIterator {
         self.rows.iter().rev()
     }
@@ -385,7 +386,7 @@ mod tests {
         }
         assert_eq!(elections.find(3, "one"), None);
         elections.start(seconds(500), (3, "one"), "second", 2, false);
-        // It arrives after the election began.
+        // This pre-vote arrives after the election began.
         elections.vote(seconds(500), &answer("three", VoteAnswer::Granted, true));
         let rows: Vec<_> = elections.newest().map(|it| (it.at, &*it.cause, it.outcome, it.votes.clone())).collect();
         let refused = BTreeMap::from([("two".to_owned(), VoteAnswer::Refused)]);

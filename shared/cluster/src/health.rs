@@ -5,7 +5,7 @@ use shared_api::conditions::FLAPS_MIN;
 
 use crate::mark::Mark;
 
-/// Ordered from worst to best.
+/// The status of a check. The variants are ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Health {
     Critical,

@@ -54,7 +54,7 @@ impl Impact {
 pub fn impacts(servers: &[ServerRow]) -> Vec<Impact> {
     let quorum = Quorum::of(servers);
     let need = quorum.need();
-    // Without a leader, nothing shows that the running servers reach each other.
+    // Without a leader, the result of a crash is unknown: nothing shows that the running servers reach each other.
     let has_leader = servers.iter().any(|server| server.role == ServerRole::Leader);
     let mut rows = Vec::new();
     for server in servers.iter().filter(|server| server.in_raft) {

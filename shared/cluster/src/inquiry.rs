@@ -20,7 +20,7 @@ impl Question {
         Self::ALL.into_iter().find(|question| question.name() == name)
     }
 
-    /// The name of the command and of the verb.
+    /// The name under which the question is asked, both as a command in the console and as a verb.
     pub const fn name(self) -> &'static str {
         match self {
             Self::WhoMay => "who-may",
@@ -60,7 +60,7 @@ impl Question {
     }
 }
 
-/// An answer can have parts of values, so it must not be recorded.
+/// The answer to a question. It can contain parts of values, so it must not be recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     /// The first line is the verdict. It has [`Mark::Good`] if something was found, or if nothing differs.
@@ -83,7 +83,7 @@ pub struct AnswerRow {
 pub enum Subject {
     #[default]
     None,
-    /// Has the accessor.
+    /// A token, by its accessor.
     Token(String),
     Key(String),
     Node(String),

@@ -61,7 +61,8 @@ fn newest_claim(raft: &ObservedRaft) -> Option<LeaderInfo> {
 }
 
 fn is_acknowledged(raft: &ObservedRaft, voters: &[Peer], claim: &LeaderInfo) -> bool {
-    // A report from an earlier term is late, or that of a server whose vote was not needed.
+    // A report from an earlier term does not contradict the leader: it is late, or comes from a server whose vote was
+    // not needed.
     let denies = |peer: &&Peer| {
         raft.report_of(peer).is_some_and(|report| {
             let is_earlier = report.term.zip(claim.term).is_some_and(|(own, claimed)| own < claimed);

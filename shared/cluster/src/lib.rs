@@ -7,6 +7,9 @@
 //! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the servers.
 //! [`service_impact`] and [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions.
 //! [`wording`] has the words. All of them are pure: time and data are arguments.
+//!
+//! The console and the agent's web UI share this package, so that both reach the same verdict and say it in the same
+//! words.
 
 pub mod attention;
 pub mod change_request;

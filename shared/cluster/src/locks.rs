@@ -7,7 +7,7 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-/// Keys remembered. The one whose last change is the oldest is forgotten first.
+/// The most keys that are remembered. The one whose last change is the oldest is forgotten first.
 const KEYS_MAX: usize = 2_000;
 
 /// The last change of each lock, as far as events report it.
@@ -47,7 +47,7 @@ impl LockLog {
     pub fn record(&mut self, at: WallTime, node: &str, body: &Body) {
         match body {
             Body::Lock(event) => self.lock(at, node, event),
-            // It follows the events of its locks.
+            // The end of a session is reported after the events of the locks that it lost, and gives them their cause.
             Body::Session(SessionEvent::Ended { session, cause: end, check }) => {
                 for key in std::mem::take(&mut self.unexplained) {
                     if let Some(change) = self.changes.get_mut(&key)
@@ -116,7 +116,7 @@ impl LockChange {
     }
 }
 
-/// `job on web-1`. A session without a name is called by its ID.
+/// Names the holder of a lock, as in `job on web-1`. A session without a name is called by its ID.
 pub fn holder(session_id: &str, name: &str, node: &str) -> String {
     t!("{name} on {node}", name = if name.is_empty() { session_id } else { name }, node)
 }

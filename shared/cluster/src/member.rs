@@ -2,7 +2,7 @@
 
 use shared_events::{MemberState, MemberStatus};
 
-/// Whether the pool counts on a member with this status.
+/// Whether a member with this status counts as running: alive or suspect.
 pub fn is_up(status: MemberStatus) -> bool {
     matches!(status, MemberStatus::Alive | MemberStatus::Suspect)
 }

@@ -78,7 +78,7 @@ pub enum Task {
 }
 
 impl OperationKind {
-    /// Whether it removes nothing, so that a press on its button is consent enough.
+    /// Whether the operation removes nothing, so that pressing its button is confirmation enough.
     pub fn is_harmless(self) -> bool {
         matches!(
             self,
@@ -124,7 +124,7 @@ pub const LOSE_QUORUM: &str = "lose quorum";
 pub struct Target<'a> {
     pub name: &'a str,
     pub is_server: bool,
-    /// `None` if the member is not in the Raft configuration.
+    /// The effect of the removal on the quorum. `None` if the member is not in the Raft configuration.
     pub impact: Option<&'a QuorumImpact>,
     pub has_leader: bool,
 }

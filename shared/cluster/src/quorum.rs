@@ -53,7 +53,8 @@ impl Quorum {
         self.healthy().saturating_sub(self.need())
     }
 
-    /// The next failure of a voter ends the quorum. A single voter was never meant to survive one.
+    /// Whether the next failure of a voter ends the quorum. False for a single voter, which was never meant to survive
+    /// one.
     pub fn is_at_risk(self) -> bool {
         self.voters > 1 && self.spare() == 0
     }
@@ -64,7 +65,7 @@ impl Quorum {
 pub struct LostVoters {
     /// The server that was removed last.
     pub node: String,
-    /// Number of voters before.
+    /// The number of voters before the removals.
     pub before: usize,
     pub since: WallTime,
 }
@@ -99,7 +100,7 @@ pub enum Verdict {
     Unclear(Quorum),
     NoQuorum {
         quorum: Quorum,
-        /// When the voter that was needed failed, if observed.
+        /// When the voter failed whose loss ended the quorum, if that was observed.
         since: Option<WallTime>,
     },
     NoLeader {

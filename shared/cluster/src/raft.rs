@@ -15,11 +15,12 @@ use super::member::{is_server, is_up};
 
 /// Consul: the default with `raft_multiplier = 5`, used while the agent's own setting is unknown.
 const ELECTION_TIMEOUT_MS: u64 = 5_000;
-/// Our agents use shorter timeouts, but on a busy machine such a silence is no failure.
+/// The shortest silence that counts as a lost contact. Quorate's agents use shorter timeouts, but on a busy machine
+/// such a silence is no failure.
 const ELECTION_TIMEOUT_MS_MIN: u64 = 1_000;
 /// A leader sends a message at least this often, so a server without contact for longer has lost it.
 pub const SILENCE_MS: u64 = 500;
-/// A relay that works is never silent for longer while a server is in trouble.
+/// While a server is unreachable, a working relay of the servers' events is never silent for longer than this.
 const RELAY_QUIET_US: u64 = 1_500_000;
 /// Values of two servers are comparable if they are at most this far apart in time.
 const COMPARABLE_US: u64 = 3_000_000;
@@ -28,11 +29,11 @@ const COMPARABLE_US: u64 = 3_000_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     pub id: String,
-    /// Empty while only the address is known.
+    /// The server's node name; empty while only its address is known.
     pub node: String,
-    /// `host:port`
+    /// The server's Raft address, as `host:port`.
     pub address: String,
-    /// `None` if the token may not read the configuration.
+    /// Whether the server has a vote. `None` if the token may not read the configuration.
     pub voter: Option<bool>,
 }
 
@@ -54,11 +55,11 @@ pub enum Leader {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LeaderInfo {
-    /// `None` while only the address is known.
+    /// The leader's Raft ID. `None` while only its address is known.
     pub id: Option<String>,
     pub node: Option<String>,
     pub address: Option<String>,
-    /// Start of its term, if known.
+    /// The start of the leader's term, if known.
     pub since: Option<WallTime>,
     /// Whether a quorum acknowledges the leader; `None` if the agent does not report it.
     pub confirmed: Option<bool>,
@@ -81,7 +82,7 @@ impl LeaderInfo {
         pairs.into_iter().find_map(|(own, other)| Some(own.as_ref()? == other.as_ref()?)).unwrap_or(false)
     }
 
-    /// The same server, and no term is known to differ.
+    /// Whether both name the same server, and their terms are not known to differ.
     pub fn is_same_term(&self, other: &Self) -> bool {
         self.is_same_server(other) && self.term.zip(other.term).is_none_or(|(own, other)| own == other)
     }
@@ -95,7 +96,7 @@ impl LeaderInfo {
         self.node.as_deref().or(self.address.as_deref()).or(self.id.as_deref())
     }
 
-    /// Dates the term from its election, which is the same for every agent.
+    /// Moves `since` back to the election that began the term, so that every agent shows the same start.
     #[must_use]
     pub fn since_election(self, elections: &ElectionLog) -> Self {
         let won = elections.newest().find(|it| it.outcome == Outcome::Won && Some(it.term) == self.term);
@@ -124,21 +125,22 @@ pub struct Report {
     pub is_active: bool,
     pub role: Option<Role>,
     pub term: Option<u64>,
-    /// The leader that it follows, or itself.
+    /// The leader that the agent follows, which may be the agent itself.
     pub leader: Option<LeaderInfo>,
-    /// Time since its last contact with that leader. HashiCorp's servers only: ours report the loss of the leader.
+    /// The time since the agent's last contact with its leader. Only Consul's servers have it: Quorate's report the
+    /// loss of the leader instead.
     pub contact_ms: Option<u64>,
-    /// Its own Raft configuration; empty if it has none, or if that is unknown.
+    /// The agent's own Raft configuration; empty if it has none, or if that is unknown.
     pub peers: Vec<Peer>,
     #[serde(default)]
     pub differences: Vec<StateDifference>,
-    /// Other servers refuse its vote requests because it is not in their configuration.
+    /// Other servers refuse this server's vote requests because it is not in their configuration.
     pub is_excluded: bool,
     #[serde(default)]
     pub is_disk_slow: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub widened_timing: Option<Box<WidenedTiming>>,
-    /// When it last named another leader, or none.
+    /// When the agent last changed the leader that it names.
     pub changed_at: WallTime,
     /// The last time at which the statement is known to have held.
     pub at: WallTime,
@@ -164,9 +166,9 @@ impl Report {
         self.differences.clone_from(&state.differences);
     }
 
-    /// For one of Quorate's clients, which hears of no change while it is cut off from the server that it follows:
-    /// whether gossip has failed its leader, or suspects any server while no event has arrived for `quiet_us`. A leader
-    /// reports a silent follower every second.
+    /// Whether the report of a Quorate client may be outdated. Such a client hears of no change while it is cut off
+    /// from the server that relays events to it. Its report is doubtful if gossip has failed its leader, or suspects
+    /// any server while no event has arrived for `quiet_us`: a leader reports a silent follower every second.
     pub fn is_relay_doubtful<'a>(&self, mut members: impl Iterator<Item = &'a MemberState>, quiet_us: u64) -> bool {
         let Some(id) = self.leader.as_ref().and_then(|leader| leader.id.as_ref()) else { return false };
         let is_doubtful = |member: &MemberState| match member.status {
@@ -203,7 +205,7 @@ pub struct ServerProgress {
     pub contact_term: Option<u64>,
     /// Autopilot's last contact as text, and when it was first polled.
     pub polled_contact: Option<(String, WallTime)>,
-    /// Autopilot's figures may be old ones that it repeats.
+    /// Autopilot's figures for this server may be outdated ones that it keeps repeating.
     pub may_be_repeated: bool,
     pub healthy: Option<bool>,
     pub stable_since: Option<WallTime>,
@@ -213,7 +215,7 @@ pub struct ServerProgress {
 }
 
 impl ServerProgress {
-    /// The leader got no answer, and none was seen before.
+    /// Whether the leader has had no answer from this server, and no earlier answer was observed.
     pub fn is_unanswered(&self) -> bool {
         self.answered_at.is_some() && self.contact_ms.is_none()
     }
@@ -222,7 +224,7 @@ impl ServerProgress {
 /// Raft state of the agent in use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LocalState {
-    /// Node name of that agent.
+    /// The node name of the agent in use.
     pub node: String,
     /// Current term of the server. It decreases only when the server lost its data.
     pub term: Option<u64>,
@@ -243,9 +245,9 @@ pub struct ObservedRaft {
     /// Highest term that any server reported.
     pub term: Option<u64>,
     pub local: LocalState,
-    /// From the agent's own configuration.
+    /// The election timeout in the agent's own configuration.
     pub election_timeout_ms: Option<u64>,
-    /// By server ID.
+    /// The log progress of each server, by server ID.
     pub progress: BTreeMap<String, ServerProgress>,
     /// The current report of each agent in reach. [`super::leadership`] derives `leader` from them.
     pub reports: Vec<Report>,
@@ -322,7 +324,8 @@ impl ObservedRaft {
         self.has_leader() && named.is_some_and(|(named, leader)| named.is_same_term(leader))
     }
 
-    /// The active agent may be on the wrong side of a partition, so the members that it calls failed may be running.
+    /// Whether the active agent may be on the wrong side of a partition, so that the members which it calls failed may
+    /// be running.
     pub fn is_view_partial(&self) -> bool {
         let is_apart = self.has_leader() && self.active_report().is_some_and(|report| !self.is_with_leader(report));
         is_apart || matches!(self.leader, Leader::Unseen { .. })
@@ -433,7 +436,7 @@ impl ObservedRaft {
     pub fn record_progress(&mut self, at: WallTime, reported: &Progress) {
         let known_term = self.progress.get(&reported.server_id).and_then(|known| known.contact_term);
         if known_term.max(self.leader_info().and_then(|leader| leader.term)) > Some(reported.term) {
-            // A deposed leader goes on reporting the others as silent.
+            // A report from an earlier term is ignored: a deposed leader goes on reporting the others as silent.
             return;
         }
         let silent_us = i64::try_from(reported.contact_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);

@@ -13,7 +13,7 @@ use super::member::{is_up, kind};
 /// The time that a new member has to register before it is reported. Consul: an agent waits for up to 3 s, in a pool of
 /// 10,000 for up to 24 s.
 const JOINING_US: u64 = 30_000_000;
-/// Names in the sentence.
+/// The most names that the sentence lists.
 const NAMES_MAX: usize = 5;
 
 /// Whether the member registers with the servers. Servers have the state themselves.
@@ -24,10 +24,10 @@ pub fn is_expected(member: &MemberState) -> bool {
 /// Clients that should have registered and have not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unregistered {
-    /// In alphabetical order. May be incomplete.
+    /// The clients' names in alphabetical order. The list may be incomplete.
     pub names: Vec<String>,
     pub count: usize,
-    /// All clients that are up.
+    /// The number of all clients that are up.
     pub clients: usize,
 }
 

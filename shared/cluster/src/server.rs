@@ -19,9 +19,9 @@ pub enum ServerRole {
     Unconfirmed,
     /// In the configuration without a vote.
     Learner,
-    /// It runs and knows no leader; none is known elsewhere either.
+    /// The server runs and knows no leader, and no other agent knows one either.
     NoLeader,
-    /// It runs, and reports that it has no contact with the leader of the cluster.
+    /// The server runs, and reports that it has no contact with the leader of the cluster.
     CutOff,
     /// Not known to have failed, but without Raft contact for longer than the election timeout.
     Silent,
@@ -38,13 +38,13 @@ pub enum ServerRole {
 pub enum Evidence {
     #[default]
     None,
-    /// Its own agent, which last answered at this time.
+    /// The server's own agent, which last answered at this time.
     Itself(WallTime),
-    /// Servers that follow it.
+    /// The servers that follow this one as their leader.
     Followers,
     /// The leader, with the time of its last report.
     Leader(WallTime),
-    /// Its host has refused connections since this time.
+    /// The server's host, which has refused connections since this time.
     Refusal(WallTime),
     /// The gossip of the active agent.
     Gossip,
@@ -60,16 +60,16 @@ pub struct ServerRow {
     pub evidence: Evidence,
     pub in_raft: bool,
     pub vote: Option<bool>,
-    /// With a leader: the server has contact with it. Without one: it runs.
+    /// Whether the server is up. While there is a leader, that means in contact with it; otherwise it means running.
     pub up: Option<bool>,
     /// Last sign of life of a server that is not up, if observed.
     pub down_since: Option<WallTime>,
-    /// `None` also if better evidence contradicts gossip.
+    /// The server's gossip status. `None` if it is unknown, or if better evidence contradicts it.
     pub status: Option<MemberStatus>,
     /// The `bootstrap_expect` of a server outside the configuration.
     pub expects: Option<usize>,
     pub progress: ServerProgress,
-    /// Entries behind the leader
+    /// The number of log entries that the server is behind the leader.
     pub behind: Option<u64>,
 }
 
@@ -152,7 +152,7 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
         progress.applied = progress.applied.max(raft.local.applied);
     }
     if progress.contact_term.is_some() && progress.contact_term < raft.leader_info().and_then(|leader| leader.term) {
-        // It was the contact with an earlier leader.
+        // These figures describe the contact with an earlier leader, so they are dropped.
         (progress.contact_ms, progress.contact_term, progress.answered_at) = (None, None, None);
     }
     let node = match member {
@@ -175,12 +175,12 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
         ServerRole::Unknown => None,
         _ => Some(true),
     };
-    // A server that answers is not reported each time.
+    // The time of the last answer counts only after a silence, since the leader does not report every answer.
     let answered_at = if progress.contact_ms > Some(SILENCE_MS) { progress.answered_at } else { None };
     let signs = [answered_at, failed_at, raft.stopped.get(&peer.id).copied(), report.map(|it| it.changed_at)];
     let down_since = if up == Some(false) { signs.into_iter().flatten().next() } else { None };
     if role == ServerRole::CutOff || !raft.has_leader() {
-        // A short time is the last one that a leader reported, long ago.
+        // A short time since the last contact is dropped: it is the last one that a leader reported, long ago.
         progress.contact_ms = report.and_then(|it| it.contact_ms).or(progress.contact_ms.filter(|ms| *ms > SILENCE_MS));
     }
     ServerRow {
@@ -206,7 +206,7 @@ struct Observations<'a> {
     peer: &'a Peer,
     report: Option<&'a Report>,
     progress: &'a ServerProgress,
-    /// By gossip, unless the active agent may be cut off.
+    /// Whether gossip lists the server as alive. Unknown if the active agent may be cut off.
     is_alive: Option<bool>,
     failed_at: Option<WallTime>,
 }
@@ -244,13 +244,14 @@ impl Observations<'_> {
         let follows = follows.is_some_and(|(named, leader)| named.is_same_term(leader));
         let is_pushed = progress.contact_term.is_some();
         let is_heard = is_pushed && !self.is_silent() && (progress.matched.is_some() || follows);
-        // Only the way to its HTTP port may be closed, such as a tunnel.
+        // A refused connection does not prove that the server is down: only the way to its HTTP port, such as a tunnel,
+        // may be closed.
         let has_answered_since = |at: &WallTime| {
             is_heard || progress.answered_at.is_some_and(|answered| answered.micros_since(*at) > AUTOPILOT_DELAY_US)
         };
         let stopped = raft.stopped.get(&peer.id).filter(|at| !has_answered_since(at));
         let by_leader = Evidence::Leader(self.reported_at());
-        // It does not answer the leader, and nobody here knows since when.
+        // The server does not answer the leader, and it is unknown since when.
         let is_unanswered = progress.healthy == Some(false) && progress.is_unanswered();
         // Gossip can take half a minute to find a server again.
         let is_back = is_heard && self.failed_at.is_some() && progress.answered_at > self.failed_at;
@@ -282,7 +283,7 @@ impl Observations<'_> {
         };
         let role = match raft.leader_of(report).filter(|leader| leader.is(peer)) {
             Some(own) if own.confirmed == Some(false) => ServerRole::Unconfirmed,
-            // It has not noticed what its followers have: it hangs.
+            // The server still claims a quorum although its followers have given it up, so it hangs.
             Some(_) => return (ServerRole::Silent, Evidence::Followers),
             None if peer.voter == Some(false) => ServerRole::Learner,
             None if is_candidate || report.role == Some(Role::Candidate) => ServerRole::Candidate,
@@ -295,7 +296,7 @@ impl Observations<'_> {
         if self.peer.voter == Some(false) { ServerRole::Learner } else { ServerRole::Follower }
     }
 
-    /// The leader has had no answer for longer than the election timeout.
+    /// Whether the leader has had no answer from this server for longer than the election timeout.
     fn is_silent(&self) -> bool {
         self.progress.contact_ms.is_some_and(|ms| ms > self.raft.election_timeout_ms())
     }
@@ -324,7 +325,7 @@ fn outsider(raft: &ObservedRaft, member: &LanMember<'_>) -> ServerRow {
     let peer = member.to_peer();
     let status = member.state.status;
     let report = raft.report_of(&peer);
-    // Autopilot removes a server that is cut off, which cannot learn of it.
+    // Autopilot removes a server that is cut off, and that server cannot learn of its removal.
     let is_cut_off = |report: &Report| {
         let counts_itself = report.peers.iter().any(|own| report.is_of(own)) && !report.is_excluded;
         raft.has_leader() && !raft.is_with_leader(report) && counts_itself

@@ -32,7 +32,7 @@ pub enum Disruption {
         node: String,
         id: String,
     },
-    /// Has the ID of the session, which must not be recorded.
+    /// The end of the session with this ID. The ID must not be recorded.
     SessionEnd(String),
 }
 
@@ -61,7 +61,8 @@ impl Disruption {
         self.is_at(node) && self.instance().is_none_or(|own| own.eq_ignore_ascii_case(id))
     }
 
-    /// Maintenance adds a check of its own, to which no session is bound.
+    /// Whether the disruption can end sessions. Maintenance cannot: it adds a check of its own, to which no session is
+    /// bound.
     pub fn can_end_sessions(&self) -> bool {
         !matches!(self, Self::NodeMaintenance(_) | Self::InstanceMaintenance { .. })
     }
@@ -77,7 +78,7 @@ impl Disruption {
         }
     }
 
-    /// Consul: the catalog ignores the case of names.
+    /// Whether the disruption concerns this node. Consul: the catalog ignores the case of names.
     fn is_at(&self, node: &str) -> bool {
         self.node().is_some_and(|own| own.eq_ignore_ascii_case(node))
     }
@@ -103,7 +104,8 @@ pub struct ServiceLoss {
 }
 
 impl ServiceLoss {
-    /// Takes all instances of one service. None if it loses no healthy one, and for the servers, which have the quorum.
+    /// The loss of one service, given all its instances. `None` if it loses no healthy one, and for the service of the
+    /// servers, whose loss is shown as the effect on the quorum.
     pub fn of(disruptions: &[Disruption], instances: &[ServiceEntry]) -> Option<Self> {
         let service = &instances.first()?.service.service;
         let (healthy, healthy_after) = before_and_after(disruptions, instances, Health::Warning);
@@ -244,7 +246,7 @@ impl ServiceImpact {
         Self { visibility: Visibility::Unreadable(cause), ..Self::default() }
     }
 
-    /// An effect that is not fully known is severe.
+    /// Whether a lock is lost or a service suffers severely. An effect that is not fully known counts as severe.
     pub fn is_severe(&self) -> bool {
         let is_known = self.visibility == Visibility::Complete;
         !is_known || !self.locks.is_empty() || self.services.iter().any(ServiceLoss::is_severe)

@@ -17,9 +17,9 @@ pub enum Phase {
     Leader,
     Follower,
     Candidate,
-    /// Alive without a known leader
+    /// Alive, without a known leader.
     NoLeader,
-    /// Alive without contact with the leader that the others have
+    /// Alive, but without contact with the leader that the others have.
     CutOff,
     Down,
     /// Not observed: no agent in reach knew.
@@ -33,12 +33,13 @@ pub struct Interval {
     pub phase: Phase,
 }
 
-/// The moment at which a server became leader. A leader that was out of sight for a while has not won again.
+/// The moment at which a server became leader. A leader that reappears after an unobserved period does not count as a
+/// new win.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Win {
     pub at: WallTime,
     pub node: String,
-    /// HashiCorp's clients name a leader without its term.
+    /// The term that was won. `None` if the report is from a Consul client, which names a leader without its term.
     pub term: Option<u64>,
 }
 
@@ -86,7 +87,7 @@ impl Span {
 
 /// A server notices the loss of its leader at most this long after the leader noticed its silence.
 const SILENCE_US: u64 = 1_500_000;
-/// Rows kept. A new server takes the row of the one that departed first.
+/// The most rows that are kept. A new server takes the row of the one that departed first.
 const NODES_MAX: usize = 32;
 const STRETCHES_MAX: usize = 500;
 
@@ -100,12 +101,12 @@ pub struct Timeline {
     pub terms: BTreeMap<u64, WallTime>,
     /// Periods in which no write succeeded: their start by their end.
     outages: BTreeMap<WallTime, WallTime>,
-    /// Oldest first.
+    /// The won elections, oldest first.
     wins: Vec<Win>,
 }
 
 impl Timeline {
-    /// As far as the log of elections and the present state of the servers tell it.
+    /// Builds the timeline from the log of elections and the present state of the servers, as far as they tell it.
     pub fn of_elections(elections: &ElectionLog, servers: &[ServerRow], now: WallTime) -> Self {
         let mut timeline = Self::default();
         for election in elections.newest().rev().filter(|election| election.outcome == Outcome::Won) {
@@ -162,7 +163,7 @@ impl Timeline {
 
     /// Takes the current servers. Those that have left, and all other nodes, count as departed.
     pub fn set_servers(&mut self, servers: &[ServerRow]) {
-        // Without a single server the list is unknown.
+        // An empty list means that the servers are unknown, not that all have departed.
         if servers.is_empty() {
             return;
         }
@@ -254,7 +255,7 @@ impl Timeline {
         }
     }
 
-    /// With `again`, a new interval starts even if the phase stays the same.
+    /// Starts a phase of a node. With `again`, a new interval starts even if the phase stays the same.
     fn enter(&mut self, node: &str, at: WallTime, phase: Phase, again: bool) {
         if !self.rows.contains_key(node) {
             if node.is_empty() || !self.make_room_for(node) {
@@ -327,7 +328,7 @@ impl Timeline {
         }
     }
 
-    /// Oldest first.
+    /// The won elections, oldest first.
     pub fn wins(&self) -> &[Win] {
         &self.wins
     }

@@ -33,13 +33,13 @@ pub struct ServerTags<'a> {
     pub is_nonvoter: bool,
     /// The version of Consul whose API it offers, as `1.8.7`.
     pub version: &'a str,
-    /// As in the tag; empty if unset.
+    /// The Raft protocol version, as the tag has it; empty if unset.
     pub raft_version: &'a str,
-    /// The newest format of the replicated state that it reads. 1 if unset.
+    /// The newest format of the replicated state that the server reads; 1 if unset.
     pub state_format: u32,
-    /// Quorate, not HashiCorp's Consul, which speaks another RPC protocol.
+    /// The server runs Quorate and not Consul, whose servers speak another RPC protocol.
     pub is_quorate: bool,
-    /// Its RPC port takes TLS connections.
+    /// The server's RPC port accepts TLS connections.
     pub takes_tls: bool,
 }
 
@@ -48,17 +48,17 @@ impl<'a> ConsulServer<'a> {
         ServerTags::parse(&member.tags).map(|tags| Self { member, tags })
     }
 
-    /// Whether the pool counts on it: alive or suspect.
+    /// Whether gossip lists the server as alive or suspect.
     pub fn is_alive(&self) -> bool {
         matches!(self.member.status, MemberStatus::Alive | MemberStatus::Suspect)
     }
 
-    /// False if it announces that it has no Raft state. Consul and versions before 0.4.0 do not tell.
+    /// False if the server announces that it has no Raft state. Consul, and Quorate before 0.4.0, announce nothing.
     pub fn may_have_cluster(&self) -> bool {
         self.member.tags.get(CLUSTER_TAG).is_none_or(|id| !id.is_empty())
     }
 
-    /// Its status in Consul's API, which shows a suspect as alive.
+    /// The server's status in Consul's API, which shows a suspect as alive.
     pub fn serf_status(&self) -> &'static str {
         match self.member.status {
             MemberStatus::Alive | MemberStatus::Suspect => "alive",
@@ -68,7 +68,7 @@ impl<'a> ConsulServer<'a> {
         }
     }
 
-    /// `host:port` of its RPC listener, which is its address in the Raft configuration.
+    /// `host:port` of the server's RPC listener, which is also its address in the Raft configuration.
     pub fn rpc_address(&self) -> String {
         host_port(&self.member.address, self.tags.port)
     }
@@ -123,20 +123,21 @@ pub const MOVED_TO_TAG: &str = "moved_to";
 /// Marks a `bootstrap` server that holds no data, and has a join address that has not answered yet.
 pub const PROVISIONAL_TAG: &str = "provisional";
 
-/// Marks a `-dev` server. Before 0.5.0 only one without a data directory had it.
+/// Marks a `-dev` server. Before 0.5.0, only a `-dev` server without a data directory had this tag.
 pub const DEV_TAG: &str = "in_memory";
 
-/// The message that gossip and Raft log about a server of another cluster. The doctor looks for it.
+/// The message that gossip and Raft log about a server of another cluster. The doctor searches logs for this text.
 pub const STRANGER_MESSAGE: &str = "shut out a server of another cluster";
 
-/// The messages about instances that have gone although nobody asked for that. The doctor looks for them.
+/// The log messages about service instances that were removed although nobody asked for that. The doctor searches logs
+/// for these texts.
 pub const REMOVAL_MESSAGES: [&str; 2] = [CRITICAL_SERVICE_MESSAGE, REPLACED_SERVICE_MESSAGE];
-/// Consul's text.
+/// Consul's log message for a service that `deregister_critical_service_after` has removed.
 pub const CRITICAL_SERVICE_MESSAGE: &str = "deregistered service with critical health due to exceeding health check's \
                                             'deregister_critical_service_after' timeout";
 pub const REPLACED_SERVICE_MESSAGE: &str = "a registration has replaced another instance with the same ID";
 
-/// The message about a request for the service mesh. The doctor looks for it.
+/// The message about a request for the service mesh. The doctor searches logs for this text.
 pub const MESH_MESSAGE: &str = "the service mesh was asked for, and Quorate does not serve it";
 
 /// The fingerprint of the `bootstrap_snapshot` that a server has started from.

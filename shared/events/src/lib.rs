@@ -4,6 +4,8 @@
 //! with a snapshot (state events such as `present`), then the framing event `snapshot-end`, then live
 //! events. `reset` and `lagged` are the other two framing events. Kinds, types and fields are only ever
 //! added, so a reader ignores those it does not know. `assets/docs/events.md` is the reference.
+//!
+//! The package has only the types, so that the console reads the stream without depending on the agent that writes it.
 
 pub mod consul_server;
 mod member;
@@ -157,7 +159,7 @@ pub struct Framing {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case", rename_all_fields = "PascalCase")]
 pub enum AgentEvent {
-    /// Snapshot: the agent that serves the stream.
+    /// In the stream's snapshot: the agent that serves the stream.
     Running {
         #[serde(rename = "NodeID")]
         node_id: String,
@@ -172,13 +174,13 @@ pub enum AgentEvent {
         address: String,
         started: WallTime,
     },
-    /// Snapshot; sent again after a reload.
+    /// How the agent is secured. Sent in the stream's snapshot, and again after a reload.
     Protection(Protection),
     /// The agent shuts down; `leaving` is true if it leaves the gossip pool first.
     Stopping { reason: String, leaving: bool },
     /// The configuration was reloaded.
     Reloaded,
-    /// Snapshot: the certificates that the agent shows to others. Sent again when they change.
+    /// The certificates that the agent presents to others. Sent in the stream's snapshot, and again when they change.
     Certificates { certificates: Vec<CertificateExpiry> },
 }
 
@@ -186,13 +188,14 @@ pub enum AgentEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CertificateExpiry {
-    /// Its file, as the agent's configuration names it, or one of the constants.
+    /// The certificate's file as the agent's configuration names it, or one of this type's constants.
     pub file: String,
     pub until: WallTime,
 }
 
 impl CertificateExpiry {
-    /// Listed only while its renewal is overdue: it always expires soon.
+    /// The `file` of a certificate from `auto_encrypt`. Such a certificate always expires soon, so it is listed only
+    /// while its renewal is overdue.
     pub const AUTOMATIC: &str = "auto_encrypt certificate";
     pub const CA_ROOT: &str = "root of the built-in CA";
 }
@@ -205,7 +208,7 @@ pub struct Protection {
     pub access_control: bool,
     /// Gossip is encrypted.
     pub gossip_key: bool,
-    /// Its calls to other agents are always encrypted.
+    /// The agent's calls to other agents are always encrypted.
     #[serde(rename = "TLS")]
     pub tls: bool,
 }
@@ -239,7 +242,8 @@ pub struct StateDifference {
     pub id: String,
     pub node: String,
     pub tables: Vec<String>,
-    /// It differs from a majority of the voters. Otherwise it is one of several that disagree, and may be right.
+    /// The server differs from a majority of the voters. If false, it is one of several that disagree, and may be
+    /// right.
     #[serde(rename = "Outvoted")]
     pub is_outvoted: bool,
 }
@@ -287,7 +291,8 @@ impl RaftState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case", rename_all_fields = "PascalCase")]
 pub enum RaftEvent {
-    /// Snapshot; sent again whenever role, term, leader or configuration changes.
+    /// The server's Raft state. Sent in the stream's snapshot, and again whenever role, term, leader or configuration
+    /// changes.
     State(RaftState),
     LeaderLost {
         term: u64,
@@ -368,7 +373,7 @@ pub struct ElectionRecord {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case", rename_all_fields = "PascalCase")]
 pub enum ElectionEvent {
-    /// Snapshot: a finished election.
+    /// In the stream's snapshot: a finished election.
     Past(ElectionRecord),
     HeartbeatLost {
         term: u64,
@@ -430,14 +435,15 @@ pub struct Progress {
     pub applied: u64,
     pub voter: bool,
     pub leader: bool,
-    /// Milliseconds since the leader last received a response from it; 0 for the leader itself.
+    /// Milliseconds since the leader last received a response from this server; 0 for the leader itself.
     pub contact_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case")]
 pub enum ReplicationEvent {
-    /// Snapshot; sent again on changes, at most once a second for each server.
+    /// The replication progress of one server. Sent in the stream's snapshot, and again on changes, at most once a
+    /// second for each server.
     Progress(Progress),
 }
 
@@ -473,7 +479,7 @@ pub enum LogEvent {
     /// One line of the agent's log.
     Line {
         level: Level,
-        /// `agent.server.raft`
+        /// The name of the logger, such as `agent.server.raft`.
         logger: String,
         /// The message with its `key=value` fields, as printed.
         message: String,

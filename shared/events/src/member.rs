@@ -47,13 +47,13 @@ pub struct MemberState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case")]
 pub enum MemberEvent {
-    /// Snapshot: the current state, with the provenance of the last event.
+    /// In the stream's snapshot: the member's current state, with the provenance of its last event.
     Present(MemberReport),
     /// Listed for the first time.
     Joined(MemberReport),
     /// A probe got no answer.
     Suspected(MemberReport),
-    /// Another member suspects it independently.
+    /// Another member has independently confirmed the suspicion.
     Confirmed(MemberReport),
     /// The member refuted the suspicion with a higher incarnation. For the local member: we refuted it.
     Refuted(MemberReport),
@@ -62,13 +62,13 @@ pub enum MemberEvent {
     Left(MemberReport),
     /// Alive again after it had failed or left.
     Rejoined(MemberReport),
-    /// It was leaving, and stays after all.
+    /// The member was leaving, and stays after all.
     Alive(MemberReport),
     /// Tags or address changed.
     Updated(MemberReport),
     /// Removed from the member list.
     Reaped(MemberReport),
-    /// Refused admission to the pool. The state is the one that it claimed.
+    /// A node was refused admission to the pool. The state is the one that it claimed.
     Rejected(MemberReport),
     /// A node claims the name of another member. The state is the claimed one; `held_by` is the member that
     /// keeps the name.
@@ -119,11 +119,11 @@ impl From<MemberState> for MemberReport {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Provenance {
-    /// The member that reported it: the accuser, the member that declared the failure, or the member itself.
-    /// For a refutation by the local member, the accuser.
+    /// The member that reported the event: the accuser, the member that declared the failure, or the member itself. For
+    /// a refutation by the local member, the accuser.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// How this agent learned of it.
+    /// How this agent learned of the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -137,7 +137,7 @@ pub struct Provenance {
     /// Names of added, removed and changed tags.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags_changed: Vec<String>,
-    /// The members that suspect or suspected it, in order of their reports.
+    /// The members that suspect or suspected this member, in the order of their reports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected_by: Vec<String>,
     /// Number of members that confirmed the suspicion.
@@ -192,19 +192,19 @@ pub enum Cause {
     /// The suspicion timed out.
     #[serde(rename = "silent")]
     SuspicionTimedOut,
-    /// Its host refuses connections, and no member reaches it.
+    /// The member's host refuses connections, and no other member reaches it.
     Refused,
-    /// Another member declared it failed.
+    /// Another member declared the failure.
     #[serde(rename = "told")]
     DeclaredByOther,
-    /// It announced its departure.
+    /// The member announced its departure.
     #[serde(rename = "goodbye")]
     Announced,
-    /// An operator forced it to leave.
+    /// An operator forced the member to leave.
     Forced,
-    /// It was failed or left for longer than the reap timeout.
+    /// The member had failed or left for longer than the reap timeout.
     Expired,
-    /// An operator removed it from the member list.
+    /// An operator removed the member from the list.
     Pruned,
 }
 

@@ -28,7 +28,7 @@ pub struct ServiceState {
     #[serde(rename = "ServiceID")]
     pub service_id: String,
     pub service: String,
-    /// Empty: the node's address.
+    /// The service's address. Empty means the address of its node.
     pub address: String,
     pub port: u16,
     pub tags: Vec<String>,
@@ -47,7 +47,7 @@ pub struct CheckState {
     pub notes: String,
     /// `http`, `ttl`, `maintenance`, …
     pub check_type: String,
-    /// Empty for a check of the node, like `service`.
+    /// The ID of the check's service. For a check of the node, this and `service` are empty.
     #[serde(rename = "ServiceID")]
     pub service_id: String,
     pub service: String,
@@ -70,9 +70,9 @@ pub struct CheckState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case")]
 pub enum ServiceEvent {
-    /// Snapshot: a service of this agent.
+    /// In the stream's snapshot: a service of this agent.
     Present(ServiceState),
-    /// New or changed.
+    /// A service was registered or changed.
     Registered(ServiceState),
     Deregistered(ServiceState),
 }
@@ -80,9 +80,9 @@ pub enum ServiceEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "kebab-case", rename_all_fields = "PascalCase")]
 pub enum CheckEvent {
-    /// Snapshot: a check of this agent.
+    /// In the stream's snapshot: a check of this agent.
     Present(CheckState),
-    /// New or changed.
+    /// A check was registered or changed.
     Registered(CheckState),
     Deregistered(CheckState),
     StatusChanged {

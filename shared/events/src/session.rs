@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct SessionIdentity {
     #[serde(rename = "SessionID")]
     pub session_id: String,
-    /// Its name; may be empty.
+    /// The session's name, which may be empty.
     pub session: String,
 }
 
@@ -17,17 +17,17 @@ pub enum SessionEvent {
     Created {
         #[serde(flatten)]
         session: SessionIdentity,
-        /// As given; empty if it does not expire.
+        /// The session's TTL as it was given; empty if it does not expire.
         #[serde(rename = "TTL")]
         ttl: String,
         lock_delay_ms: u64,
     },
-    /// Follows the events of its locks.
+    /// A session has ended. This event follows those of the locks that it held.
     Ended {
         #[serde(flatten)]
         session: SessionIdentity,
         cause: SessionEnd,
-        /// The ID of the check that ended it.
+        /// The ID of the check that ended the session, if one did.
         #[serde(skip_serializing_if = "Option::is_none", default)]
         check: Option<String>,
     },
@@ -36,7 +36,7 @@ pub enum SessionEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SessionEnd {
-    /// By request.
+    /// A request destroyed the session.
     Destroyed,
     /// Not renewed within its TTL.
     Expired,
@@ -53,7 +53,7 @@ pub enum LockEvent {
         #[serde(flatten)]
         session: SessionIdentity,
     },
-    /// By its holder, or because the key was deleted.
+    /// The lock was released by its holder, or because the key was deleted.
     Released {
         key: String,
         #[serde(flatten)]

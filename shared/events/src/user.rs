@@ -12,7 +12,7 @@ pub enum UserEvent {
         /// None when another program than Consul fired the event.
         #[serde(rename = "EventID", skip_serializing_if = "Option::is_none", default)]
         event_id: Option<String>,
-        /// Base64.
+        /// The event's payload in base64.
         payload: String,
         #[serde(rename = "LTime")]
         ltime: u64,
@@ -29,7 +29,7 @@ pub enum UserEvent {
     /// A serf query that is addressed to this agent and not answered by it.
     Asked {
         name: String,
-        /// Base64.
+        /// The query's payload in base64.
         payload: String,
         #[serde(rename = "LTime")]
         ltime: u64,

@@ -30,13 +30,14 @@ pub enum Access {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfExists {
     Fail,
-    /// Removes it first, so that the new contents inherit neither its mode nor its readers, and follow no link.
+    /// Removes the old file first, so that the new contents inherit neither its mode nor its readers, and no symbolic
+    /// link is followed.
     Replace,
-    /// Opens it with its mode and contents, as for a lock.
+    /// Opens the old file, and keeps its mode and contents, as a lock file needs.
     Keep,
-    /// Opens it with its mode, only for writing at its end. It may be a pipe or a device.
+    /// Opens the old file only for writing at its end, and keeps its mode. It may be a pipe or a device.
     Append,
-    /// Opens it with its mode, only for writing, and empties it. Not for secrets.
+    /// Opens the old file only for writing, and empties it. It keeps its mode, so this is not for secrets.
     Truncate,
 }
 
@@ -52,7 +53,7 @@ impl Access {
         }
     }
 
-    /// Each reader of a file may also enter the directory.
+    /// The mode of a directory with this access: whoever may read a file may also enter the directory.
     fn directory_mode(self) -> u32 {
         let mode = self.file_mode();
         mode | ((mode & 0o444) >> 2)
@@ -63,7 +64,7 @@ impl Access {
 #[cfg_attr(windows, expect(unused_variables, reason = "permissions are inherited"))]
 pub fn create(path: &Path, access: Access, if_exists: IfExists) -> io::Result<File> {
     if if_exists == IfExists::Replace {
-        // If the file stays, the exclusive creation fails.
+        // An error is ignored: if the old file stays, the exclusive creation below fails.
         let _ = fs::remove_file(path);
     }
     let mut options = File::options();
@@ -125,7 +126,7 @@ fn try_sync_directory(path: &Path) -> io::Result<DirectorySync> {
     classify_sync(File::open(path)?.sync_all())
 }
 
-/// `EINVAL` and `ENOTSUP` say that the operation is missing. Any other error may mean lost data.
+/// Tells a file system that cannot sync directories (`EINVAL`, `ENOTSUP`) from a failed sync, which may mean lost data.
 fn classify_sync(result: io::Result<()>) -> io::Result<DirectorySync> {
     match result {
         Ok(()) => Ok(DirectorySync::Done),

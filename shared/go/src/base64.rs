@@ -5,7 +5,8 @@ use base64::alphabet::STANDARD;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 
 const PADDING: u8 = b'=';
-/// Go ignores the unused bits of the last symbol, which are rarely zero in a key that a person made up.
+/// A decoder that ignores the unused bits of the last symbol, as Go does. They are rarely zero in a key that a person
+/// made up.
 const LENIENT: GeneralPurpose =
     GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 

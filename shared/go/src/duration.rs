@@ -65,7 +65,8 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
             unit_nanos(unit).ok_or_else(|| ParseError::UnknownUnit { unit: unit.to_owned(), text: text.to_owned() })?;
         let whole: u128 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| invalid())? };
         total = whole.checked_mul(nanos).and_then(|n| n.checked_add(total)).ok_or_else(invalid)?;
-        // Digits beyond the twelfth are below a nanosecond of an hour.
+        // Digits of the fraction beyond the twelfth are dropped: even of an hour, they are worth only a few
+        // nanoseconds.
         let digits = &fraction[..fraction.len().min(12)];
         if !digits.is_empty() {
             let value: u128 = digits.parse().map_err(|_| invalid())?;
@@ -124,12 +125,12 @@ fn decimal(value: u128, unit: u128) -> String {
     format!("{whole}.{}", digits.trim_end_matches('0'))
 }
 
-/// As Go's `time.Duration`, which ends at 292 years.
+/// Converts to nanoseconds like Go's `time.Duration`, saturating at its maximum of 292 years.
 pub fn to_nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Zero for a negative number.
+/// Converts nanoseconds to a duration. A negative number becomes zero.
 pub fn from_nanos(nanos: i64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
 }

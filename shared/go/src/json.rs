@@ -10,9 +10,10 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter, PrettyFormatter, Serializer};
 
-/// Room for a small record, such as a key with its value.
+/// The initial capacity of the output: enough for a small record, such as a key with its value.
 const BYTES_EXPECTED: usize = 512;
-/// A multiple of three, so that only the last chunk of a value has padding.
+/// The bytes that are encoded to base64 at once. A multiple of three, so that only the last chunk of a value has
+/// padding.
 const BASE64_CHUNK_BYTES: usize = 768;
 
 /// Encodes the bytes that Consul sends. Pretty output is indented and ends in a line feed.
@@ -49,7 +50,8 @@ pub fn is_blank(value: &Value) -> bool {
 
 struct GoFormatter<F>(F);
 
-/// Has no branch, so that the compiler compares many bytes at once.
+/// Whether a text may contain a character that only Go escapes. The loop has no branch, so that the compiler can
+/// compare many bytes at once.
 fn may_need_escape(text: &str) -> bool {
     text.bytes().fold(false, |found, byte| found | (byte == b'<') | (byte == b'>') | (byte == b'&') | (byte == 0xe2))
 }

@@ -1,5 +1,6 @@
-//! Imitation of Go. Where Consul's behaviour is that of Go's library, users see it in flags, durations, JSON and error
-//! texts; these modules parse and format the same way.
+//! Imitates Go's standard library. Where Consul's behaviour is that of the library, users see it in flags, durations,
+//! JSON and error texts, so these modules parse and format in the same way. The package is pure, and knows nothing of
+//! agents.
 
 pub mod addr;
 pub mod base64;

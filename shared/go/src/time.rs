@@ -12,13 +12,15 @@ pub fn parse(text: &str) -> Option<i64> {
     text.parse().ok().map(Timestamp::as_microsecond)
 }
 
-/// In UTC, without zeros at the end of the fraction. Times end with the years -9999 and 9999.
+/// Formats a time as RFC 3339 in UTC, without trailing zeros in the fraction. Times are clamped to the years -9999 to
+/// 9999.
 pub fn format(micros: i64) -> String {
     let micros = micros.clamp(Timestamp::MIN.as_microsecond(), Timestamp::MAX.as_second() * 1_000_000);
     Timestamp::from_microsecond(micros).unwrap_or_default().to_string()
 }
 
-/// Decodes version 1: seconds, nanoseconds, and the zone, which says nothing about the moment.
+/// Decodes version 1 of Go's binary form: seconds, nanoseconds, and the zone, which is ignored since it does not change
+/// the instant.
 pub fn from_binary(time: &[u8]) -> Option<i64> {
     let [1, seconds @ .., n0, n1, n2, n3, _, _] = time else { return None };
     let seconds = i64::from_be_bytes(seconds.try_into().ok()?);
@@ -26,7 +28,7 @@ pub fn from_binary(time: &[u8]) -> Option<i64> {
     Some(seconds.saturating_sub(UNIX_EPOCH).saturating_mul(1_000_000).saturating_add(nanos / 1_000))
 }
 
-/// In UTC, for which Go has the zone -1.
+/// Encodes Go's binary form in UTC, which Go writes as the zone offset -1.
 pub fn to_binary(micros: i64) -> Vec<u8> {
     let seconds = micros.div_euclid(1_000_000) + UNIX_EPOCH;
     let nanos = u32::try_from(micros.rem_euclid(1_000_000) * 1_000).unwrap_or(0);

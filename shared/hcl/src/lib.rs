@@ -3,6 +3,8 @@
 //! Existing crates read HCL 2, which rejects valid old configurations: two settings on one line, quoted names, and
 //! `${` as plain text. Blocks and objects are the same. A block that occurs several times becomes a list of objects;
 //! for any other repeated name the last value wins. Nesting is limited, so that no input can exhaust the stack.
+//!
+//! Configuration files and ACL rules share this package, so that both accept the same syntax.
 
 mod json;
 mod outline;
@@ -12,7 +14,7 @@ use serde_json::{Map, Number, Value};
 pub use self::json::parse_json;
 pub use self::outline::Outline;
 
-/// Limits the recursion. Valid configurations are far less deep.
+/// The deepest nesting that is parsed, which limits the recursion. Valid configurations are far less deep.
 const DEPTH_MAX: usize = 64;
 
 /// The position and reason of a syntax error, with the text of HashiCorp's parser.
@@ -69,7 +71,8 @@ impl Parser<'_> {
         SyntaxError { line, column, reason: reason.into() }
     }
 
-    /// HashiCorp's parser counts the end of the text as a character.
+    /// An error at the end of the text. The column is one further, since HashiCorp's parser counts the end as a
+    /// character.
     fn fail_at_end<T>(&self, reason: impl Into<String>) -> Result<T, SyntaxError> {
         self.fail(self.text.len(), reason).map_err(|error| SyntaxError { column: error.column + 1, ..error })
     }

@@ -5,7 +5,7 @@ use super::{DEPTH_MAX, Parser, is_name_start};
 /// A key or a list entry, with the keys or entries inside it.
 #[derive(Debug, Default)]
 pub struct Outline {
-    /// Empty for a list entry.
+    /// The name of the key; empty for a list entry.
     name: String,
     line: usize,
     is_list: bool,
@@ -62,7 +62,7 @@ fn after_name<'a>(path: &'a str, name: &str) -> Option<&'a str> {
     (!name.is_empty() && (rest.is_empty() || rest.starts_with(['.', '[']))).then_some(rest)
 }
 
-/// Its methods return None at a syntax error.
+/// Reads a text into an [`Outline`]. Its methods return `None` at a syntax error.
 struct Scanner<'a> {
     parser: Parser<'a>,
     is_json: bool,
@@ -139,7 +139,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// JSON has other escapes than HCL, and no templates.
+    /// Reads a quoted string. JSON needs its own code, since it has other escapes than HCL, and no templates.
     fn string(&mut self) -> Option<String> {
         if !self.is_json {
             return self.parser.string().ok();

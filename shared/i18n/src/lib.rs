@@ -14,7 +14,8 @@ use std::sync::{LazyLock, OnceLock};
 
 pub use language::Language;
 
-/// One table, in a file for each area. Values such as `{node}` may stand in another order than in English.
+/// The Chinese translations: one TOML table, split into a file for each area. Placeholders such as `{node}` may come in
+/// another order than in English.
 pub const CHINESE_TOML: &str = concat!(
     include_str!("chinese/actions.toml"),
     include_str!("chinese/cluster.toml"),
@@ -25,13 +26,13 @@ pub const CHINESE_TOML: &str = concat!(
     include_str!("chinese/web.toml"),
 );
 
-/// Set once at the start. English if it is not set.
+/// The language of the process, set once at the start. English if it is not set.
 static LANGUAGE: OnceLock<Language> = OnceLock::new();
 static CHINESE: LazyLock<HashMap<String, String>> =
     LazyLock::new(|| toml::from_str(CHINESE_TOML).expect("a test reads the table"));
 
 thread_local! {
-    /// Set while [`with_language`] runs.
+    /// The language that replaces that of the process while [`with_language`] runs.
     static OVERRIDE: Cell<Option<Language>> = const { Cell::new(None) };
 }
 

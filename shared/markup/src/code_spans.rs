@@ -1,4 +1,4 @@
-//! Texts with commands in backticks as HTML, for the report and the web view.
+//! Texts with commands in backticks as HTML, for the report and the web UI.
 
 use maud::{Markup, html};
 

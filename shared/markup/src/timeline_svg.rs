@@ -1,4 +1,4 @@
-//! The timeline as SVG, for the report and the web view.
+//! The timeline as SVG, for the report and the web UI.
 //!
 //! Colours come from the page: each shape has the class of its phase, and the current colour.
 
@@ -11,13 +11,14 @@ use shared_time::WallTime;
 const WIDTH: f64 = 1_000.0;
 const LABELS: f64 = 130.0;
 const ROW: f64 = 24.0;
-/// Terms that are closer to the one before get no label.
+/// The least distance between two labels of terms. A term that is closer to the one before gets no label.
 const TERM_SPACING: f64 = 34.0;
 const NAME_CHARS_MAX: usize = 16;
 const PHASES: [Phase; 6] =
     [Phase::Leader, Phase::Follower, Phase::Candidate, Phase::NoLeader, Phase::CutOff, Phase::Down];
 
-/// The class, the thickness and the word of a phase. The thickness tells it without colour.
+/// The CSS class, the line thickness and the label of a phase. The thickness lets a reader tell phases apart without
+/// colour.
 fn style(phase: Phase) -> (&'static str, f64, &'static str) {
     match phase {
         Phase::Leader => ("leader", 14.0, t!("leads")),

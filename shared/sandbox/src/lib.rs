@@ -12,7 +12,7 @@ use serde_json::Value;
 
 /// The argument with which the console starts itself as the sandbox.
 pub const ARGUMENT: &str = "rehearsal-sandbox";
-/// The exit code for that argument in a console without the agent.
+/// The exit code with which a console that was built without the agent answers [`ARGUMENT`].
 pub const NO_AGENT: u8 = 127;
 
 #[derive(Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct Head<T> {
 
 #[derive(Serialize, Deserialize)]
 pub enum Request {
-    /// Returns `()`.
+    /// Tests that the sandbox answers. Returns `()`.
     Ping,
     /// Returns the [`Review`] of a server's configuration files and directories.
     ReviewFiles(Vec<String>),
@@ -33,16 +33,17 @@ pub enum Request {
     Append,
     /// Starts the server from the archive, and returns the [`Inventory`].
     Start { settings: Value, token: String },
-    /// Returns the status, with the body. Only a query of permissions has a body of its own.
+    /// An HTTP request to the sandbox's agent. Returns the status, and the response as the body. Of the requests, only
+    /// a query of permissions has a body.
     Http { target: String, token: String },
-    /// Both bodies are DNS messages. Returns `()`.
+    /// A DNS query. The bodies of request and response are DNS messages. Returns `()`.
     Dns { token: String },
 }
 
 /// The error of a response.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Failure {
-    /// The archive is intact, and no server of ours would restore it.
+    /// The archive is intact, but a Quorate server would refuse to restore its state.
     StateRefused(String),
     Other(String),
 }
@@ -52,7 +53,7 @@ pub enum Failure {
 pub struct Review {
     pub refused: Vec<String>,
     pub without_effect: Vec<String>,
-    /// Keys that only the server's own host can judge.
+    /// The configuration keys that can be checked only on the server's own host.
     pub host_keys: Vec<String>,
 }
 
@@ -61,7 +62,7 @@ pub struct Review {
 pub struct Inventory {
     /// The Raft index of the snapshot.
     pub index: u64,
-    /// Without the time for this inventory, which no server takes.
+    /// How long the restore took, without the time for making this inventory, which a real server does not spend.
     pub restore_time: Duration,
     pub nodes: Vec<String>,
     /// The number of instances of each service, by its name in lower case.
@@ -71,7 +72,8 @@ pub struct Inventory {
     pub sessions: usize,
     pub has_acls: bool,
     pub has_built_in_ca: bool,
-    /// False for a global token in a secondary datacenter without token replication. It then counts as a management token.
+    /// Whether the archive has the operator's token. False for a global token in a secondary datacenter without token
+    /// replication, which then counts as a management token.
     pub has_token: bool,
     /// For each feature, the number of its records by their description.
     pub unsupported: BTreeMap<Feature, BTreeMap<String, u64>>,

@@ -2,6 +2,8 @@
 //!
 //! [`read`] verifies all of it in one pass. Files are limited in size, so that a small archive cannot unpack to a huge
 //! one. The texts of errors are Consul's.
+//!
+//! The package knows nothing of the state inside, so the console can verify a backup without the agent's store.
 
 pub mod trial;
 
@@ -18,12 +20,12 @@ const METADATA: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
 
-/// Names the servers of the cluster, hundreds of bytes each.
+/// The size limit of `meta.json`, which lists the servers of the cluster with hundreds of bytes each.
 const METADATA_BYTES_MAX: u64 = 1 << 20;
 const SUMS_BYTES_MAX: u64 = 4 << 10;
-/// Headers, padding, and the two files above.
+/// The size limit of everything but the state: tar headers, padding, the metadata and the checksums.
 const OTHER_BYTES_MAX: u64 = 2 << 20;
-/// Far above the state that a server holds in memory.
+/// The size limit of a state that is only verified: far above what a server can hold in memory.
 pub const VERIFIED_BYTES_MAX: u64 = 1 << 40;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Blocks of a tar file are padded to this size.
@@ -85,7 +87,8 @@ impl Metadata {
         }
     }
 
-    /// Whether a state of `size` bytes may be restored. Consul: looking at the archive does not check this.
+    /// Checks that the version is known, and that the state has the size in the metadata. Consul checks this for a
+    /// restore, but not when it inspects an archive.
     pub fn check_restorable(&self, size: u64) -> Result<(), Error> {
         match self.version {
             VERSION if self.size != size => Err(Error::Size { found: size, expected: self.size }),
@@ -119,12 +122,12 @@ pub enum Error {
     Version(i64),
     #[error("Raft error when restoring snapshot: failed to write snapshot, size didn't match ({found} != {expected})")]
     Size { found: u64, expected: u64 },
-    /// The archive is intact, but its state is not one.
+    /// The archive is intact, but its `state.bin` cannot be decoded.
     #[error("state.bin of the snapshot is invalid: {0}")]
     State(Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// Consul: an archive that was cut has Go's text, wherever it ends.
+/// The text of an I/O error. Consul: a truncated archive always has Go's `unexpected EOF`, wherever it ends.
 fn cause(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::UnexpectedEof { "unexpected EOF".to_owned() } else { error.to_string() }
 }
@@ -169,7 +172,7 @@ fn read_files<T, E: std::error::Error + Send + Sync + 'static>(
         let entry = entry.map_err(Error::Tar)?;
         let kind = entry.header().entry_type();
         if kind.is_pax_global_extensions() || kind.is_pax_local_extensions() {
-            // Times with fractions of a second, as macOS packs them. The next read skips the entry.
+            // This entry only has times with fractions of a second, as macOS packs them. The next read skips it.
             continue;
         }
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
@@ -200,7 +203,8 @@ fn read_files<T, E: std::error::Error + Send + Sync + 'static>(
     if rest > BLOCK_BYTES as u64 {
         return Err(Error::Trailing(rest - BLOCK_BYTES as u64));
     }
-    // The sum of nothing may be right: an archive whose files are absent or empty.
+    // Matching checksums do not prove that the files are there: the checksum of an absent file equals that of an empty
+    // one.
     let missing = |name: &str| Error::Integrity(IntegrityError::MissingFile(name.to_owned()));
     let metadata = metadata.ok_or_else(|| missing(METADATA))?;
     Ok((metadata, state.ok_or_else(|| missing(STATE))?.map_err(|error| Error::State(error.into()))?))
@@ -315,7 +319,7 @@ pub fn write(
     let mut text = serde_json::to_vec(&metadata)?;
     text.push(b'\n');
     let sums = format!("{}  {METADATA}\n{}  {STATE}\n", hex(&Sha256::digest(&text)), hex(&measured.hasher.finalize()));
-    // The encoder clears its whole output buffer at each write.
+    // Writes are buffered, because the gzip encoder clears its whole output buffer at each write.
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, GzEncoder::new(out, Compression::fast()));
     write_file(&mut out, METADATA, text.len() as u64, at, |out| out.write_all(&text))?;
     write_file(&mut out, STATE, metadata.size, at, write_state)?;

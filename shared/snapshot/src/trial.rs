@@ -9,14 +9,14 @@ pub struct Trial {
     pub predecessors: Vec<Predecessor>,
 }
 
-/// A running server.
+/// A running server that the agent is meant to replace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
     pub node: String,
-    /// Its node ID. Earlier consoles do not send it.
+    /// The server's node ID. Earlier consoles do not send it.
     #[serde(default)]
     pub id: Option<String>,
-    /// The number of servers that its successor waits for.
+    /// The number of servers that this server's replacement will wait for.
     pub expect: usize,
 }
 

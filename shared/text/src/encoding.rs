@@ -2,7 +2,7 @@
 
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// A file that is not UTF-8. The text follows the name of the file.
+/// Why a file is not UTF-8. The message is written to follow the name of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// `UTF-16` or `UTF-32`.

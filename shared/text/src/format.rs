@@ -36,7 +36,7 @@ pub fn rtt(us: u64) -> String {
     if us < 10_000 { format!("{}.{}ms", us / 1_000, us % 1_000 / 100) } else { millis(us / 1_000) }
 }
 
-/// `18,204`
+/// Formats a number with separators of thousands: `18,204`.
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
@@ -65,7 +65,7 @@ pub fn clock(at: WallTime, utc_offset_s: i32) -> String {
     format!("{:02}:{:02}:{:02}", s / 3_600, s % 3_600 / 60, s % 60)
 }
 
-/// `10:55:17.702`
+/// Local time with milliseconds: `10:55:17.702`.
 pub fn clock_millis(at: WallTime, utc_offset_s: i32) -> String {
     let (_, s, micros) = local(at, utc_offset_s);
     format!("{:02}:{:02}:{:02}.{:03}", s / 3_600, s % 3_600 / 60, s % 60, micros / 1_000)

@@ -21,7 +21,7 @@ pub struct RowFilter {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Term {
-    /// In lower case. `None` matches any field.
+    /// The field to test, in lower case. `None` matches any field.
     field: Option<String>,
     test: Test,
     negated: bool,
@@ -30,9 +30,9 @@ struct Term {
 /// Texts are compared without regard to case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Test {
-    /// In lower case.
+    /// The text contains this string, which is in lower case.
     Contains(String),
-    /// In lower case.
+    /// The text equals this string, which is in lower case.
     Equals(String),
     Matches(Pattern),
 }
@@ -67,11 +67,11 @@ impl TryFrom<String> for Pattern {
 pub const TEXT_MAX: usize = 200;
 /// Maximum size of a compiled regular expression in bytes. The time per row grows with it.
 const PATTERN_SIZE_MAX: usize = 32 << 10;
-/// Highlighted parts of one text.
+/// The most highlighted parts in one text.
 const HIGHLIGHTS_MAX: usize = 20;
 
 impl RowFilter {
-    /// A text that is longer than [`TEXT_MAX`] filters nothing.
+    /// Parses a filter. A text that is longer than [`TEXT_MAX`] gives an error, and a filter that admits every row.
     pub fn parse(text: impl Into<String>) -> Self {
         let text = text.into();
         if text.len() > TEXT_MAX {
@@ -97,8 +97,8 @@ impl RowFilter {
         Self { text, alternatives, error }
     }
 
-    /// The alternatives, each as two filters: the terms whose field `is_first` accepts, and the others. One pair that
-    /// admits everything if there are none.
+    /// Splits each `or` alternative into two filters: the terms whose field `is_first` accepts, and the others. An
+    /// empty filter gives one pair that admits everything.
     pub fn split(&self, is_first: impl Fn(Option<&str>) -> bool) -> Vec<(Self, Self)> {
         let of = |terms: Vec<Term>| {
             let alternatives = Some(terms).filter(|terms| !terms.is_empty()).into_iter().collect();
@@ -119,7 +119,7 @@ impl RowFilter {
         !self.alternatives.is_empty()
     }
 
-    /// Whether every row that passes this filter surely passes `other`, as after another letter.
+    /// Whether every row that passes this filter surely passes `other` too, as when the user has typed one more letter.
     pub fn narrows(&self, other: &Self) -> bool {
         match (&self.alternatives[..], &other.alternatives[..]) {
             (_, []) => true,
@@ -216,7 +216,8 @@ fn contains(text: &str, needle: &str) -> bool {
 fn positions<'a>(text: &'a str, needle: &'a str) -> impl Iterator<Item = usize> + 'a {
     let text = text.as_bytes();
     let needle = needle.as_bytes();
-    // Digits and punctuation are rarer than letters, so they have fewer places to compare.
+    // The search scans for a digit or punctuation mark of the needle if it has one: those are rarer than letters, so
+    // fewer places need a full comparison.
     let rare = needle.iter().position(|byte| !byte.is_ascii_alphabetic()).unwrap_or(0);
     let byte = needle.get(rare).copied().unwrap_or_default();
     let starts = if needle.is_empty() { 0 } else { (text.len() + 1).saturating_sub(needle.len()) };

@@ -1,4 +1,5 @@
-//! The one definition of "repeats", for log lines, refused requests and everything else that only occurs at moments.
+//! The one definition of "repeats", for log lines, refused requests and everything else that is observed as single
+//! occurrences and not as a state.
 
 use std::time::Duration;
 
@@ -6,11 +7,13 @@ use crate::Moment;
 
 /// Occurrences within this time are one burst, such as the retries of one request.
 const BURST: Duration = Duration::from_secs(2);
-/// Two bursts within this time repeat. The log of a Consul agent is known for about this long.
+/// Two bursts within this time count as a repetition. The log of a Consul agent is known for about this long.
 const QUICK: Duration = Duration::from_secs(12);
-/// Three bursts within this time repeat. Anti-entropy, the slowest of an agent's retries, runs every two minutes.
+/// Three bursts within this time count as a repetition. Anti-entropy, the slowest of an agent's retries, runs every two
+/// minutes.
 const SLOW: Duration = Duration::from_secs(300);
-/// So many occurrences repeat even in one burst: a flood fills a buffer within a second, so its times say nothing.
+/// This many occurrences count as a repetition even in one burst: a flood fills a buffer within a second, so its times
+/// say nothing.
 const FLOOD: u64 = 100;
 /// A repetition has ended after this many of its intervals without an occurrence, and after [`QUICK`] at least.
 const MISSED_INTERVALS: u32 = 2;
@@ -40,7 +43,7 @@ impl Recurrence {
         }
     }
 
-    /// Whether it has occurred several times, and still does at the same pace.
+    /// Whether the event has occurred several times, and still does at the same pace.
     pub fn repeats(&self, now: Moment) -> bool {
         let [newest, second, third] = self.bursts;
         let between = |later: Option<Moment>, earlier: Option<Moment>| Some(later?.since(earlier?));

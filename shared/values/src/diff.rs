@@ -5,9 +5,11 @@ use std::time::Duration;
 use shared_i18n::t;
 use similar::{DiffTag, TextDiff};
 
-/// The work grows with the square of the changed lines. Beyond this many lines, it is limited to [`SEARCH_TIME_MAX`].
+/// The most lines that are diffed without a time limit. The work grows with the square of the changed lines, so beyond
+/// this it stops after [`SEARCH_TIME_MAX`].
 const EXACT_LINES_MAX: usize = 1_000;
-/// The rest then shows as replaced, which is still correct.
+/// The time limit for diffing large values. What is not compared by then shows as replaced, which is still a correct
+/// diff.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Neighbouring lines that have changed.
@@ -15,14 +17,14 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(50);
 pub struct Hunk<'a> {
     /// The unchanged lines since the previous hunk; 0 for the first.
     skipped: usize,
-    /// The unchanged line before it.
+    /// The unchanged line before the hunk.
     pub context: Option<&'a str>,
     pub removed: Vec<&'a str>,
     pub added: Vec<&'a str>,
 }
 
 impl Hunk<'_> {
-    /// The line that parts it from the previous hunk.
+    /// The line that separates this hunk from the previous one, if unchanged lines lie between.
     pub fn separator(&self) -> Option<String> {
         (self.skipped > 0).then(|| t!("unchanged lines: {count}", count = self.skipped))
     }

@@ -62,7 +62,7 @@ pub fn name_error(name: &str) -> Option<&'static str> {
         .then(|| t!("Consul's API cannot address names with an empty part: a name begins without / and has no //"))
 }
 
-/// The value in its lines. Nothing is wrapped.
+/// The lines of a value in this format. Long lines are not wrapped.
 pub fn lines(value: &[u8], format: ValueFormat) -> Vec<String> {
     let text = String::from_utf8_lossy(value);
     let text = match format.resolve(value) {
@@ -73,7 +73,7 @@ pub fn lines(value: &[u8], format: ValueFormat) -> Vec<String> {
     text.lines().map(|line| format::clean(line).into_owned()).collect()
 }
 
-/// `00000010  68 65 6c 6c 6f  hello`
+/// One line of a hex dump: `00000010  68 65 6c 6c 6f  hello`.
 fn hex(at: usize, part: &[u8]) -> String {
     let bytes: String = part.iter().map(|byte| format!("{byte:02x} ")).collect();
     let shown = |byte: &u8| if (0x20..0x7f).contains(byte) { char::from(*byte) } else { '.' };
@@ -90,7 +90,8 @@ fn indent(json: &str) -> String {
     let mut chars = json.chars().filter(|c| !c.is_ascii_control()).peekable();
     let new_line = |out: &mut String, depth: usize| {
         out.push('\n');
-        // Deep nesting would make the text longer than the value by a factor of its depth.
+        // The indentation is capped, or deep nesting would make the text longer than the value by a factor of its
+        // depth.
         out.extend(std::iter::repeat_n("  ", depth.min(20)));
     };
     while let Some(c) = chars.next() {

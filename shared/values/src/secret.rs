@@ -2,9 +2,9 @@
 
 use crate::key_value::ValueFormat;
 
-/// These count anywhere in a name.
+/// Strings that suggest a secret anywhere in a name.
 const PARTS: &[&str] = &["password", "passwd", "passphrase", "secret", "credential", "connectionstring", "keystore"];
-/// These count at the end of a word, so `tokenizer` is none.
+/// Strings that suggest a secret only at the end of a word, so that `tokenizer` does not.
 const ENDINGS: &[&str] = &["token", "tokens", "apikey", "accesskey", "privatekey", "privkey", "pwd"];
 const WORDS: &[&str] = &["pass", "pw", "creds", "private", "dsn", "pem", "p12", "pfx", "rsa", "salt", "jwt", "encrypt"];
 
@@ -73,7 +73,8 @@ fn may_introduce_secret(line: &str) -> bool {
     }
 }
 
-/// Go's MySQL driver has no scheme: `user:password@tcp(host)/database`.
+/// Whether a line has a password in the form of Go's MySQL driver, which has no scheme:
+/// `user:password@tcp(host)/database`.
 fn has_password_in_dsn(line: &str) -> bool {
     let mut logins = ["@tcp(", "@unix("].into_iter().filter_map(|network| Some(line.split_once(network)?.0));
     logins.any(|before| before.rsplit([' ', '"']).next().is_some_and(|login| login.contains(':')))
@@ -102,7 +103,8 @@ fn has_secret_part(words: &[String]) -> bool {
     PARTS.iter().any(|part| joined.contains(part))
 }
 
-/// Matches `api_key` and `tls.key`. The word alone is too common in a key-value store.
+/// Whether a segment names a cryptographic or API key, as `api_key` and `tls.key` do. The word `key` alone is too
+/// common in a key-value store.
 fn names_a_key(segment: &str) -> bool {
     let words = words(segment);
     words.windows(2).any(|pair| pair[0] != "public" && matches!(pair[1].as_str(), "key" | "keys"))

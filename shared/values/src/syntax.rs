@@ -1,12 +1,13 @@
-//! Notices when an edit turns valid JSON, HCL or YAML into something that is not.
+//! Notices when an edit turns valid JSON, HCL or YAML into text that is no longer valid.
 
 use shared_i18n::t;
 use yaml_rust2::parser::{Event, Parser};
 
-/// Whether a text is a document of one language, and else why not. A plain word or number is a document of none.
+/// Checks a text against one language: whether it is a document, or else the syntax error. A plain word or number is no
+/// document in any language.
 type Check = fn(&str) -> Result<bool, String>;
 
-/// JSON comes first, since it is valid in the other two.
+/// The languages in the order in which they are tried. JSON comes first, since it is also valid HCL and YAML.
 const LANGUAGES: [(&str, Check); 3] = [("JSON", json), ("HCL", hcl), ("YAML", yaml)];
 
 /// The warning, if `before` is valid in a language and `after` is not.
@@ -24,7 +25,7 @@ fn hcl(text: &str) -> Result<bool, String> {
     shared_hcl::parse(text).map(|keys| !keys.is_empty()).map_err(|error| error.to_string())
 }
 
-/// Reads the events only, so that aliases are not expanded.
+/// Checks YAML by its parser's events only, so that aliases are not expanded.
 fn yaml(text: &str) -> Result<bool, String> {
     let mut parser = Parser::new_from_str(text);
     let mut has_structure = false;

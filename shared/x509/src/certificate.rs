@@ -15,7 +15,7 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{ExtendedKeyUsage, KeyUsage, SubjectKeyIdentifier};
 use x509_cert::time::Time;
 
-/// Names and keys are returned as complete DER elements.
+/// A parsed X.509 certificate. Its methods return names and keys as complete DER elements.
 #[derive(Clone, Debug)]
 pub struct Certificate<'a> {
     outer: Signed<'a>,
@@ -61,14 +61,14 @@ struct TbsCertificate<'a> {
 
 #[derive(Clone, Debug, Sequence)]
 struct Validity<'a> {
-    /// May be before 1970, which `Time` refuses.
+    /// The start of the validity, kept raw because it may be before 1970, which `Time` refuses.
     not_before: Raw<'a>,
     not_after: Time,
 }
 
 #[derive(Clone, Debug, Sequence)]
 struct Extension<'a> {
-    /// Private identifiers may exceed the limits of `ObjectIdentifier`.
+    /// The extension's OID, kept raw because private ones may exceed the limits of `ObjectIdentifier`.
     id: AnyRef<'a>,
     is_critical: Option<bool>,
     value: OctetString,
@@ -77,12 +77,12 @@ struct Extension<'a> {
 #[derive(Sequence)]
 struct BasicConstraints {
     is_ca: Option<bool>,
-    /// `x509-cert` refuses a length above 255.
+    /// The path length constraint. It is declared here because `x509-cert` refuses a length above 255.
     path_length: Option<u64>,
 }
 
 impl<'a> Certificate<'a> {
-    /// None if it is no certificate.
+    /// Parses DER. `None` if it is no certificate.
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let outer = Signed::from_der(der).ok()?;
         Some(Self { tbs: TbsCertificate::from_der(outer.content.0).ok()?, outer })
@@ -106,14 +106,15 @@ impl<'a> Certificate<'a> {
         self.tbs.public_key.0
     }
 
-    /// The first second in which it is valid, from 1970 on, and the last.
+    /// The first and the last second of the certificate's validity. A start before 1970 is returned as 1970.
     pub fn validity(&self) -> [WallTime; 2] {
         let from = Time::from_der(self.tbs.validity.not_before.0).map(Time::to_unix_duration).unwrap_or_default();
         let until = self.tbs.validity.not_after.to_unix_duration();
         [from, until].map(|at| WallTime::from_micros(at.as_secs().cast_signed() * 1_000_000))
     }
 
-    /// Whether it may sign certificates if it is trusted. Version 1 has no way to say so, and counts as in Go.
+    /// Whether the certificate may sign others, provided that it is trusted. Version 1 has no CA flag, and counts as a
+    /// CA, as in Go.
     pub fn is_ca(&self) -> bool {
         let has_flag = self.constraints().is_some_and(|constraints| constraints.is_ca == Some(true));
         let may_sign = |usage| KeyUsage::from_der(usage).is_ok_and(|usage| usage.key_cert_sign());
@@ -176,7 +177,8 @@ impl Extension<'_> {
         self.id.value() == id.as_bytes()
     }
 
-    /// None for the CA flag of a leaf, and for an extended key usage that permits any.
+    /// The extension as webpki should see it. `None` drops it: the CA flag of a leaf, and an extended key usage that
+    /// permits any use.
     fn for_webpki(mut self, position: Position) -> Option<Self> {
         let value = self.value.as_bytes();
         let permits_any_usage = self.is(ID_CE_EXT_KEY_USAGE)
@@ -194,13 +196,14 @@ impl Extension<'_> {
             }
             self.value = names.to_der().and_then(OctetString::new).ok()?;
         }
-        // Neither Go nor webpki evaluates policies.
+        // The list of policies loses its critical flag, since neither Go nor webpki evaluates policies.
         self.is_critical = self.is_critical.filter(|is_set| *is_set && !self.is(ID_CE_CERTIFICATE_POLICIES));
         Some(self)
     }
 }
 
-/// webpki cannot check e-mail addresses and URIs against name constraints, and nobody is identified by them here.
+/// Whether an alternative name is an e-mail address or a URI. webpki cannot check those against name constraints, and
+/// TLS peers are not identified by them here.
 fn is_unused(name: Raw<'_>) -> bool {
     matches!(GeneralName::from_der(name.0), Ok(GeneralName::Rfc822Name(_) | GeneralName::UniformResourceIdentifier(_)))
 }

@@ -23,7 +23,7 @@ pub fn public_key(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
     sequence(&[&sequence(&[algorithm]), &bit_string(key)])
 }
 
-/// The value of the extension.
+/// Encodes the value of the extension `AuthorityKeyIdentifier`.
 pub fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
     let extension = |id| AuthorityKeyIdentifier { key_identifier: Some(id), ..AuthorityKeyIdentifier::default() };
     encoded(OctetString::new(identifier).map(extension))

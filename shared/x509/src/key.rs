@@ -6,7 +6,7 @@ use der::oid::db::rfc8410::ID_ED_25519;
 use der::{Decode, Sequence};
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 
-/// With the size in bits, which for RSA is rounded up to whole bytes.
+/// The algorithm of a key with its size in bits, which for RSA is rounded up to whole bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyType {
     Ec(usize),

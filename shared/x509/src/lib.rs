@@ -1,6 +1,8 @@
 //! X.509 certificates, signing requests and keys, decoded and encoded by the crates `der` and `x509-cert`.
 //!
 //! Parsing verifies nothing; `verifier` does.
+//!
+//! Agent and console share this package, so that all their TLS connections accept the same certificates.
 
 mod certificate;
 pub mod encode;

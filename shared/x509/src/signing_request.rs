@@ -28,7 +28,7 @@ pub enum AlternativeName {
 }
 
 impl<'a> SigningRequest<'a> {
-    /// None if it is no request.
+    /// Parses DER. `None` if it is no signing request.
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let signed = Signed::from_der(der).ok()?;
         let info = CertReqInfo::from_der(signed.content.0).ok()?;

@@ -2,7 +2,7 @@
 
 use rustls::{AlertDescription, CertificateError};
 
-/// Continues "the certificate …".
+/// Says what is wrong with a certificate, as a phrase that continues "the certificate …".
 pub fn explain_certificate(error: &CertificateError) -> String {
     use CertificateError as Cause;
     match error {
@@ -41,7 +41,7 @@ fn explain_chain(error: Option<&webpki::Error>) -> &'static str {
     }
 }
 
-/// webpki prints names as `DnsName("a")` and `IpAddress(10.0.0.1)`.
+/// Extracts the name from webpki's notation, `DnsName("a")` or `IpAddress(10.0.0.1)`.
 fn bare_name(name: &str) -> &str {
     let inner = name.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
     inner.map_or(name, |inner| inner.trim_matches('"'))

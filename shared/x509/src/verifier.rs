@@ -49,7 +49,7 @@ pub fn is_signed_by(public_key: &[u8], algorithm: &[u8], message: &[u8], signatu
 /// Verifies the certificates of servers and clients.
 #[derive(Debug)]
 pub struct Verifier {
-    /// None: every certificate and signature is accepted.
+    /// The trusted roots. With `None`, every certificate and signature is accepted.
     roots: Option<RootCertStore>,
     /// The certificates behind `roots`.
     trusted: Vec<CertificateDer<'static>>,
@@ -269,13 +269,13 @@ pub fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> R
     verify_server_name(&ParsedCertificate::try_from(&for_webpki(certificate, Position::Leaf))?, name)
 }
 
-/// Unparsable input stays as it is, for webpki to refuse.
+/// A copy of a certificate that webpki accepts where Go would. Unparsable input stays as it is, for webpki to refuse.
 fn for_webpki(certificate: &[u8], position: Position) -> CertificateDer<'static> {
     let copy = Certificate::parse(certificate).and_then(|parsed| parsed.for_webpki(position));
     copy.unwrap_or_else(|| certificate.to_vec()).into()
 }
 
-/// The errors that decide the alert to the peer. `tls_failure` has the words for the others.
+/// Maps the errors of webpki that decide which alert the peer gets. `tls_failure` has the words for the others.
 fn to_rustls(error: webpki::Error) -> Error {
     use webpki::Error as Cause;
     Error::InvalidCertificate(match error {
@@ -283,7 +283,7 @@ fn to_rustls(error: webpki::Error) -> Error {
         Cause::CertExpired { .. } | Cause::InvalidCertValidity => CertificateError::Expired,
         Cause::CertNotValidYet { .. } => CertificateError::NotValidYet,
         Cause::UnknownIssuer => CertificateError::UnknownIssuer,
-        // The second: a CA of the same name has another kind of key.
+        // An unsupported algorithm here means that a trusted CA of the same name has another kind of key.
         Cause::InvalidSignatureForPublicKey | Cause::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
             CertificateError::BadSignature
         }
@@ -406,7 +406,7 @@ mod tests {
         };
         check(read(OLD), "is signed with an unsupported algorithm, such as SHA-1: sign it with SHA-256");
         let mut changed = read(ISSUED).to_vec();
-        // Within the public key.
+        // The changed byte lies within the public key.
         let at = changed.len() / 2;
         changed[at] ^= 1;
         check(changed.into(), "is signed by another CA than those in ca_file, or uses an RSA key below 2,048 bits");
@@ -447,7 +447,7 @@ mod tests {
             assert_eq!(judge(trusted, &chain, NOW), ["", ""]);
             assert_eq!(judge(trusted, &chain, 10_000_000_000), ["has expired"; 2]);
             assert_eq!(judge(FOREIGN, &chain, NOW), ["is signed by another CA than those in ca_file"; 2]);
-            // No byte can be changed, also none that the copy for webpki lacks.
+            // A change of any byte must be refused, even of one that the copy for webpki lacks.
             for link in 0..chain.len() {
                 for at in 0..chain[link].len() {
                     let mut changed = chain.clone();

@@ -11,7 +11,8 @@ use shared_events::MemberEvent;
 
 use super::keyring::DecryptError;
 
-/// A refused agent tries again every 30 s, and the pool reports it once a minute.
+/// How long the condition of a refusal lasts. A refused agent tries again every 30 s, and the pool reports it once a
+/// minute.
 const RETRY_TIME: Duration = Duration::from_secs(100);
 
 pub(super) fn note(notice: &Notice) {
@@ -35,7 +36,7 @@ pub(super) fn note(notice: &Notice) {
 
 fn note_event(event: &LogEvent) {
     match event {
-        // A single lost packet causes these three too.
+        // The next three events count only if they repeat, since a single lost packet causes them too.
         LogEvent::OnlyTcpReachable { name } => {
             conditions::recur(Kind::UdpBlocked, name, || "it answers probes over TCP, and not over UDP".to_owned());
         }

@@ -15,7 +15,7 @@ use super::request::{PoolCoordinates, Request};
 /// Distances of nodes from one of them.
 pub struct Distances {
     from: Coordinate,
-    /// By name in lower case.
+    /// The coordinates by node name in lower case.
     coordinates: HashMap<String, Coordinate>,
 }
 
@@ -32,7 +32,7 @@ impl Distances {
 }
 
 impl Gossip {
-    /// None if the node has no coordinate.
+    /// The distances of all nodes from this one. `None` if the node has no coordinate.
     pub async fn distances_from(&self, node: &str) -> Option<Distances> {
         let PoolCoordinates { members, non_members, .. } = self.coordinates().await;
         let all = non_members.into_iter().chain(members);
@@ -41,7 +41,7 @@ impl Gossip {
         Some(Distances { from, coordinates })
     }
 
-    /// Empty when the pool's task has ended.
+    /// The current coordinates of the pool. Empty if the pool's task has ended.
     pub async fn coordinates(&self) -> PoolCoordinates {
         let (reply, coordinates) = oneshot::channel();
         if self.requests.send(Request::Coordinates { reply }).await.is_err() {
@@ -69,10 +69,11 @@ impl Gossip {
         true
     }
 
-    /// Removes the coordinates of nodes outside the pool that are not `registered`. That gives names in lower case, or
-    /// None if they are unknown, and is awaited only if there are such coordinates.
+    /// Removes the coordinates of nodes that are neither in the pool nor in the catalog. `registered` yields the
+    /// catalog's names in lower case, or `None` if they are unknown. It is awaited only if a node outside the pool has
+    /// a coordinate.
     pub async fn forget_unregistered(&self, registered: impl Future<Output = Option<HashSet<String>>>) {
-        // Read before the catalog, so that a node that registers meanwhile is not among them.
+        // The coordinates are read before the catalog, so that a node that registers meanwhile is not removed.
         let non_members = self.coordinates().await.non_members;
         if non_members.is_empty() {
             return;

@@ -14,7 +14,7 @@ use super::keyring::DecryptError;
 use super::log_lines::{self, Scope};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Limit on lines in that time.
+/// The most lines that are logged within one interval.
 const LINES_MAX: usize = 64;
 
 #[derive(Debug)]

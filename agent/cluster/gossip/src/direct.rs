@@ -15,9 +15,10 @@ pub const DIRECT_BYTES_MAX: usize = PACKET_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES
 pub(super) const WAITING_MAX: usize = 256;
 
 impl Gossip {
-    /// Sends a payload once; it may be lost. HashiCorp's agents would log it as an unknown message.
+    /// Sends a payload once, so it may be lost. It is only for Quorate agents: Consul's would log it as an unknown
+    /// message.
     pub async fn send_direct(&self, to: SocketAddr, payload: Vec<u8>) {
-        // Fails only when the pool's task has ended.
+        // An error is ignored: it means that the pool's task has ended.
         let _ = self.requests.send(Request::SendDirect { to, payload }).await;
     }
 

@@ -92,7 +92,8 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    /// Carries out the initial output before it returns, so that our own join is the first line of the pool's log.
+    /// Starts the pool's task. The initial output is carried out before this returns, so that our own join is the first
+    /// line of the pool's log.
     pub(super) async fn start(parts: DriverParts, tasks: &Tasks) {
         let (stream_events, received_events) = mpsc::channel(STREAM_EVENTS_MAX);
         let traffic = Traffic::new(parts.scope.pool());
@@ -237,7 +238,7 @@ impl Driver {
         }
         for Reply { stream, bytes } in out.replies.drain(..) {
             if let Some(reply) = self.stream_replies.remove(&stream) {
-                // Fails when the stream has timed out.
+                // An error is ignored: it means that the stream has timed out.
                 let _ = reply.send(bytes);
             }
         }
@@ -266,17 +267,19 @@ impl Driver {
             }
             Notice::UserEvent(event) => self.serf_events.send(SerfEvent::User(event)),
             Notice::Query(query) => self.serf_events.send(SerfEvent::Query(query)),
-            // Fails without a reader, as in the WAN pool.
+            // An error is ignored: it means that nobody reads direct messages, as in the WAN pool.
             Notice::Direct(payload) => drop(self.direct.send(payload)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
             Notice::Log(LogEvent::Stranger { name, address, reason }) => {
-                // A full queue has more strangers than are watched.
+                // If the queue is full the refusal is dropped, since it already holds as many strangers as can be
+                // watched.
                 let _ = self.strangers.try_send(Refusal { name: name.to_string(), address, reason, at: clock::now() });
             }
             Notice::MergeRequested { peer } => {
                 self.merges.send_replace(Some(peer));
             }
-            // Raft knows its servers by their IDs, and may need this one for its quorum.
+            // A server with Raft state keeps running after a lost vote on its name: Raft knows servers by their IDs,
+            // and may need this one for its quorum.
             Notice::NameConflictLost { .. } if self.has_state.load(Ordering::Relaxed) => tracing::error!(
                 target: "agent.server",
                 "another node has this server's name, and the pool voted for that one; this server has Raft state and \
@@ -313,7 +316,7 @@ impl Driver {
             let handled = tokio::task::spawn_blocking(move || key_operations.handle(action, &key)).await;
             // Fails only when the runtime shuts down.
             let Ok(answer) = handled else { return };
-            // Fails only when the pool's task has ended.
+            // An error is ignored: it means that the pool's task has ended.
             let _ = events.send(StreamEvent::KeysChanged { reply, payload: answer.to_bytes() }).await;
         });
     }

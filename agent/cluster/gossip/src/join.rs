@@ -24,11 +24,11 @@ pub struct JoinOutcome {
     pub errors: Vec<String>,
     /// Set when a HashiCorp server of the same datacenter was found. This server has no state, and must stop.
     pub foreign_server: Option<String>,
-    /// An address has no agent that answers.
+    /// Some address had no agent that answered.
     pub has_unreachable: bool,
-    /// An address belongs to another cluster, which is no reason for this server to stop.
+    /// Some address belongs to another cluster, which is no reason for this server to stop.
     pub has_met_stranger: bool,
-    /// That cluster is one of `-dev` agents.
+    /// The other cluster that was met is one of `-dev` agents.
     pub has_met_dev_cluster: bool,
     /// The cause for which an agent has refused this one, and its error.
     pub refusal: Option<(Kind, String)>,
@@ -47,7 +47,7 @@ impl JoinOutcome {
     }
 }
 
-/// The address was not joined.
+/// Why an address was not joined.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum JoinError {
     /// No answer, or not from a gossip port. The text is Go's.
@@ -56,7 +56,7 @@ pub(super) enum JoinError {
     /// The agents differ in their keys or datacenters, or have one ID.
     #[error("{1}")]
     Refused(Kind, String),
-    /// This server has no state, and must stop.
+    /// The pool has a Consul server of this datacenter. This server has no state, and must stop.
     #[error("{0}")]
     ForeignServer(Rejection),
     /// The pool is that of another cluster.
@@ -70,7 +70,7 @@ impl Gossip {
         self.join_hosts(addresses, false).boxed()
     }
 
-    /// The same for an operator's request, which also moves a client that waits for its own servers.
+    /// Like [`Self::join`], for an operator's request. Such a join also moves a client that waits for its own servers.
     pub fn join_by_operator(&self, address: String) -> BoxFuture<'_, JoinOutcome> {
         self.join_hosts(vec![address], true).boxed()
     }
@@ -86,7 +86,7 @@ impl Gossip {
             Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
             Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
         }
-        // In parallel, so that one address without an answer does not delay the others.
+        // The addresses are joined in parallel, so that one without an answer does not delay the others.
         let attempts = hosts.iter().map(|host| self.join_host(host, is_by_operator));
         let mut joined = JoinOutcome::default();
         for outcome in join_all(attempts).await {

@@ -23,10 +23,11 @@ const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 /// Type byte and length of an encrypted stream message.
 const STREAM_HEADER_BYTES: usize = 5;
-/// Version 1 has no padding. Version 0 has, and is only decrypted.
+/// The version of memberlist's encryption that is written. Version 1 has no padding; version 0 has, and is only
+/// decrypted.
 const VERSION: u8 = 1;
 const VERSION_PADDED: u8 = 0;
-/// No key is installed beyond this number: a packet may be tried with every key.
+/// The most keys that can be installed. It is small because a packet may be tried with every key.
 pub const KEYS_MAX: usize = 16;
 
 /// An AES key of 16, 24 or 32 bytes.
@@ -112,7 +113,7 @@ pub enum DecryptError {
 }
 
 impl DecryptError {
-    /// A peer sends the error only as its text.
+    /// Recognises an error by its text, which is all that a peer sends.
     pub(super) fn parse(text: &str) -> Option<Self> {
         [Self::NotEncrypted, Self::NoKeys, Self::NoMatchingKey].into_iter().find(|error| error.to_string() == text)
     }
@@ -128,8 +129,8 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// The first key encrypts. `verify_*` are Consul's `encrypt_verify_*`: false while a pool migrates to encryption,
-    /// so that plain messages pass.
+    /// Creates a keyring whose first key encrypts. `verify_*` are Consul's `encrypt_verify_*`: false while a pool
+    /// migrates to encryption, so that plain messages pass.
     pub fn new(keys: Vec<Key>, verify_incoming: bool, verify_outgoing: bool) -> Arc<Self> {
         let ring = ArcSwap::from_pointee(keys);
         Arc::new(Self { ring, verify_incoming, verify_outgoing, decrypt_failures: AtomicU64::new(0) })
@@ -139,7 +140,7 @@ impl Keyring {
         !self.ring.load().is_empty()
     }
 
-    /// The first key encrypts.
+    /// The installed keys. The first one encrypts.
     pub fn keys(&self) -> Arc<Vec<Key>> {
         self.ring.load_full()
     }
@@ -175,7 +176,8 @@ impl Keyring {
         }
         match decrypt(&ring, bytes, &[]) {
             Some(plain) => Ok(Some(plain)),
-            // A plain packet may start like an encrypted one.
+            // A packet that no key decrypts may be a plain one that starts like an encrypted one, so it passes unless
+            // incoming gossip is verified.
             None if self.verify_incoming => Err(self.count_failure(DecryptError::NoMatchingKey)),
             None => Ok(None),
         }

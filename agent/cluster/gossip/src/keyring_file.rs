@@ -1,6 +1,6 @@
 //! The file with a pool's encryption keys: a JSON list of base64 strings, the primary key first, as in Consul.
 //!
-//! The root opens it before the pool starts. `keys` writes it when the keys change.
+//! The agent opens it before the pool starts. `keys` writes it when the keys change.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::keyring::Key;
 
-/// The file and the keys are unchanged in every case.
+/// Why the keyring file could not be read or written. The file and the keys in use are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyringError {
     #[error("read keyring {path}")]
@@ -64,7 +64,7 @@ fn to_json(keys: &[Key]) -> String {
     serde_json::json!(keys.iter().map(to_text).collect::<Vec<_>>()).to_string()
 }
 
-/// Consul: the file may have more keys than can be installed here, and a key twice.
+/// Parses the file. As in Consul, it may have a key twice, and more keys than can be installed here.
 fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, ContentError> {
     let text = shared_text::encoding::decode(bytes)?;
     let texts: Vec<String> = serde_json::from_str(&text).map_err(|_| ContentError::NotKeys)?;

@@ -60,7 +60,7 @@ impl KeyOperations {
         }
     }
 
-    /// Writes the file first: a key that is in use must survive a restart.
+    /// Replaces the keys. The file is written first, since a key that is in use must survive a restart.
     fn replace(&self, keys: Vec<Key>) -> Result<(), ChangeError> {
         if let Some(file) = &self.file {
             keyring_file::save(file, &keys).map_err(ChangeError::Save)?;
@@ -186,7 +186,7 @@ impl KeyReport {
     }
 }
 
-/// The query was not sent.
+/// Why a key query was not sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error(transparent)]

@@ -2,6 +2,9 @@
 //!
 //! [`Gossip`] is the handle for the rest of the agent. `driver` owns the state machine, `streams` and `tcp` serve TCP,
 //! `keyring` encrypts, and `snapshot` remembers the members for a restart.
+//!
+//! The protocol itself is in the pure package `agent-swim`, so that simulations can run it; this package has the side
+//! effects.
 
 mod conditions;
 mod coordinates;
@@ -66,9 +69,9 @@ use tokio::time::timeout;
 
 /// Requests that wait for the pool's task. When the queue is full, callers wait.
 const REQUESTS_MAX: usize = 64;
-/// The same size as memberlist's.
+/// The receive buffer of the UDP socket, the same size as memberlist's.
 const UDP_BUFFER_BYTES: usize = 2 << 20;
-/// More than all phases of a leave take together.
+/// The time limit of a leave: more than all its phases take together.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
@@ -78,15 +81,15 @@ pub struct Options {
     pub name: String,
     pub bind: SocketAddr,
     pub advertise: IpAddr,
-    /// 0: the port that was bound.
+    /// The port to advertise; 0 means the port that was bound.
     pub advertise_port: u16,
     pub tags: BTreeMap<String, String>,
     pub timing: Timing,
-    /// Affects the names of the loggers only.
+    /// Whether this agent is a server. It affects only the names of the loggers.
     pub server: bool,
     /// Encryption keys; without any, messages are sent in plain text.
     pub keyring: Arc<Keyring>,
-    /// Stores changed keys.
+    /// The file in which changed keys are stored.
     pub keyring_file: Option<PathBuf>,
     /// Receives user events and queries. When it is full, they are dropped and counted.
     pub serf_events: mpsc::Sender<SerfEvent>,
@@ -229,13 +232,13 @@ impl Gossip {
 
     /// Announces the cluster ID of this server, and keeps the servers of other clusters out from now on.
     pub async fn announce_cluster(&self, id: String) {
-        // Fails only when the pool's task has ended.
+        // An error is ignored: it means that the pool's task has ended.
         let _ = self.requests.send(Request::AnnounceCluster(id)).await;
     }
 
     /// Announces whether this server would give its cluster up for one at its join addresses.
     pub async fn set_provisional(&self, is_provisional: bool) {
-        // Fails only when the pool's task has ended.
+        // An error is ignored: it means that the pool's task has ended.
         let _ = self.requests.send(Request::SetProvisional(is_provisional)).await;
     }
 

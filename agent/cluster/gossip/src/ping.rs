@@ -18,14 +18,14 @@ use super::traffic::Traffic;
 
 /// The most packets of one UDP ping.
 const UDP_ATTEMPTS: u32 = 5;
-/// As long as a probe interval.
+/// The time limit of a ping: as long as a probe interval.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum PingError {
     #[error("no ack to {UDP_ATTEMPTS} pings")]
     NoAck,
-    /// The text is Go's.
+    /// The TCP connection failed, with Go's error text.
     #[error("{0}")]
     Stream(String),
     #[error("the member refused the ping: {0}")]

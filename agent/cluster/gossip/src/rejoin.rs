@@ -16,14 +16,14 @@ use super::join::JoinError;
 use super::snapshot_format::PreviousNode;
 use super::{Gossip, log_lines};
 
-/// Members tried in one attempt.
+/// The most members that one attempt to rejoin tries.
 const ATTEMPTS_MAX: usize = 64;
-/// With seven servers, at least four of these are clients.
+/// The number of members that are joined at once. With seven servers, at least four of these are clients.
 const PARALLEL_JOINS: usize = 10;
-/// A member that has not answered by then does not delay the next one.
+/// The delay before the next member is tried, so that one that does not answer holds up no other.
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// The result of a rejoin. Of several members, the later variant counts.
+/// The result of a rejoin. If several members were tried, the variant that is listed later counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejoined {
     Nobody,
@@ -43,8 +43,8 @@ impl Gossip {
         self.previous_nodes.iter().any(|node| !self.has_reached(node))
     }
 
-    /// One living peer stands for the LAN pool. In the WAN pool it stands only for its datacenter, whose servers may all
-    /// have restarted and know no other.
+    /// Whether the pool of this former member has been reached. Any live peer is enough in the LAN pool. In the WAN
+    /// pool it must be of the same datacenter, whose servers may all have restarted and know no other.
     fn has_reached(&self, node: &PreviousNode) -> bool {
         let datacenter = |name: &str| name.rsplit_once('.').map(|(_, datacenter)| datacenter.to_owned());
         self.has_live_peer(|name| self.pool == Pool::Lan || datacenter(name) == datacenter(&node.name))
@@ -94,7 +94,7 @@ impl Gossip {
     }
 
     fn shuffled_previous_nodes(&self) -> Vec<&PreviousNode> {
-        // This agent may have got the address of one of them, and would answer itself.
+        // This agent's own address is skipped: it may have taken over that of a former member, and would answer itself.
         let own =
             self.members.borrow().iter().find(|it| it.name == self.name).map(|it| host_port(&it.address, it.port));
         let mut order: Vec<&PreviousNode> =

@@ -30,9 +30,9 @@ pub(super) enum Request {
 /// Network coordinates of a pool at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PoolCoordinates {
-    /// Grows with every change; at least 1.
+    /// The index for blocking queries. It grows with every change, and is at least 1.
     pub index: u64,
-    /// Our own; none when coordinates are disabled.
+    /// This agent's own coordinate; `None` if coordinates are disabled.
     pub own: Option<Coordinate>,
     /// Members whose coordinate is known, ourselves included, by name.
     pub members: Vec<(String, Coordinate)>,
@@ -69,7 +69,7 @@ impl PendingReplies {
                 Operation::Join { id, to, is_by_operator }
             }
             Request::Ping { name, reply } => {
-                // No notice ends an unanswered ping.
+                // Abandoned pings are dropped here, since no notice ends an unanswered one.
                 self.pings.retain(|_, reply| !reply.is_closed());
                 self.pings.insert(id, reply);
                 Operation::Ping { id, name }

@@ -18,7 +18,8 @@ pub(super) enum ResolveError {
     NoSuchHost { host: String, server: String },
 }
 
-/// `text` is `host`, `host:port`, `[v6]:port` or a bare IPv6 address, with or without `node/` before it.
+/// Resolves the address of a join. `text` is `host`, `host:port`, `[v6]:port` or a bare IPv6 address, with or without
+/// `node/` before it.
 pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, ResolveError> {
     let (host, port) = split(text, default_port)?;
     if let Ok(ip) = host.parse::<IpAddr>() {
@@ -43,7 +44,7 @@ pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketA
 }
 
 fn split(text: &str, default_port: u16) -> Result<(&str, u16), ResolveError> {
-    // memberlist: the name of the node only routes through mesh gateways.
+    // A leading `node/` is dropped: memberlist uses that name only for routing through mesh gateways.
     let text = text.split_once('/').map_or(text, |(_, address)| address);
     if let Some(rest) = text.strip_prefix('[') {
         let (host, port) = rest.split_once(']').ok_or(ResolveError::Bracket)?;

@@ -8,11 +8,11 @@ use super::Gossip;
 use super::log_lines::{self, Scope};
 use super::request::Request;
 
-/// Received from the pool. Our own user events and queries are included.
+/// A user event or query from the pool, including this agent's own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SerfEvent {
     User(UserEvent),
-    /// No part of this agent answers it.
+    /// A query, which no part of this agent answers.
     Query(ReceivedQuery),
 }
 

@@ -26,7 +26,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// How long a leave waits for the disk.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The rest of a longer file is ignored.
+/// The most bytes that are read of the file. The rest of a longer one is ignored.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Debug)]
@@ -99,7 +99,7 @@ struct SnapshotWriter {
     scope: Scope,
     members: watch::Receiver<Arc<Vec<MemberState>>>,
     stats: watch::Receiver<Stats>,
-    /// None: the next write replaces the whole file.
+    /// The file, open for appending. With `None`, the next write replaces the whole file.
     file: Option<File>,
     length: usize,
     /// Whether the last write failed.
@@ -141,7 +141,8 @@ impl SnapshotWriter {
 
     /// Records the leave and ends the task.
     async fn leave(mut self, reply: oneshot::Sender<()>) {
-        // The members since the last write are those that `rejoin_after_leave` needs.
+        // Pending changes are written first, since `rejoin_after_leave` needs the members that joined since the last
+        // write.
         self.write_changes().await;
         self.snapshot.left = true;
         let outcome = match &mut self.file {
@@ -151,7 +152,7 @@ impl SnapshotWriter {
         if let Err(error) = outcome {
             failed(self.scope, "write", &self.options.path, &error);
         }
-        // Fails when the caller has stopped waiting.
+        // An error is ignored: it means that the caller has stopped waiting.
         let _ = reply.send(());
     }
 

@@ -8,7 +8,7 @@ use shared_events::{MemberState, MemberStatus};
 
 /// Limit on remembered members.
 const MEMBERS_MAX: usize = 1 << 17;
-/// The file is compacted above this length, if it also has twice the length that its members need.
+/// The file is compacted above this length, if it also has more than twice the length that its members need.
 const LENGTH_MIN: usize = 128 * 1024;
 const BYTES_PER_MEMBER: usize = 128;
 

@@ -20,7 +20,7 @@ use super::Gossip;
 pub(super) const STRANGERS_MAX: usize = 32;
 const INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIME_MAX: Duration = Duration::from_secs(3);
-/// Outlasts the pause between two reviews.
+/// How long a stranger's condition is held. It outlasts the pause between two reviews.
 const CONDITION_TIME: Duration = Duration::from_secs(20);
 /// A cluster of several servers forgets a stranger after this time without a refusal, since its `retry_join` may have
 /// been corrected. A single server may be one part of a cluster that has never formed, and does not forget.
@@ -41,7 +41,7 @@ impl Refusal {
     }
 }
 
-/// Returns when the pool's task has ended.
+/// Keeps the condition of each stranger that still answers pings. Returns when the pool's task has ended.
 pub(super) async fn run(gossip: Gossip, mut refusals: mpsc::Receiver<Refusal>) {
     let mut strangers: BTreeMap<String, Refusal> = BTreeMap::new();
     loop {
@@ -78,6 +78,6 @@ async fn lasts(gossip: &Gossip, refusal: &Refusal) -> bool {
     let has_joined = members.iter().any(|member| member.status == MemberStatus::Alive && is_at_address(member));
     let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive).count();
     let is_forgotten = servers > 1 && clock::now().since(refusal.at) > MEMORY;
-    // Any agent answers a ping without a name.
+    // The ping has no name, so that any agent at that address answers it.
     !has_joined && !is_forgotten && gossip.ping_tcp("", refusal.address, PING_TIME_MAX).await.is_ok()
 }

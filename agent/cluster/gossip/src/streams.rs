@@ -25,7 +25,7 @@ use super::traffic::Traffic;
 
 /// Streams from peers that are served at once. More wait in the kernel's queue.
 const STREAMS_MAX: usize = 128;
-/// A member needs one or two at a time.
+/// The most streams that are served at once for one address. A member needs only one or two at a time.
 const STREAMS_PER_ADDRESS_MAX: usize = STREAMS_MAX / 2;
 
 pub(super) enum StreamEvent {
@@ -68,7 +68,7 @@ pub(super) async fn run_dial(
             StreamEvent::DialFailed { dial: dial.id, reason, refused: failure.is_connection_refused() }
         }
     };
-    // Fails only when the pool's task has ended.
+    // An error is ignored: it means that the pool's task has ended.
     let _ = events.send(event).await;
 }
 
@@ -142,7 +142,7 @@ async fn serve(mut stream: TcpStream, from: SocketAddr, id: StreamId, context: &
         return;
     }
     if let Ok(bytes) = answer.await {
-        // Fails when the peer has closed the stream.
+        // An error is ignored: it means that the peer has closed the stream.
         let _ = write_answer(&mut stream, &keyring.encrypt_stream(bytes), traffic).await;
     }
 }

@@ -15,11 +15,11 @@ use tokio::time::timeout;
 use super::keyring::{DecryptError, Keyring};
 use super::traffic::{LABELLED, Traffic};
 
-/// For receiving a message and sending the response. The same as memberlist's.
+/// The time limit for receiving a message and sending the response, the same as memberlist's.
 pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The state of some thousand members. Longer messages, received or decompressed, need a permit. Otherwise other hosts
-/// could fill the memory with a hundred messages of the maximum size.
+/// The longest message that needs no permit, received or decompressed: the state of some thousand members. Without
+/// permits, other hosts could fill the memory with a hundred messages of the maximum size.
 const LARGE_MESSAGE_BYTES: usize = 256 << 10;
 pub(super) const INVALID_MESSAGE: &str = "not a gossip message";
 pub(super) const LABELLED_MESSAGE: &str = "message of a labelled pool, this one has no label";
@@ -50,7 +50,7 @@ pub(super) async fn exchange(
     traffic: &Traffic,
 ) -> Result<Received, StreamFailure> {
     let attempt = async {
-        // The kernel would choose 127.0.0.1 for all agents on loopback addresses.
+        // The source address is set on loopback, where the kernel would choose 127.0.0.1 for all agents.
         let source = Some(local).filter(|local| local.is_loopback() && to.ip().is_loopback());
         let mut stream = agent_runtime::sockets::connect(to, source).await.map_err(StreamFailure::Connect)?;
         // Nagle would hold back the last segment until earlier ones are acknowledged.

@@ -12,7 +12,7 @@ pub(super) const LABELLED: &str = "quorate.gossip.labelled";
 /// Limit on long messages in memory, for each direction.
 const LARGE_MESSAGES_MAX: usize = 4;
 
-/// Bytes are counted after encryption and without IP, UDP and TCP headers.
+/// The traffic counters of one pool. Bytes are counted after encryption, and without IP, UDP and TCP headers.
 #[derive(Clone)]
 pub(super) struct Traffic {
     pub(super) udp_sent: Counter,

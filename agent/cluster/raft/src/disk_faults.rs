@@ -18,11 +18,11 @@ use super::membership::changes::{ChangeError, Follower, Reconfiguration};
 use super::membership::peer_directory::Suffrage;
 use super::storage::log::{LogStore, SLOW_AFTER};
 
-/// Between searches for a voter with space.
+/// The pause between two searches for a voter with disk space.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// A disk counts as slow for this long after a slow operation.
 const SLOW_FOR: Duration = Duration::from_secs(60);
-/// The leader asks for the followers' disks when it commits nothing for this long.
+/// The leader asks the followers about their disks when it has committed nothing for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 /// Why no quorum can store entries; none while one can.
@@ -75,7 +75,7 @@ async fn watch_space(raft: &Reconfiguration, log: &LogStore) {
     let mut no_space = log.no_space();
     let mut state = raft.state.clone();
     loop {
-        // Both fail only when Raft has ended.
+        // Both waits fail only when Raft has ended.
         if no_space.wait_for(Option::is_some).await.is_err()
             || state.wait_for(|state| state.role == Role::Leader).await.is_err()
         {
@@ -117,7 +117,8 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
         while !has_moved(&state.borrow()) {
             let cause = stall_cause(raft).await;
             reported_since = cause.as_ref().map(|_| reported_since.unwrap_or_else(clock::now));
-            // A follower reports its disk as soon as that is slow. Writes fail only when it hangs.
+            // A follower reports its disk as soon as it is slow, but writes are refused only once the report has lasted
+            // as long as a hanging disk takes.
             let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= SYNC_MAX);
             let cause = if is_lasting { cause } else { None };
             if let Some(cause) = &cause
@@ -147,7 +148,8 @@ async fn stall_cause(raft: &Reconfiguration) -> Option<Arc<str>> {
         .then(|| format!("no quorum can store writes: the disk is full or hangs on {names}; see the log there").into())
 }
 
-/// `fault` continues "this server's disk".
+/// Transfers the leadership to the most up-to-date voter whose disk works. `fault` completes the log text "this
+/// server's disk …".
 async fn hand_over(raft: &Reconfiguration, fault: &str) {
     let mut followers = raft.followers();
     followers.sort_by_key(|follower| Reverse(follower.matched));
@@ -160,7 +162,8 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
                 let text = format!("this server's disk {fault}: it handed the leadership over");
                 return tracing::warn!(target: "agent.server.raft", to = %name, "{text}");
             }
-            // A server whose disk hangs cannot store its successor's term, and so does not see it.
+            // An unknown outcome is expected here: a server whose disk hangs cannot store its successor's term, and so
+            // does not see the transfer succeed.
             Err(ChangeError::Unknown(_)) => {
                 let text = format!("this server's disk {fault}: it asked another server to take the leadership");
                 return tracing::warn!(target: "agent.server.raft", to = %raft.peers.name_of(follower.id.into()), "{text}");
@@ -174,7 +177,7 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
     }
 }
 
-/// Whether the follower takes entries. None: it is no voter, or does not answer.
+/// Whether the follower's disk takes entries. `None` if it is no voter, or does not answer.
 async fn has_space(raft: &Reconfiguration, follower: &Follower) -> Option<bool> {
     let id = follower.id.into();
     if raft.peers.suffrage_of(id) == Some(Suffrage::Voter) { raft.takes_entries(id).await } else { None }

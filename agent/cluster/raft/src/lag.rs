@@ -12,26 +12,27 @@ use shared_time::Moment;
 
 use crate::types::{LogId, consul_index_of};
 
-/// Beyond it, a report replaces the newest one, so the state appears older than it is until that is applied.
+/// The most reported commits that wait to be applied. Beyond that, a report replaces the newest one, so the state
+/// appears older than it is until that is applied.
 const PENDING_MAX: usize = 1_024;
 
 /// The position of the applied state relative to the leader's commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// The state has all that was committed until then. None: it has not caught up since the start.
+    /// The state has everything that was committed until this time. `None` if it has not caught up since the start.
     pub current_at: Option<Moment>,
     /// The time of the oldest report of a commit that is not applied.
     pub pending_since: Option<Moment>,
 }
 
-/// Clones share one measure.
+/// Measures the [`Lag`]. Clones share one measurement.
 #[derive(Clone, Default)]
 pub(crate) struct LagMeter(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
     reports: Mutex<Reports>,
-    /// Copies, so that reads of the state take no lock.
+    /// Atomic copies of the results, so that reads of the state take no lock.
     current_at: AtomicMoment,
     pending_since: AtomicMoment,
 }
@@ -88,7 +89,7 @@ impl LagMeter {
     }
 }
 
-/// Microseconds plus 1, or 0 for none.
+/// An `Option<Moment>` in an atomic: its microseconds plus 1, or 0 for `None`.
 #[derive(Default)]
 struct AtomicMoment(AtomicU64);
 

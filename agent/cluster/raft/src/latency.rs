@@ -6,9 +6,10 @@ const SAMPLES: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Latency {
-    /// Newest first.
+    /// The latest measurements, newest first.
     samples: [Duration; SAMPLES],
-    /// The same from quick to slow. Each message of Raft asks for an estimate.
+    /// The same measurements, sorted from quick to slow. They are kept sorted because each Raft message asks for an
+    /// estimate.
     sorted: [Duration; SAMPLES],
 }
 
@@ -20,8 +21,8 @@ impl Latency {
         self.sorted.sort_unstable();
     }
 
-    /// The time to allow for. A slow sample counts at once, and outlasts a quick one only if there is a second: a single
-    /// stall must not slow down the next failover.
+    /// The time to allow for the next round trip or sync. A slow sample raises it at once, but the next quick one
+    /// cancels that unless there is a second slow one: a single stall must not slow down the next failover.
     pub(crate) fn expected(&self) -> Duration {
         self.samples[0].max(self.sorted[SAMPLES - 2])
     }

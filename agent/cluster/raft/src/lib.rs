@@ -1,4 +1,8 @@
-//! Raft among the servers: openraft with our log, snapshots, state machine and network.
+//! Raft among the servers: openraft with Quorate's log, snapshots, state machine and transport, and the bootstrap and
+//! recovery of a cluster.
+//!
+//! The package keeps openraft's types and quirks to itself, so that the rest of the agent sees only [`Raft`], commands,
+//! and indexes as Consul counts them. `node` puts the parts together, and is the place to start reading.
 
 pub mod bootstrap;
 mod disk_faults;
@@ -37,7 +41,7 @@ pub use self::membership::operator::Operation;
 pub use self::node::Raft;
 pub use self::storage::server_id;
 
-/// The root's settings for Raft.
+/// The settings with which the agent opens Raft.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `raft/` under the data directory; none keeps the log in memory (`-dev`).
@@ -68,16 +72,16 @@ pub struct Retention {
 pub struct GossipServer {
     pub id: uuid::Uuid,
     pub name: String,
-    /// `address:port` of its RPC.
+    /// `address:port` of the server's RPC listener.
     pub address: String,
     pub datacenter: String,
-    /// Its `bootstrap_expect`; 0 for none.
+    /// The server's `bootstrap_expect`; 0 for none.
     pub expect: u32,
-    /// It has `bootstrap`, and forms a cluster alone.
+    /// The server has `bootstrap` set, and forms a cluster alone.
     pub bootstrap: bool,
-    /// The fingerprint of its `bootstrap_snapshot`.
+    /// The fingerprint of the server's `bootstrap_snapshot`.
     pub snapshot: Option<String>,
-    /// It announces a cluster ID, or runs a version that does not say whether it has a cluster.
+    /// The server announces a cluster ID, or runs a version that does not say whether it has a cluster.
     pub may_have_cluster: bool,
 }
 
@@ -89,7 +93,7 @@ pub enum Notice {
     Replication(ReplicationEvent),
 }
 
-/// Counts a notice that does not fit into the queue instead of waiting.
+/// Queues a notice without waiting. If the queue is full, the notice is dropped and counted.
 fn send_notice(notices: &mpsc::Sender<Notice>, notice: Notice) {
     if notices.try_send(notice).is_err() {
         metrics::counter!("quorate.raft.notices_dropped").increment(1);
@@ -101,22 +105,22 @@ pub type OnApplied = Arc<dyn Fn(&Arc<Store>, &Changes) + Send + Sync>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Nothing was written.
+    /// Raft refuses to start, for this reason. Nothing was written.
     #[error("{0}")]
     Refused(String),
     #[error("open the Raft log in {dir}")]
     Io { dir: PathBuf, source: std::io::Error },
-    /// Nothing was written. The text says what is damaged and what to do.
+    /// The Raft data is damaged; the text says where, and what to do. Nothing was written.
     #[error("{0}")]
     Damaged(String),
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// Never appended: a retry is safe.
+    /// This server does not lead. The command was never appended, so a retry is safe.
     #[error("not the leader")]
     NotLeader,
-    /// Never appended: the leader's disk is full.
+    /// The leader's disk is full. The command was never appended.
     #[error("{0}")]
     NoSpace(String),
     /// The command may or may not take effect: a retry may apply it twice.
@@ -124,7 +128,7 @@ pub enum WriteError {
     Unknown(String),
 }
 
-/// Counted for each command, in addition to its value.
+/// The size that is counted for each command, in addition to its value.
 const COMMAND_BYTES: u32 = 512;
 
 /// The rough size of a command, for limits.

@@ -1,5 +1,5 @@
-//! One Raft server: starts openraft on the opened log and state, writes and reads. The root opens it, `backend` writes
-//! and reads through it.
+//! One Raft server: starts openraft on the opened log and state, writes and reads. The agent opens it, and `backend`
+//! writes and reads through it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -259,7 +259,7 @@ impl Raft {
         self.write_encoded(command.into())
     }
 
-    /// The same for a command whose bytes may exist already.
+    /// Like [`Raft::write`], for a command that may be encoded already.
     pub fn write_encoded(&self, command: EncodedCommand) -> BoxFuture<'_, Result<(u64, Outcome), WriteError>> {
         Box::pin(async move {
             let inner = &self.inner;
@@ -268,7 +268,8 @@ impl Raft {
             }
             let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
             let permit = permit.map_err(|_| WriteError::NotLeader)?;
-            // The permission for a write and its outcome come from the leader's state.
+            // A server in quarantine takes no writes, since a write's permission and outcome come from the leader's
+            // state.
             if self.is_quarantined() {
                 return Err(WriteError::NotLeader);
             }
@@ -301,13 +302,14 @@ impl Raft {
                 Ok(written) => {
                     inner.applies.increment(1);
                     inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
-                    // Reported here and not by the state machine, which applies the entry again after a restart.
+                    // The restore is reported here and not by the state machine, which would report it again when it
+                    // replays the entry after a restart.
                     if let (Some(index), Outcome::Done) = (restored_index, &written.data) {
                         send_notice(&inner.notices, Notice::Raft(RaftEvent::SnapshotRestored { index }));
                     }
                     Ok((consul_index(written.log_id.index), written.data))
                 }
-                // openraft returns this only before it appends.
+                // openraft returns this error only before it appends the entry, so a retry is safe.
                 Err(ClientWriteError::ForwardToLeader(_)) => Err(WriteError::NotLeader),
                 Err(ClientWriteError::LogEntryDiscarded(_)) => {
                     Err(WriteError::Unknown("another server became the leader".to_owned()))
@@ -345,7 +347,8 @@ impl Raft {
         })
     }
 
-    /// The last message of a leader, or the last answer of a quorum to this server. None: there was none since the start.
+    /// The time of the last message of a leader, or of the last answer of a quorum to this server. `None` if there was
+    /// none since the start.
     pub fn last_contact(&self) -> Option<Moment> {
         self.inner.observed.contact.latest()
     }
@@ -444,7 +447,8 @@ impl Raft {
     }
 
     /// Returns once this server's data directory is known to be a copy of another live server's. From then on it takes
-    /// no part in Raft. False: only gossip says so, which may not have noticed a death yet.
+    /// no part in Raft. The result is false if only gossip says so, which may not have noticed the original's death
+    /// yet.
     pub async fn until_copy(&self) -> bool {
         self.inner.observed.elections.until_copy().await
     }
@@ -516,7 +520,7 @@ fn start_storage_tasks(
     Compaction { retention, is_in_memory: options.dir.is_none(), seed, core, log, snapshots, state }.start(tasks);
 }
 
-/// Returns the configuration and the term of the log, too.
+/// Decides the [`FirstStep`] of this server. Also returns the configuration and the term of its log.
 async fn first_step(
     core: &OpenRaft,
     id: ServerId,

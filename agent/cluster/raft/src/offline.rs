@@ -15,7 +15,7 @@ use crate::storage::log::{self, OfflineLog};
 use crate::storage::snapshot::{self, Snapshots};
 use crate::types::{Payload, consul_index};
 
-/// Our files and folders, relative to `dir`.
+/// Quorate's own files and folders, relative to `dir`.
 pub fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let fixed = ["log", agreement::NAME, CURRENT_PEERS, quarantine::NAME].map(PathBuf::from);
     let snapshots = snapshot_names(dir)?.into_iter().map(|name| Path::new("snapshots").join(name));

@@ -52,7 +52,8 @@ pub(super) async fn open(options: &Options, tasks: &Tasks) -> Result<Storage, Op
     Ok(storage)
 }
 
-/// A copy of a running server can have a snapshot of a later term than its log. That term must not get a second leader.
+/// Raises the stored vote to the term of the newest snapshot. A copy of a running server can have a snapshot of a later
+/// term than its log, and that term must not get a second leader.
 async fn adopt_snapshot_term(storage: &Storage) -> std::io::Result<()> {
     let Some(last) = storage.snapshots.newest().and_then(|body| body.openraft_meta().last_log_id) else {
         return Ok(());
@@ -73,7 +74,7 @@ fn open_dir(
     let data_dir = dir.as_deref().and_then(Path::parent).filter(|data_dir| !data_dir.as_os_str().is_empty());
     let io = |source| OpenError::Io { dir: dir.clone().unwrap_or_default(), source };
     let previous_id = data_dir.map(server_id::read).transpose().map_err(io)?.flatten();
-    // Before any directory is made.
+    // A missing log is detected before any directory is created.
     if let (Some(_), Some(missing)) = (previous_id, dir.as_ref().map(|dir| dir.join("log")).filter(|log| !log.exists()))
     {
         return Err(OpenError::Damaged(log::describe_missing(&missing.display().to_string())));
@@ -110,7 +111,7 @@ pub(super) struct Disks {
     pub(super) is_log_expected: bool,
 }
 
-/// Returns the bytes of an unsynced tail that were cut off the log, too.
+/// Opens the log and the snapshots. Also returns the number of bytes of an unsynced tail that were cut off the log.
 pub(super) fn open_disks(
     disks: Disks,
     agreement: Agreement,

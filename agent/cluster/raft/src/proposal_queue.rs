@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use crate::storage::OpenRaft;
 use crate::types::{Config, Proposal};
 
-/// A full queue delays the writers.
+/// The most proposals that wait in the queue. When it is full, writers wait.
 const QUEUE_LENGTH: usize = 1_024;
 
 pub(crate) struct ProposalQueue {
@@ -44,7 +44,7 @@ impl ProposalQueue {
     ) -> Result<ClientWriteResult<Config>, Fatal<Config>> {
         let (responder, result) = ProgressResponder::complete_only();
         if is_concurrent {
-            // A closed queue drops the responder.
+            // An error is ignored: a closed queue drops the responder, which the wait for the result notices.
             let _ = self.queue.send((proposal, responder)).await;
         } else {
             self.core.client_write_ff(proposal, Some(responder)).await?;
@@ -55,16 +55,16 @@ impl ProposalQueue {
         }
     }
 
-    /// A dropped responder tells nothing, but openraft fails every later request with the cause.
+    /// Why Raft has stopped. A dropped responder gives no cause, but openraft fails every later request with it.
     async fn cause_of_stop(&self) -> Fatal<Config> {
         self.core.with_raft_state(|_| ()).await.err().unwrap_or(Fatal::Stopped)
     }
 }
 
-/// Ends when Raft has stopped, which fails the queued writes.
+/// Passes the queued proposals to openraft in batches. Ends when Raft has stopped, which fails the queued writes.
 async fn submit(core: OpenRaft, mut queued: mpsc::Receiver<Queued>) -> Result<(), Fatal<Config>> {
     while let Some(first) = queued.recv().await {
-        // The requests that are ready join the batch.
+        // Yielding lets the requests that are ready join this batch.
         tokio::task::yield_now().await;
         let mut next = Some(first);
         while let Some((proposal, responder)) = next {

@@ -1,6 +1,7 @@
-//! The short way of a consistent read (Raft thesis, 6.4): the leader asks the nearest quorum for its terms.
+//! The fast path of a consistent read (Raft thesis, 6.4): the leader asks the nearest quorum of voters for their terms.
 //!
-//! openraft's way takes a heartbeat through the core of every follower. `node` falls back on it if this one fails.
+//! openraft's own path takes a heartbeat through the core of every follower. `node` falls back on that if this path
+//! fails.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -27,31 +28,32 @@ const CHOICE_TTL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct ReadIndex {
     rounds_begun: AtomicU64,
-    /// Locked during a round, so that all reads that arrive meanwhile share the next one.
+    /// The last round. It is locked during a round, so that all reads that arrive meanwhile share the next one.
     last: Mutex<Round>,
 }
 
 #[derive(Default)]
 struct Round {
     number: u64,
-    /// The term that a quorum was in. None: the round failed.
+    /// The term that a quorum confirmed. `None` if the round failed.
     term: Option<u64>,
     /// The followers that answered first.
     nearest: Vec<ServerId>,
-    /// From then on, a round asks all voters again.
+    /// Until this time, rounds ask only the nearest followers. After it, a round asks all voters again.
     choice_until: Moment,
 }
 
 impl ReadIndex {
-    /// Whether this server led after the call began, and has applied what was committed until then. False: unknown.
+    /// Whether this server led after the call began, and has applied what was committed until then. False means that
+    /// this is unknown.
     pub(crate) async fn confirm(&self, raft: &Reconfiguration) -> bool {
-        // The lease proves nothing here; with it, openraft only waits for the commit index to be applied.
+        // The lease is not relied on: `LeaseRead` is used only to make openraft wait until the commit index is applied.
         let applied = raft.core.ensure_linearizable(ReadPolicy::LeaseRead);
         let (applied, quorum_term) = tokio::join!(applied, self.quorum_term(raft));
         applied.is_ok_and(|entry| quorum_term == Some(entry.committed_leader_id().term))
     }
 
-    /// The result of a round that begins after this call.
+    /// The term that a quorum confirms in a round that begins after this call. `None` if the round fails.
     async fn quorum_term(&self, raft: &Reconfiguration) -> Option<u64> {
         let begun_earlier = self.rounds_begun.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
@@ -82,12 +84,12 @@ impl ReadIndex {
 struct Quorum {
     term: u64,
     followers: Vec<ServerId>,
-    /// The number of them that are a majority together with the leader.
+    /// The number of followers that make a majority together with the leader.
     needed: usize,
 }
 
 impl Quorum {
-    /// None in a joint configuration, and unless this server leads as a voter.
+    /// The voters that this leader may ask. `None` in a joint configuration, and unless this server leads as a voter.
     fn of_leader(raft: &Reconfiguration) -> Option<Self> {
         let metrics = raft.core.metrics();
         let metrics = metrics.borrow_watched();
@@ -100,7 +102,7 @@ impl Quorum {
         })
     }
 
-    /// Returns the followers that were the first to be in the term, if they are enough.
+    /// Asks the followers for their terms. Returns the first ones that confirm the leader's term, if they are enough.
     async fn ask(&self, raft: &Reconfiguration) -> Option<Vec<ServerId>> {
         let limit = ANSWER_TIMEOUT + 2 * raft.timing.current().round_trip;
         let ask = |id: ServerId| async move {

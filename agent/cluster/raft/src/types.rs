@@ -24,11 +24,12 @@ openraft::declare_raft_types!(
 
 #[cfg(not(test))]
 type Runtime = openraft::impls::TokioRuntime;
-/// The same, with random numbers that a simulation controls.
+/// The async runtime in tests, with random numbers that a simulation controls.
 #[cfg(test)]
 type Runtime = super::sim::runtime::Runtime;
 
-// Written out: with openraft's aliases, our `impl From<_>` for these types conflicts with generic ones in other crates.
+// These types are written out: with openraft's aliases, our `impl From<_>` for them conflicts with generic ones in
+// other crates.
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId<u64>>;
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, ServerId>>;
 
@@ -116,7 +117,7 @@ pub(crate) fn consul_index(index: u64) -> u64 {
     index.saturating_add(1)
 }
 
-/// The same for the index of a log ID; none is 0. Consul: as an empty log.
+/// Converts the index of a log ID to Consul's count. `None` becomes 0, the index of an empty log in Consul.
 pub(crate) fn consul_index_of(id: Option<&LogId>) -> u64 {
     id.map_or(0, |id| consul_index(id.index))
 }

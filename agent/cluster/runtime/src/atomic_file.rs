@@ -22,7 +22,7 @@ pub struct Options {
 #[derive(Debug, thiserror::Error)]
 #[error("replace a file")]
 pub struct ReplaceError {
-    /// The name has the new contents, but a power failure may undo that.
+    /// The file already has the new contents, although a power failure may undo that.
     pub is_replaced: bool,
     pub source: io::Error,
 }
@@ -48,7 +48,7 @@ pub fn replace_with(
     let temporary = temporary(path);
     let renamed = create(&temporary, options, write).and_then(|file| fs::rename(&temporary, path).map(|()| file));
     let file = renamed.map_err(|source| {
-        // On a full disk others need its room.
+        // The temporary file is removed, since on a full disk others need the space.
         let _ = fs::remove_file(&temporary);
         exhaustion::note_failed_write(&source);
         ReplaceError { is_replaced: false, source }

@@ -12,21 +12,21 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// About a millisecond. A change of threads takes a tenth of that.
+/// The heaviest work that runs in place: about a millisecond. A change of threads takes a tenth of that.
 const LIGHT_WEIGHT_MAX: usize = 512 << 10;
 /// Heavy work waits this long for a core.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
-/// Short requests end within this time.
+/// How long [`free_shared`] waits before it drops a value. Short requests that share the value end within this time.
 const FREE_DELAY: Duration = Duration::from_millis(100);
 
 /// Work that cannot wait gets this many threads for each core. Beyond them it runs in place.
 const URGENT_THREADS_PER_CORE: usize = 4;
 
-/// More threads than cores would only take time from the workers.
+/// One permit for each core to run heavy work. More threads than cores would only take time from the workers.
 static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(cores()));
 static URGENT_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(cores() * URGENT_THREADS_PER_CORE));
 
-/// The work has not begun.
+/// The error for heavy work that got no core in time, and has not begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("other large requests have kept all cores busy for {} s", WAIT_MAX.as_secs())]
 pub struct Overloaded;
@@ -97,7 +97,7 @@ fn permit() -> BoxFuture<'static, Option<SemaphorePermit<'static>>> {
 
 /// Hands this worker's other tasks to a new thread, and does the work.
 fn off_worker<T>(work: impl FnOnce() -> T) -> T {
-    /// Has no type parameters, so that tokio's part is compiled once.
+    /// Runs the work off the worker. The function has no type parameters, so that tokio's part is compiled once.
     fn call(work: &mut dyn FnMut()) {
         let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
         if has_workers { tokio::task::block_in_place(work) } else { work() }
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(receiver.await.unwrap(), Ok(Ok(())));
     }
 
-    /// The tests share the permits.
+    /// Serializes the tests, which share the process's permits.
     static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
     #[tokio::test(start_paused = true)]

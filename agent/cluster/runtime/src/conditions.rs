@@ -1,4 +1,5 @@
-//! The table of this agent's conditions. The part that meets a trouble sets one here, and clears it afterwards.
+//! The table of this agent's conditions: what it knows to be wrong with itself. The code that meets a problem sets a
+//! condition here, and clears it afterwards.
 //!
 //! There is one table in the process, as there is one log and one registry of metrics. A condition is identified by its
 //! kind and its subject. Its evidence is formatted at most once a second, so a call is cheap even for each request.
@@ -18,7 +19,8 @@ use crate::clock;
 /// or healthy agents log it too.
 pub const EXPLAINED: &str = "explained";
 
-/// The time for which a refusal is [held](hold): nobody sees that the refused party has stopped trying.
+/// How long the condition of a refusal is [held](hold). It needs a time limit because nothing shows that the refused
+/// party has stopped trying.
 pub const REFUSAL_TIME: Duration = Duration::from_secs(30);
 
 /// The most subjects of one kind.
@@ -37,13 +39,14 @@ pub fn set(kind: Kind, subject: &str, evidence: impl Fn() -> String) {
     observe(kind, subject, Lifetime::UntilCleared, &evidence);
 }
 
-/// Sets a condition for which one occurrence is proof, and whose end nobody may see. It lasts for `time` after the last
+/// Sets a condition that a single occurrence proves, and whose end may go unnoticed. It lasts for `time` after the last
 /// call, or until [`clear`].
 pub fn hold(kind: Kind, subject: &str, time: Duration, evidence: impl Fn() -> String) {
     observe(kind, subject, Lifetime::For(time), &evidence);
 }
 
-/// Counts something that also happens by chance. It is a condition while it [repeats](Recurrence::repeats).
+/// Counts an occurrence of something that also happens by chance. It becomes a condition only while it
+/// [repeats](Recurrence::repeats).
 pub fn recur(kind: Kind, subject: &str, evidence: impl Fn() -> String) {
     observe(kind, subject, Lifetime::WhileRepeating, &evidence);
 }
@@ -98,7 +101,8 @@ pub fn are_names_withheld() -> bool {
     ARE_NAMES_WITHHELD.load(Ordering::Relaxed)
 }
 
-/// Leaves the first group of each UUID that is not known to be public: that of a session or a query is a secret.
+/// Shortens each UUID in a text to its first group, unless it is known to be public. The ID of a session or a query is
+/// a secret.
 fn shorten_ids(text: &str) -> String {
     const SHAPE: &[u8] = b"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
     const FIRST_GROUP_BYTES: usize = 9;
@@ -120,7 +124,8 @@ fn shorten_ids(text: &str) -> String {
     shown + rest
 }
 
-/// Formats the evidence without the lock, since a `Display` may log, and the log sets conditions.
+/// Records an occurrence. The evidence is formatted without the table's lock, since a `Display` may log, and the log
+/// sets conditions.
 fn observe(kind: Kind, subject: &str, lifetime: Lifetime, evidence: &dyn Fn() -> String) {
     let subject = cut(subject, SUBJECT_BYTES_MAX);
     let mut table = TABLE.lock();
@@ -171,7 +176,7 @@ impl Entry {
 struct Table(BTreeMap<Kind, BTreeMap<String, Entry>>);
 
 impl Table {
-    /// Returns whether the evidence of the entry is due.
+    /// Counts an occurrence, and returns whether the entry's evidence is due to be formatted again.
     fn observe(&mut self, now: Moment, kind: Kind, subject: &str, lifetime: Lifetime) -> bool {
         let subjects = self.0.entry(kind).or_default();
         if let Some(entry) = subjects.get_mut(subject).filter(|entry| !entry.is_over(now)) {
@@ -186,7 +191,7 @@ impl Table {
         subjects.retain(|_, entry| !entry.is_over(now));
         if subjects.len() >= SUBJECTS_MAX {
             metrics::counter!("quorate.conditions.dropped").increment(1);
-            // Something that has not repeated yet makes room, so that a flood of subjects cannot block the table.
+            // The oldest entry that is not in force is evicted, so that a flood of subjects cannot block the table.
             let dormant = subjects.iter().filter(|(_, entry)| !entry.is_in_force(now));
             let Some((oldest, _)) = dormant.min_by_key(|(_, entry)| entry.seen.last) else { return false };
             let oldest = oldest.clone();

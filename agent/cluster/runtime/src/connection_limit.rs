@@ -27,7 +27,7 @@ impl ConnectionLimit {
         Self { limit: Arc::new(limit.into()), counts: Arc::default() }
     }
 
-    /// Shares the limit alone.
+    /// A clone that shares the limit, but counts its connections separately.
     #[must_use]
     pub fn with_own_counts(&self) -> Self {
         Self { limit: Arc::clone(&self.limit), counts: Arc::default() }
@@ -38,7 +38,7 @@ impl ConnectionLimit {
         self.limit.store(limit, Ordering::Relaxed);
     }
 
-    /// None if the address has reached the limit.
+    /// A permit for one more connection. `None` if the address has reached the limit.
     pub fn try_acquire(&self, address: IpAddr) -> Option<ConnectionPermit> {
         let mut counts = self.counts.lock();
         let count = counts.entry(address).or_default();

@@ -1,5 +1,5 @@
-//! Notes the system calls that fail for lack of disk space or descriptors. Measurements alone miss quotas, the limit of
-//! the whole system, and a shortage between two of them.
+//! Records the system calls that fail for lack of disk space or descriptors. Periodic measurements alone would overlook
+//! quotas, the limit of the whole system, and a shortage between two measurements.
 
 use std::io;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const SHORTAGE_TIME: Duration = Duration::from_secs(10);
 
 static FULL_DISK: Mutex<Option<(Moment, io::ErrorKind)>> = Mutex::new(None);
 
-/// Takes the error of a write to the data directory. Returns whether it had no room.
+/// Records the error of a write to the data directory. Returns whether the disk was full.
 pub fn note_failed_write(error: &io::Error) -> bool {
     let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
     if is_full {

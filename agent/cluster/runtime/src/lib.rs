@@ -1,5 +1,8 @@
 //! The agent's use of the operating system: tasks, clocks, sockets, files and child processes, each with its limits.
 //! Knows nothing of clusters, and has the table of [`conditions`] because every other package sets them.
+//!
+//! Each of these is reached through one module here, so that its limits are set once, and a simulation can replace the
+//! clock.
 
 pub mod atomic_file;
 pub mod bulk;

@@ -32,7 +32,7 @@ impl Tail {
         String::from_utf8_lossy(&Vec::from(self.kept)).into_owned()
     }
 
-    /// Consul: notes in the first line if not all was kept.
+    /// The kept output as text. As in Consul, a first line says so if the output was truncated.
     pub fn into_output(self) -> String {
         let kept = self.kept.len();
         let total = self.total;
@@ -41,7 +41,7 @@ impl Tail {
     }
 }
 
-/// For the decompression of HTTP bodies.
+/// Lets a decompressor of HTTP bodies write into the tail.
 impl io::Write for Tail {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.push(bytes);

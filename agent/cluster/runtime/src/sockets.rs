@@ -44,7 +44,7 @@ pub fn without_redundant(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let (socket, address) = open(address, Type::STREAM)?;
     socket.set_reuse_address(true)?;
-    // Accepted sockets inherit this option.
+    // Accepted sockets inherit the keepalive setting of the listener.
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
@@ -84,7 +84,7 @@ pub fn set_user_timeout(stream: &TcpStream, limit: Duration) -> io::Result<()> {
 /// Waits until the peer has closed its sending side, without reading. Not for protocols that use urgent data.
 #[cfg(target_os = "linux")]
 pub fn read_closed(stream: &TcpStream) -> impl Future<Output = io::Result<Ready>> {
-    // This interest includes the close, and excludes ordinary data.
+    // The interest `PRIORITY` includes the peer's close, and excludes ordinary data.
     stream.ready(Interest::PRIORITY)
 }
 
@@ -94,7 +94,8 @@ pub fn read_closed(stream: &TcpStream) -> impl Future<Output = io::Result<Ready>
     poll_read_closed(stream)
 }
 
-/// kqueue reports a close only as readability, so a socket with unread data is polled.
+/// Waits for the peer's close by polling, since kqueue reports a close only as readability, which unread data causes
+/// too.
 #[cfg(any(test, not(target_os = "linux")))]
 async fn poll_read_closed(stream: &TcpStream) -> io::Result<Ready> {
     const PAUSE: Duration = Duration::from_millis(250);
@@ -160,7 +161,7 @@ pub struct Datagrams {
 #[derive(Clone, Copy, Debug)]
 pub struct PacketAddresses {
     pub peer: SocketAddr,
-    /// None if the socket is bound to a single address.
+    /// The local address that the packet was sent to. `None` if the socket is bound to a single address.
     local: Option<LocalAddress>,
 }
 

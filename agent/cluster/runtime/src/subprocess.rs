@@ -27,7 +27,7 @@ const SLOW_PAUSE: Duration = Duration::from_millis(10);
 /// A program and what it is started with.
 #[derive(Debug, Default)]
 pub struct Program<'a> {
-    /// Its name or path, and its arguments.
+    /// The program's name or path, and its arguments.
     pub words: &'a [String],
     /// Variables that are added to the environment.
     pub environment: &'a [(&'a str, String)],
@@ -60,7 +60,8 @@ impl Program<'_> {
                 let maximum = getrlimit(Resource::Nofile).maximum;
                 Ok(setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum })?)
             };
-            // Set by the parent after the start, the limit would come too late for the first files of the program.
+            // The child lowers the limit itself. Set by the parent after the start, it would come too late for the
+            // program's first files.
             #[expect(unsafe_code, reason = "two system calls between fork and exec, which allocate nothing")]
             unsafe {
                 command.pre_exec(lower);
@@ -117,7 +118,7 @@ impl ProcessGroup {
     fn signal(&self, signal: Signal) {
         let id = self.0.and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         if let Some(id) = id {
-            // It may have exited already.
+            // An error is ignored: the process group may have exited already.
             let _ = kill_process_group(id, signal);
         }
     }
@@ -171,7 +172,7 @@ pub enum Error {
     NoName,
     #[error("{}", start_error(.program, .cause))]
     Start { program: String, cause: io::Error },
-    /// The program may still run.
+    /// Waiting for the program failed, so it may still run.
     #[error(transparent)]
     Wait(io::Error),
     #[error("{}", failure(*.0).unwrap_or_default())]
@@ -242,7 +243,7 @@ mod tests {
         assert_eq!(run("cat", Bytes::new()).await, (None, String::new()));
         let large = Bytes::from(vec![b'x'; 1 << 20]);
         assert_eq!(run("echo $(wc -c)", large.clone()).await, (None, "1048576\n".to_owned()));
-        // It need not read its input.
+        // A program need not read its input.
         assert_eq!(run("echo no; exit 3", large).await, (Some("exit status 3".to_owned()), "no\n".to_owned()));
         assert_eq!(run("kill -9 $$", Bytes::new()).await, (Some("signal: killed".to_owned()), String::new()));
     }
@@ -252,7 +253,7 @@ mod tests {
         let words = words("trap 'echo ended; exit 4' TERM; sleep 600 & echo ready; wait");
         let mut running = Program { words: &words, ..Program::default() }.start().expect("sh starts");
         let mut tail = Tail::new(100);
-        // Cancelled once it is ready, and awaited again.
+        // The wait is cancelled once the program is ready, and then resumed.
         let ready = std::time::Duration::from_millis(300);
         assert!(tokio::time::timeout(ready, running.ended(&mut tail)).await.is_err());
         running.terminate();

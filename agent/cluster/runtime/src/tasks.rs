@@ -42,7 +42,7 @@ impl Tasks {
         self.token.clone()
     }
 
-    /// Cancelled when a task has panicked or called [`Tasks::fail`]. The root then stops the agent.
+    /// Cancelled when a task has panicked or called [`Tasks::fail`]. The agent then stops.
     pub fn fatal(&self) -> CancellationToken {
         self.fatal.clone()
     }
@@ -52,7 +52,7 @@ impl Tasks {
         self.failure.lock().clone()
     }
 
-    /// Asks the root to stop the agent. Only the first reason is kept.
+    /// Stops the whole agent with this reason. Only the first reason is kept.
     pub fn fail(&self, reason: impl Into<String>) {
         self.failure.lock().get_or_insert(reason.into());
         self.fatal.cancel();
@@ -66,7 +66,7 @@ impl Tasks {
         self.spawn_boxed(name, Box::pin(task));
     }
 
-    /// One type for all tasks: the compiler translates tokio's part of a task once instead of for each.
+    /// Starts a boxed task. With one type for all tasks, tokio's part of a task is compiled once instead of for each.
     #[expect(clippy::disallowed_methods, reason = "the one place tasks are started")]
     fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let group = self.clone();

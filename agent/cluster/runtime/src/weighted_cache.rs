@@ -35,7 +35,7 @@ pub struct WeightedCache<K: Hash + Eq, V> {
     entries: LruCache<K, Entry<V>>,
     weight: usize,
     limits: Limits,
-    /// Registered at the first eviction.
+    /// The counter of evictions, which is registered at the first one.
     evictions: Option<metrics::Counter>,
 }
 
@@ -60,7 +60,7 @@ pub fn expire_all(now: Moment) {
 
 impl<K: Hash + Eq + Send + 'static, V: Send + 'static> WeightedCache<K, V> {
     pub fn shared(limits: Limits) -> SharedCache<K, V> {
-        // It allocates as it grows.
+        // The map is unbounded so that it allocates only as it grows; this type enforces the limits.
         let entries = LruCache::unbounded();
         let cache = Arc::new(Mutex::new(Self { entries, weight: 0, limits, evictions: None }));
         let mut caches = CACHES.lock();

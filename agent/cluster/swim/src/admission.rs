@@ -66,7 +66,8 @@ pub enum Rejection {
          server, stop '{name}' and run the command join; to run both, recover this one with raft/peers.json"
     )]
     Original { name: String },
-    /// A later attempt finds the server suspect if it has ended.
+    /// A server that may be of another cluster does not answer, and its pool does not suspect it yet. If it has ended,
+    /// a later attempt finds it suspect.
     #[error(
         "Member '{name}' may be a running server of another cluster: it does not answer, but its pool does not suspect it yet"
     )]
@@ -76,7 +77,7 @@ pub enum Rejection {
 /// The occasion of a push/pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exchange {
-    /// The response of the agent at `to`.
+    /// The response to our own preflight, from the agent at `to`.
     OwnPreflight {
         to: SocketAddr,
         is_by_operator: bool,
@@ -94,8 +95,9 @@ impl AdmissionPolicy {
         self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address.to_canonical()))
     }
 
-    /// Consul: the checks and texts of its LAN and WAN merge delegates. 1.21 ignores case when it compares a name with
-    /// its own. The rule about [`Rejection::ForeignServer`] is ours.
+    /// Checks one member against the policy, with the checks and texts of Consul's LAN and WAN merge delegates. Consul
+    /// 1.21 ignores case when it compares a name with its own. The rule about [`Rejection::ForeignServer`] is
+    /// Quorate's.
     pub fn check(&self, name: &str, tags: &BTreeMap<String, String>) -> Result<(), Rejection> {
         let tag = |key: &str| tags.get(key).map_or("", String::as_str);
         let name = name.to_owned();
@@ -124,7 +126,7 @@ impl AdmissionPolicy {
     fn check_all(&self, members: &[(Alive<'_>, State)]) -> Result<(), Rejection> {
         for (alive, state) in members.iter().filter(|(_, state)| *state != State::Left) {
             match self.check(alive.node, &to_tags(alive.meta)) {
-                // `strangers` decides whose pool it is.
+                // A Consul server does not reject the whole state here: `strangers` decides whose pool it is.
                 Err(Rejection::ForeignServer { .. }) => {}
                 // The member is this agent's earlier name, or a stopped copy. It is refused if it returns.
                 Err(Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
@@ -149,7 +151,7 @@ impl AdmissionControl {
 }
 
 impl Swim {
-    /// Applies to members that are added or change from now on.
+    /// Sets the policy, which applies to members that are added or change from now on.
     pub fn set_admission_policy(&mut self, policy: AdmissionPolicy) {
         self.admission.policy = Some(policy);
     }
@@ -178,7 +180,7 @@ impl Swim {
         }
     }
 
-    /// Whether alive messages from this sender are processed. Consul: other messages are, from any network.
+    /// Whether alive messages from this sender are processed. Consul: other messages are processed from any network.
     pub(super) fn admits_from(&mut self, from: SocketAddr, out: &mut Output) -> bool {
         let is_allowed = self.admission.policy.as_ref().is_none_or(|policy| policy.allows(from.ip()));
         if !is_allowed {
@@ -217,7 +219,8 @@ impl Swim {
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
         self.counters.members_rejected += 1;
         let stranger = match rejection {
-            // The other side has the next step in the error of its join. A client's users may have no other hint.
+            // Only the cluster is logged, since the other side finds the next step in the error of its join. A client
+            // in an outage logs the whole text, since its users may have no other hint.
             Rejection::OtherCluster(stranger) if stranger.is_refused_in_outage => Some(stranger.to_string()),
             Rejection::OtherCluster(stranger) => Some(stranger.server.cluster.to_string()),
             // Until this server has a cluster, gossip may still list the servers that it replaces.
@@ -240,7 +243,7 @@ impl Swim {
         let name = alive.node.into();
         let is_namesake = self.members.get(alive.node).is_some_and(|member| member.address != alive.address);
         out.notices.push(Notice::Log(match (rejection, stranger) {
-            // The name alone would send an operator to our own server.
+            // The address is added, since the name alone would send an operator to our own server of that name.
             (_, Some(reason)) if is_namesake => {
                 let name = format!("{}@{}", alive.node, alive.address.ip()).into();
                 LogEvent::Stranger { name, address: alive.address, reason }

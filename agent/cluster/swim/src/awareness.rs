@@ -6,7 +6,7 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(super) struct Awareness {
-    /// 0 is healthy; the worst is `max` - 1.
+    /// The local health score: 0 is healthy, and the worst is `max` - 1.
     score: u8,
     max: u8,
 }

@@ -72,7 +72,7 @@ struct Priority {
 struct Broadcast {
     key: Option<BroadcastKey>,
     bytes: Arc<[u8]>,
-    /// The period in which it reached the transmit limit.
+    /// The period in which the broadcast reached the transmit limit.
     piggyback_since: u64,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct BroadcastQueue {
 
 /// Limit on the queue: enough for every member of a large pool to change at once.
 const BROADCASTS_MAX: usize = 16_384;
-/// Limit on user events, and on queries. Serf's.
+/// The most user events in the queue, and likewise the most queries. The limit is serf's.
 const BROADCASTS_OF_CLASS_MAX: usize = 4_096;
 
 impl BroadcastQueue {

@@ -33,12 +33,13 @@ pub(super) struct ClusterChoice {
 pub(super) struct Candidate {
     pub(super) server: Server,
     pub(super) record: Member,
-    /// The record came by gossip, so the server is in the pool already.
+    /// The server's record came by gossip, so it is in the pool already.
     is_in_pool: bool,
 }
 
 impl ClusterChoice {
-    /// A cluster that an operator has moved another client to is no rival.
+    /// Stops treating a cluster as a rival if this member, another client, announces that an operator has moved it
+    /// there.
     pub(super) fn follow_other_client(&mut self, member: &Member) {
         if self.rivals.is_empty() {
             return;
@@ -50,8 +51,9 @@ impl ClusterChoice {
 }
 
 impl Swim {
-    /// A rival counts while a server of the own cluster is listed, even one that has left: it may only be restarting.
-    /// A cluster of `-dev` agents has nothing to lose.
+    /// Whether a server belongs to a rival cluster. Rivals count while a server of the client's own cluster is listed,
+    /// even one that has left, since it may only be restarting. A client of a `-dev` cluster has nothing to lose, and
+    /// so no rivals.
     pub(super) fn is_rival(&self, other: &Server) -> bool {
         let is_no_successor =
             other.is_dev || self.may_be_wiped_peer(other) || self.cluster_choice.rivals.contains(&other.cluster);
@@ -60,13 +62,14 @@ impl Swim {
         is_no_successor && has_durable_cluster
     }
 
-    /// A provisional cluster is a successor if its server has replaced the only one of this client's cluster.
+    /// Whether this server of a provisional cluster may be a wiped member of the client's own cluster. If it has
+    /// replaced the only server of that cluster, it is a successor instead.
     fn may_be_wiped_peer(&self, other: &Server) -> bool {
         let has_other_servers = || self.own_servers().any(|(_, own)| own.address != other.address);
         other.is_provisional && (self.clusters.awaits_own_servers || has_other_servers())
     }
 
-    /// Returns false if this agent would never move to the server.
+    /// Remembers a server that this client may move to. Returns false if this agent would never move to it.
     pub(super) fn add_candidate(&mut self, now: Moment, alive: &Alive<'_>, server: &Server) -> bool {
         if self.is_server() || self.is_rival(server) {
             return false;
@@ -93,20 +96,22 @@ impl Swim {
         }
     }
 
-    /// Follows a liveness check of the client's own servers and of others. `is_named`: an operator asks for the others.
+    /// Decides after a liveness check whether this client moves to another cluster. `is_named` is set if an operator
+    /// has asked for the other servers.
     pub(super) fn choose_cluster(&mut self, now: Moment, liveness: &Liveness, is_named: bool, out: &mut Output) {
         if self.is_server() {
             return;
         }
         let (own, others): (Vec<_>, Vec<_>) = liveness.running.iter().partition(|server| self.is_own(server));
-        // A renamed server stays listed as failed under its former name.
+        // Servers are counted by node ID, since a renamed one stays listed as failed under its former name.
         let node_ids: BTreeSet<&str> = self.remaining_own_servers().map(|server| &*server.node_id).collect();
         if own.len() > node_ids.len() / 2 {
             others.iter().for_each(|other| self.add_rival(&other.cluster));
         }
         // A server may have been listed since the check began.
         let are_own_gone = self.remaining_own_servers().all(|server| liveness.gone.contains(server));
-        // On a slow link, the join of a restarted client takes longer than the check.
+        // A restarted client does not move while a join is under way: on a slow link, the join takes longer than the
+        // check.
         let is_joining = self.dials.values().any(|purpose| matches!(purpose, DialPurpose::Join { .. }));
         if !own.is_empty() || !are_own_gone || (is_joining && self.clusters.awaits_own_servers) {
             return;
@@ -127,9 +132,9 @@ impl Swim {
     fn move_to(&mut self, now: Moment, cluster: Cluster, out: &mut Output) {
         self.cluster_choice.rivals.remove(&cluster);
         self.clusters.own = Some(cluster);
-        // The next review clears this if one is listed.
+        // The next review clears this flag if a server of the new cluster is listed.
         self.clusters.awaits_own_servers = true;
-        // The new servers refuse a state that has the old ones.
+        // The former servers are hidden first, since the new ones refuse a state that lists them.
         self.hide_strangers(out);
         let candidates = std::mem::take(&mut self.cluster_choice.candidates);
         for Candidate { server, record, is_in_pool } in candidates.into_values() {
@@ -164,7 +169,8 @@ pub(super) fn largest_cluster<'a>(servers: impl Iterator<Item = &'a Server>) -> 
     sizes.into_iter().max_by_key(|(cluster, size)| (*size, *cluster)).map(|(cluster, _)| cluster.clone())
 }
 
-/// A client moves only to Consul servers, or to a cluster with an ID.
+/// The value of the tag that announces a move to this cluster. A client moves only to Consul servers, or to a cluster
+/// with an ID.
 fn tag_value(cluster: &Cluster) -> &str {
     if let Cluster::Id(id) = cluster { id } else { "consul" }
 }

@@ -63,7 +63,7 @@ pub(super) struct Vivaldi {
     non_members_by_update: BTreeMap<u64, Name>,
     pub(super) resets: u64,
     pub(super) rejected: u64,
-    /// Wakes blocking queries when it grows.
+    /// The index of the coordinates. Blocking queries wake when it grows.
     pub(super) index: u64,
     index_changed: Option<Moment>,
 }
@@ -266,7 +266,7 @@ impl Swim {
         self.vivaldi.index += 1;
     }
 
-    /// Our own; none when coordinates are disabled.
+    /// This member's own coordinate; `None` if coordinates are disabled.
     pub fn coordinate(&self) -> Option<Coordinate> {
         self.config.coordinates.then_some(self.vivaldi.own)
     }

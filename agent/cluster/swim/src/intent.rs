@@ -21,7 +21,7 @@ use super::{ForceLeaveRefusal, LogEvent, Notice, Output, Swim};
 const PENDING_MAX: usize = 4096;
 const PENDING_LIFETIME: Duration = Duration::from_secs(300);
 
-/// A member that announces its leave is gone before this, however slowly the messages spread.
+/// How long a member may stay leaving. One that really leaves is gone before this, however slowly the messages spread.
 pub(super) const LEAVE_INTENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -35,12 +35,12 @@ struct PendingIntent {
 #[derive(Debug, Default)]
 pub(super) struct PendingIntents {
     intents: BTreeMap<Name, PendingIntent>,
-    /// Dropped because the limit was reached.
+    /// The number of intents that were dropped because the limit was reached.
     pub(super) refused: u64,
 }
 
 impl PendingIntents {
-    /// False when a newer intent is known, or there is no room.
+    /// Keeps an intent about an unknown node. Returns false if a newer one is known, or if there is no room.
     fn remember(&mut self, now: Moment, intent: &Intent<'_>) -> bool {
         if let Some(known) = self.intents.get(intent.node)
             && known.ltime >= intent.ltime

@@ -9,8 +9,8 @@ use super::query::ReplyTo;
 use super::{LogEvent, Notice, Output, Swim};
 
 impl Swim {
-    /// `name` comes without the `_serf_` prefix. Key queries go to the driver, which answers them with
-    /// [`super::Operation::Respond`].
+    /// Answers one of serf's own queries. `name` comes without the `_serf_` prefix. Key queries go to the driver, which
+    /// answers them with [`super::Operation::Respond`].
     pub(super) fn answer_internal_query(
         &mut self,
         now: Moment,

@@ -23,7 +23,7 @@ const OPERATOR_TAG: &str = "by_operator";
 pub(super) struct Join {
     pub(super) id: OperationId,
     pub(super) to: SocketAddr,
-    /// Somebody has asked for this join now. `retry_join` and a rejoin may be repeated for days.
+    /// An operator has just asked for this join, unlike `retry_join` and a rejoin, which may be repeated for days.
     pub(super) is_by_operator: bool,
 }
 
@@ -61,7 +61,7 @@ impl Swim {
         }
     }
 
-    /// `liveness` is set when the response has waited for a check.
+    /// Handles the response to our preflight. `liveness` is set if the response has waited for a liveness check.
     pub(super) fn on_preflight_response(
         &mut self,
         now: Moment,
@@ -84,7 +84,7 @@ impl Swim {
                 }
             }
             Ok(StreamMessage::Error(text)) => Err(PushPullError::Preflight(text.to_owned())),
-            // The join itself reports other responses.
+            // Other responses pass here: the join that follows reports them.
             _ => Ok(()),
         };
         match outcome {
@@ -101,7 +101,7 @@ impl Swim {
         out: &mut Output,
     ) -> Vec<u8> {
         match &outcome {
-            // The state would not show a client's verdict: it may have no living server.
+            // A client answers with an error, since its state would not show its verdict: it may list no live server.
             Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
             Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.server.is_dev => {
                 out.notices.push(Notice::MergeRequested { peer: stranger.server.address });

@@ -16,7 +16,8 @@ use super::codec::{Alive, State};
 use super::strangers::{Cluster, Server};
 use super::{Notice, Output, Swim};
 
-/// Limit on join addresses. DNS or a cloud may give ever new ones, so those without a server then go.
+/// The most join addresses that are remembered. DNS or a cloud may give ever new ones, so at the limit those without a
+/// server are dropped.
 const TARGETS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -45,7 +46,8 @@ impl Swim {
         servers.entry(address).or_default();
     }
 
-    /// Reads a peer's state. Precedes the exchange of this server's own record, so that no pool gets it without the tag.
+    /// Finds the servers at the join addresses in a peer's state. This precedes the exchange of this server's own
+    /// record, so that no pool gets that record without the tag.
     pub(super) fn find_join_targets(&mut self, members: &[(Alive<'_>, State)], exchange: Exchange, out: &mut Output) {
         if !self.is_server_without_state() {
             return;
@@ -67,7 +69,8 @@ impl Swim {
         self.announce_target_cluster(out);
     }
 
-    /// Living servers at the join addresses count before failed ones. An empty tag withdraws an earlier one.
+    /// Announces the cluster at the join addresses in a tag. Live servers there count before failed ones, and an empty
+    /// tag withdraws an earlier one.
     pub(super) fn announce_target_cluster(&mut self, out: &mut Output) {
         if !self.is_server_without_state() {
             return;
@@ -82,14 +85,15 @@ impl Swim {
         self.announce_tag(JOINS_TAG, id, out);
     }
 
-    /// Follows each meeting with a stranger. Only one that is at a join address, or is listed by the agent there, counts.
+    /// Asks to give up this server's provisional cluster after meeting a stranger. Only a stranger that is at a join
+    /// address, or is listed by the agent there, counts.
     pub(super) fn give_up_provisional_cluster(&self, stranger: &Server, exchange: Exchange, out: &mut Output) {
         let peer = match exchange {
             Exchange::OwnPreflight { to, .. } => to,
             _ => stranger.address,
         };
         let has_other_id = matches!(stranger.cluster, Cluster::Id(_)) && !self.is_own(stranger);
-        // Two provisional clusters would yield to each other without end.
+        // The other cluster must not be provisional too, or the two would yield to each other without end.
         let is_established = has_other_id && !stranger.is_dev && !stranger.is_provisional;
         if self.is_provisional() && is_established && self.join_targets.servers.contains_key(&peer) {
             out.notices.push(Notice::MergeRequested { peer });

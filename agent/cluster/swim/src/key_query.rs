@@ -47,7 +47,7 @@ pub struct KeyReply {
     pub succeeded: bool,
     /// The error, or a remark on a successful response.
     pub message: String,
-    /// Base64.
+    /// The installed keys in base64.
     pub keys: Vec<String>,
     /// The key that encrypts; empty from serf versions that do not send it.
     pub primary: String,

@@ -1,8 +1,9 @@
 //! PURE membership: SWIM with the Lifeguard extensions as memberlist implements it, and serf's layer on top.
 //!
-//! `gossip` drives it. Every packet, stream, operation and due deadline becomes one [`Swim::handle`], and the caller
-//! then carries out the whole [`Output`] in order. The state machine never reads a clock, opens a socket or logs, and
-//! the caller seeds its random numbers. While it is the only member it has no deadline.
+//! The package is pure so that simulations can run thousands of pools on a virtual clock; `agent-gossip` drives it with
+//! real sockets. Every packet, stream, operation and due deadline becomes one [`Swim::handle`], and the caller then
+//! carries out the whole [`Output`] in order. The state machine never reads a clock, opens a socket or logs, and the
+//! caller seeds its random numbers. While it is the only member it has no deadline.
 
 pub mod admission;
 mod awareness;
@@ -180,7 +181,7 @@ pub struct Dial {
     pub id: DialId,
     pub to: SocketAddr,
     pub bytes: Vec<u8>,
-    /// For connecting and the response together.
+    /// The time limit for connecting and the response together.
     pub limit: Duration,
 }
 
@@ -188,16 +189,17 @@ pub struct Dial {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     pub stream: StreamId,
-    /// Empty: close without a response.
+    /// The encoded response. If it is empty, the stream is closed without one.
     pub bytes: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForceLeaveRefusal {
-    /// Nothing changed.
+    /// No member has this name. Nothing changed.
     #[error("no member of that name")]
     Unknown,
-    /// Nothing changed. Consul accepts the operation and can leave the member stuck in leaving.
+    /// The member is alive, so nothing changed. Consul accepts the operation, and can leave the member stuck in
+    /// leaving.
     #[error("the member is alive")]
     Alive,
 }
@@ -392,7 +394,7 @@ pub struct Counters {
     pub coordinates_rejected: u64,
     /// Alive messages that the admission policy rejected; repeated ones count again.
     pub members_rejected: u64,
-    /// The same for servers of other clusters alone.
+    /// The part of `members_rejected` that concerns servers of other clusters.
     pub strangers_refused: u64,
     /// New user events and queries.
     pub events: u64,

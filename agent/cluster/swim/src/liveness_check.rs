@@ -24,13 +24,14 @@ use super::push_pull::DialPurpose;
 use super::strangers::Server;
 use super::{Output, Packet, StreamId, Swim};
 
-/// More than two round trips of the slowest link that Raft supports.
+/// How long a check waits for answers: more than two round trips of the slowest link that Raft supports.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// A firewall rejects a connection sooner than the ack over UDP arrives.
+/// How long a check waits for the UDP ack after a refused connection, since a firewall rejects a connection sooner than
+/// the ack arrives.
 const UDP_GRACE: Duration = Duration::from_millis(100);
 /// Beyond this number of checks at a time, disputed joins fail.
 const CHECKS_MAX: usize = 16;
-/// Far more than two clusters have servers.
+/// The most servers in one check: far more than two clusters have.
 const SERVERS_MAX: usize = 64;
 
 /// The input that is handled when a check ends.
@@ -61,7 +62,7 @@ pub(super) struct Liveness {
 /// The end of a ping over TCP.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PingResponse<'a> {
-    /// The payload is empty from Consul and from versions before 0.5.0.
+    /// An ack with its payload, which is empty from Consul and from versions before 0.5.0.
     Ack(&'a [u8]),
     /// An agent with another name has answered.
     OtherAgent,
@@ -128,7 +129,7 @@ impl LivenessChecks {
         }
     }
 
-    /// Returns the number of its check, too.
+    /// The ping with this sequence number, and the number of its check.
     fn ping(&mut self, seq: u32) -> Option<(u32, &mut ServerPing)> {
         self.0.iter_mut().find_map(|(id, check)| Some((*id, check.pings.iter_mut().find(|ping| ping.seq == seq)?)))
     }
@@ -176,7 +177,8 @@ impl Swim {
         };
         let Some(check) = self.liveness_checks.0.get(&id) else { return };
         let has = |outcome| check.pings.iter().any(|ping| ping.tcp == outcome);
-        // A client that lists none of its servers yet gives its other joins the whole time to find one.
+        // The check ends early only if no ping is pending. A client that lists none of its servers yet waits the whole
+        // time, so that its other joins can find one.
         if has(TcpPing::Pending) || self.clusters.awaits_own_servers {
             return;
         }

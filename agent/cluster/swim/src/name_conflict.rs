@@ -93,7 +93,7 @@ pub(super) struct NameConflicts {
     is_voting: bool,
     /// When another address with our name was first seen.
     disputed_since: Option<Moment>,
-    /// It has our node ID, too: one data directory is a copy of the other.
+    /// The other claimant has our node ID too, so one data directory is a copy of the other.
     is_copy: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Framing of UDP packets: messages in a compound, optionally compressed, optionally with a CRC.
 //!
-//! `stream` uses the compression, too. Depth, number of messages and decompressed size are limited for each packet.
-//! `gossip::seal` encrypts and decrypts.
+//! `stream` uses the compression, too. Depth, number of messages and decompressed size are limited for each packet. The
+//! keyring of `agent-gossip` encrypts and decrypts.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ pub const PACKET_BYTES_MAX: usize = 1400;
 /// Overhead of a compound, and of each message in it.
 pub const COMPOUND_BYTES: usize = 2;
 pub const COMPOUND_PART_BYTES: usize = 2;
-/// The count is one byte.
+/// The most messages in a compound, whose count is one byte.
 pub const COMPOUND_PARTS_MAX: usize = 255;
 /// Overhead of a CRC.
 pub const CRC_BYTES: usize = 5;
@@ -28,7 +28,8 @@ const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
 const PACKET_MESSAGES_MAX: usize = 1024;
 /// Limit on nested frames. A valid packet has three.
 const DEPTH_MAX: u8 = 4;
-/// Compression never makes shorter input smaller, because of its own header.
+/// The shortest input that is compressed. Anything shorter would not get smaller, because of the compression's own
+/// header.
 const COMPRESS_BYTES_MIN: usize = 100;
 const LZW_CODE_BITS: u8 = 8;
 

@@ -30,11 +30,13 @@ const NACK_PROTOCOL: u8 = 4;
 /// Indirect probes start after this fraction of memberlist's probe timeout. On a working network an ack takes a
 /// hundredth of the timeout, so waiting longer gains nothing.
 const INDIRECT_AFTER_PART: u32 = 4;
-/// Smaller pools probe every member often enough in turn.
+/// The smallest pool in which the successor is probed in every other cycle. Smaller pools probe every member often
+/// enough in turn.
 const SUCCESSOR_MEMBERS_MIN: usize = 3;
 /// Pause between two TCP pings after the first was refused. A restart that takes longer is reported as a failure.
 const STREAM_PING_RETRY_AFTER: Duration = Duration::from_millis(200);
-/// In larger pools only the successor's port is checked: one member that can prove a death is enough.
+/// The largest pool in which the TCP port of every probed member is checked. In larger ones only the successor's is:
+/// one member that can prove a death is enough.
 const PORT_CHECK_MEMBERS_MAX: usize = 16;
 /// The check of a port is repeated after a push/pull interval, and dropped after this many.
 const PORT_CHECK_INTERVALS_MAX: u32 = 4;
@@ -54,7 +56,7 @@ pub(super) struct Probe {
 struct PortCheck {
     seq: u32,
     sent: Moment,
-    /// The result of the last check that had one.
+    /// Whether the port accepted the connection in the last check that had a result.
     has_accepted: bool,
 }
 
@@ -81,7 +83,7 @@ struct Cycle {
     target: Name,
     seq: u32,
     sent: Moment,
-    /// Acks count until then.
+    /// The time until which acks count for this cycle.
     deadline: Moment,
 }
 
@@ -112,7 +114,8 @@ impl Probe {
     }
 }
 
-/// Its leader would release the node's locks at once, while a migration is still stopping the other followers.
+/// Whether a member is a Consul server, which a refused connection does not fail at once. Its leader would release the
+/// node's locks immediately, while a migration is still stopping the other followers.
 fn is_hashicorp_server(meta: &[u8]) -> bool {
     ServerTags::parse(&to_tags(meta)).is_some_and(|server| !server.is_quorate)
 }
@@ -132,8 +135,8 @@ impl Swim {
         }
     }
 
-    /// Every other cycle probes our successor in the ring of names, so that every member is probed at least every two
-    /// intervals. With a random order alone, one in a hundred would wait for four.
+    /// The member to probe next. Every other cycle probes our successor in the ring of names, so that every member is
+    /// probed at least every two intervals. With a random order alone, one in a hundred would wait for four.
     fn next_target(&mut self) -> Option<Name> {
         self.probe.last_was_successor = !self.probe.last_was_successor;
         if self.probe.last_was_successor && self.live_count() > SUCCESSOR_MEMBERS_MIN {
@@ -252,8 +255,8 @@ impl Swim {
         self.dial_ping(now, address, &cycle, out);
     }
 
-    /// If the port has accepted before, nothing listens there now. The first time the member may be restarting; the
-    /// second time it has failed.
+    /// Handles a refused TCP ping. If the port has accepted before, nothing listens there now: the first time the
+    /// member may be restarting, and the second time it has failed.
     pub(super) fn on_stream_refused(&mut self, now: Moment, seq: u32) {
         self.probe.finish_port_check(seq, false);
         let address = self.probe.cycle().and_then(|cycle| self.members.get(&cycle.target)).map(|it| it.address);
@@ -347,7 +350,7 @@ impl Swim {
         }
     }
 
-    /// The member answers over TCP. In a cycle, that means that only its UDP packets are lost.
+    /// Handles an ack over TCP. Within a probe cycle, it means that only the member's UDP packets are lost.
     pub(super) fn on_stream_ack(&mut self, seq: u32) {
         self.probe.finish_port_check(seq, true);
         if let ProbePhase::Indirect(indirect) = &mut self.probe.phase

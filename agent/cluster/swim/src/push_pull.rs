@@ -76,7 +76,7 @@ impl Swim {
         self.dial_push_pull(with, false, DialPurpose::PushPull { with }, out);
     }
 
-    /// False when too many streams are open.
+    /// Opens a stream for a push/pull. Returns false if too many streams are open.
     pub(super) fn dial_push_pull(
         &mut self,
         to: SocketAddr,
@@ -111,7 +111,8 @@ impl Swim {
             .members
             .values()
             .filter(|member| !member.is_tombstone)
-            // Nobody adds a dead member, and a stranger that was emptied can still refute its record.
+            // A hidden stranger is sent as dead: nobody adds a dead member, and a stranger that was emptied can still
+            // refute the record.
             .map(|member| (member.to_alive(), if member.is_hidden { State::Dead } else { member.state }))
             .collect();
         stream::push_pull(join, known.into_iter(), &self.serf_state().to_bytes())
@@ -162,7 +163,8 @@ impl Swim {
                     // memberlist ignores the payload of this ack. A liveness check reads it.
                     Message::Ack { seq: ping.seq, payload: &to_meta(&self.config.tags) }.to_bytes()
                 } else {
-                    // memberlist closes the stream, which a liveness check could not tell from a broken one.
+                    // A ping for another node gets an error. memberlist just closes the stream, which a liveness check
+                    // could not tell from a broken one.
                     stream::error("the ping is for another node")
                 }
             }
@@ -191,7 +193,8 @@ impl Swim {
             stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster(_) | Rejection::OutOfReach { .. }),
         ) = &outcome
         {
-            // A joiner would treat our servers as its own.
+            // A joiner from another cluster gets an error instead of our state, since it would treat our servers as its
+            // own.
             return if theirs.join { stream::error(&stranger.to_string()) } else { self.local_state(false) };
         }
         // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.
@@ -312,8 +315,9 @@ impl Swim {
         self.query_clock.witness(state.query_ltime.saturating_sub(1));
         let left: BTreeSet<&Name> = state.left.iter().collect();
         for &name in &left {
-            // The peer's list may be days old, and a member that has returned since would never learn that it has to
-            // refute it. If the peer knows of a later leave, its state has just made the member left here.
+            // A leave in the peer's list is ignored for a member that is alive here. That list may be days old, and a
+            // member that has returned since would never learn that it has to refute it. If the peer knows of a later
+            // leave, its state has just made the member left here.
             if !self.members.get(name).is_some_and(|member| member.is_dead_or_left() || member.name == self.me) {
                 continue;
             }

@@ -72,7 +72,7 @@ pub struct QueryResult {
     pub nodes: usize,
     /// Members that sent an ack.
     pub acks: Vec<Name>,
-    /// In order of arrival.
+    /// Each responding member with its payload, in the order of arrival.
     pub responses: Vec<(Name, Vec<u8>)>,
 }
 
@@ -235,7 +235,7 @@ impl Swim {
         })
     }
 
-    /// Sends a response directly and through relays. False when it is too long or too late.
+    /// Sends a response directly and through relays. Returns false if it is too long or too late.
     pub(super) fn respond(
         &mut self,
         now: Moment,

@@ -67,7 +67,7 @@ impl Swim {
     }
 
     /// Tries to reconnect to one failed member; the more have failed, the likelier. They take turns: a member that is
-    /// back may have no other way to rejoin, and a random choice could miss it for many minutes.
+    /// back may have no other way to rejoin, and a random choice could pass it over for many minutes.
     pub(super) fn reconnect(&mut self, out: &mut Output) {
         let failed: Vec<Name> = self
             .members

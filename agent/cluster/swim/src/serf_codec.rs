@@ -13,7 +13,7 @@ mod kind {
     pub(super) const LEAVE: u8 = 0;
     pub(super) const JOIN: u8 = 1;
     pub(super) const PUSH_PULL: u8 = 2;
-    /// Quorate's own, far above serf's numbers.
+    /// The type of a direct message between Quorate agents, far above serf's own numbers.
     pub(super) const DIRECT: u8 = 0x80;
 }
 

@@ -29,7 +29,7 @@ impl LastReview {
 }
 
 impl Swim {
-    /// Follows each input: lets a client choose its cluster, hides the listed strangers, and checks their liveness
+    /// Runs after each input: lets a client choose its cluster, hides the listed strangers, and checks their liveness
     /// whenever a server has changed.
     pub(super) fn review_servers(&mut self, now: Moment, out: &mut Output) {
         self.clusters.servers.retain(|name, _| self.members.contains_key(name));
@@ -85,7 +85,8 @@ impl Swim {
         for (name, stranger) in changed {
             match stranger {
                 None => self.show(&name, out),
-                // The cluster ID may arrive before the news of the last server's upgrade, so the review asks first.
+                // A server of an earlier version is not hidden at once: the cluster ID may arrive before the news of
+                // that server's upgrade, so the review asks it first.
                 Some(server) if server.cluster == Cluster::EarlierVersion => {}
                 Some(server) => self.hide(&server, &self.rejection(server.clone(), None), out),
             }
@@ -110,8 +111,8 @@ impl Swim {
         }
     }
 
-    /// A hidden server stays hidden until a liveness check has found it running: it may be a predecessor that gossip has
-    /// not failed yet.
+    /// Whether a server is kept out of the published members. A hidden one stays hidden until a liveness check has
+    /// found it running, since it may be a predecessor that gossip has not failed yet.
     pub(super) fn is_kept_out(&self, member: &Member, server: &Server) -> bool {
         self.is_stranger(server) || (member.is_hidden && self.is_other(server))
     }

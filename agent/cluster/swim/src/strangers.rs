@@ -22,9 +22,10 @@ use super::{Output, Swim};
 /// The cluster that a server announces. Of two with as many servers, a client prefers the later variant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cluster {
-    /// Servers before 0.4.0 announce none. A cluster with an ID has no such server.
+    /// A server before 0.4.0, which announces no cluster. A cluster with an ID has no such server.
     EarlierVersion,
-    /// An upgraded server of a cluster that has no ID yet, or a member that has missed the ID. Only Raft can tell.
+    /// An upgraded server of a cluster that has no ID yet, or a member that has not received the ID. Only Raft can
+    /// tell.
     Unassigned,
     Consul,
     Id(String),
@@ -45,7 +46,7 @@ pub struct Server {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stranger {
     pub server: Server,
-    /// It is a rival of this client's cluster, of which no server runs.
+    /// The server is a rival of this client's cluster, and is refused although no server of that cluster runs.
     pub(super) is_refused_in_outage: bool,
 }
 
@@ -128,7 +129,8 @@ impl Swim {
         if !self.is_stranger(&server) || self.is_listed(&server) {
             return true;
         }
-        // A candidate may be the successor. The review reports it if it is not.
+        // A server that becomes a candidate is not reported yet, since it may be the successor. The review reports it
+        // if it is not.
         if !self.add_candidate(now, alive, &server) {
             self.reject(now, alive, &self.rejection(server, None), out);
         }
@@ -161,11 +163,13 @@ impl Swim {
         if let Some(liveness) = liveness {
             let is_named = match exchange {
                 Exchange::OwnPreflight { is_by_operator: true, .. } => true,
-                // At its start, a client also obeys its own configuration, unless that may name a wiped server.
+                // At its start, a client also follows its configured join addresses, unless they lead to a provisional
+                // cluster, which may be a wiped server.
                 Exchange::OwnPreflight { .. } => {
                     self.clusters.awaits_own_servers && !liveness.running.iter().any(|server| server.is_provisional)
                 }
-                // The user of a laptop does not decide for the clients of a cluster.
+                // An operator's join from a `-dev` cluster does not count: the user of a laptop must not move the
+                // clients of a real cluster.
                 Exchange::TheirPreflight { is_by_operator } => {
                     is_by_operator && !liveness.running.iter().any(|server| server.is_dev)
                 }
@@ -206,10 +210,10 @@ impl Swim {
         is_silent && is_trusted && self.config.pool == Pool::Lan
     }
 
-    /// The living strangers that make a state that of another cluster's pool: it has no server of our cluster, or one
-    /// of them has sent it.
+    /// The live strangers that mark a state as that of another cluster's pool. That is the case if the state has no
+    /// server of our cluster, or if one of the strangers has sent it.
     fn strangers_in<'a>(&self, members: &'a [(Alive<'a>, State)], exchange: Exchange) -> Vec<(&'a Alive<'a>, Server)> {
-        // The preflight has found that they are gone.
+        // A server's own join is not checked again: its preflight has found that the strangers are gone.
         if self.admission.policy.is_none() || (self.is_server() && exchange == Exchange::OwnJoin) {
             return Vec::new();
         }
@@ -222,12 +226,14 @@ impl Swim {
         for (alive, state) in members {
             let Some(server) = self.server_of(alive) else { continue };
             let is_living = matches!(state, State::Alive | State::Suspect);
-            // It may join us. If we joined it, its clients would take our cluster for theirs.
+            // A server without a cluster ID may join us, but we must not join it: its clients would take our cluster
+            // for theirs.
             let may_be_member = server.cluster == Cluster::Unassigned && sender.is_none();
             if is_living && sender.is_some() && self.may_be_original(&server) {
                 originals.push((alive, server));
             } else if self.may_join(&server) {
-                // A pool that has moved on still lists the former servers of a client.
+                // For a client only a live server counts, since a pool that has moved on still lists the client's
+                // former servers.
                 has_own_server |= is_living || self.is_server();
             } else if alive.node == &*self.me && alive.address == self.config.address {
                 has_predecessor |= is_living && server.cluster != Cluster::Consul;
@@ -235,17 +241,20 @@ impl Swim {
                 strangers.push((alive, server));
             }
         }
-        // Among several servers, Raft finds a copy. The copy of an only server would lead, and share its clients.
+        // An original counts as a stranger only if it is the sole server, whose copy would lead and share its clients.
+        // Among several servers, Raft detects a copy.
         if !has_own_server {
             strangers.append(&mut originals);
         }
         strangers.retain(|(_, server)| {
             let is_ours = has_own_server && sender != Some(server.address);
             let is_merged = if self.is_server() && server.cluster == Cluster::Consul {
-                // The admission policy leaves it out. Its clients may be ours.
+                // Anti-entropy with such a pool goes on: the admission policy leaves the server out, and its clients
+                // may be ours.
                 exchange == Exchange::AntiEntropy
             } else {
-                // A pool that takes a server for its predecessor sends it requests until it has the new record.
+                // A pool that takes this server for its predecessor is merged, since it sends requests here until it
+                // has the new record.
                 !is_preflight && (has_predecessor || self.is_listed(server))
             };
             !is_ours && !is_merged
@@ -253,7 +262,7 @@ impl Swim {
         strangers
     }
 
-    /// Follows each change of a member's address or tags.
+    /// Updates the index of servers. It is called after each change of a member's address or tags.
     pub(super) fn index_server(&mut self, name: &Name) {
         let Some(member) = self.members.get(name) else { return };
         let server = self.server_of(&member.to_alive());
@@ -263,7 +272,8 @@ impl Swim {
         }
     }
 
-    /// None for clients, for servers of other datacenters, and for those that wait for their cluster.
+    /// The cluster that these tags announce. `None` for clients, for servers of other datacenters, and for servers that
+    /// wait for their cluster.
     pub(super) fn cluster_of(&self, tags: &BTreeMap<String, String>) -> Option<Cluster> {
         let policy = self.admission.policy.as_ref()?;
         let server = ServerTags::parse(tags).filter(|server| server.datacenter == policy.datacenter)?;
@@ -294,7 +304,8 @@ impl Swim {
     pub(super) fn may_join(&self, server: &Server) -> bool {
         match &self.clusters.own {
             Some(own) => *own == server.cluster,
-            // As a voter, a laptop would put the quorum of a durable cluster at risk.
+            // A `-dev` server joins only a `-dev` cluster: as a voter, a laptop would put the quorum of a durable
+            // cluster at risk.
             None if self.config.tags.contains_key(DEV_TAG) => server.is_dev,
             None => server.cluster != Cluster::Consul,
         }
@@ -321,7 +332,8 @@ impl Swim {
         server.cluster != Cluster::Unassigned && self.clusters.own.is_some() && !self.is_own(server)
     }
 
-    /// Only a liveness check can rule that out. Former servers with the same names can make gossip fail all of ours.
+    /// Whether a server of our own cluster may still run, which only a liveness check can rule out. Former servers with
+    /// the same names can make gossip list all of ours as failed.
     pub(super) fn may_own_cluster_run(&self) -> bool {
         self.is_server() || self.clusters.awaits_own_servers || self.own_servers().next().is_some()
     }

@@ -86,7 +86,7 @@ pub fn decompress_within(bytes: &[u8], limit: usize) -> Result<Option<Vec<u8>>, 
 fn read_push_pull(body: &[u8]) -> Result<PushPull<'_>, DecodeError> {
     let mut reader = Reader::new(body);
     let header = Header::read(&mut reader)?;
-    // Do not trust the count: a member takes at least 40 bytes.
+    // The announced count is not trusted for the allocation: a member takes at least 40 bytes.
     let mut members = Vec::with_capacity(header.members.min(body.len() / 40));
     for _ in 0..header.members {
         members.push(read_member(&mut reader)?);
@@ -169,7 +169,7 @@ enum ScanPhase {
         left: usize,
     },
     Value,
-    /// Two fields, whatever their length, so that reading them again costs nothing.
+    /// A compressed message. It has only two fields, whatever their length, so scanning them again costs nothing.
     Compressed,
     Done,
 }
@@ -188,7 +188,8 @@ impl Default for Scan {
 }
 
 impl Scan {
-    /// Takes all bytes so far. True when they are a complete message, an error when they can never become one.
+    /// Scans all bytes received so far. Returns true if they are a complete message, and an error if they can never
+    /// become one.
     pub fn is_whole(&mut self, bytes: &[u8]) -> Result<bool, DecodeError> {
         if bytes.len() > STREAM_BYTES_MAX {
             return Err(DecodeError::Malformed);

@@ -36,7 +36,8 @@ impl Suspicion {
         &self.suspected_by
     }
 
-    /// True when `from` is a new accuser and more confirmations are expected; the message is then rebroadcast.
+    /// Counts a confirmation. Returns true if `from` is a new accuser and more confirmations were expected; the message
+    /// is then rebroadcast.
     pub(super) fn confirm(&mut self, from: &str) -> bool {
         if self.confirmations() >= self.confirmations_expected || self.suspected_by.iter().any(|known| &**known == from)
         {
@@ -52,7 +53,8 @@ impl Suspicion {
     }
 }
 
-/// max - (max - min) * log(c + 1) / log(k + 1), at least min.
+/// Lifeguard's suspicion timeout after c of k expected confirmations: max - (max - min) * log(c + 1) / log(k + 1), and
+/// at least min.
 fn timeout(min: Duration, max: Duration, confirmations_expected: u32, confirmations: u32) -> Duration {
     if confirmations_expected == 0 {
         return min;

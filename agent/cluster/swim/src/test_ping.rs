@@ -6,7 +6,8 @@ use super::codec::{Message, Ping, PingSource};
 use super::packet::pack;
 use super::{Notice, OperationId, Output, Packet, Swim};
 
-/// Several times the pings of one self-test. Beyond it the oldest unanswered one is forgotten.
+/// The most unanswered pings that are remembered: several times those of one self-test. Beyond it the oldest is
+/// forgotten.
 const UNANSWERED_MAX: usize = 1024;
 
 /// The unanswered pings by sequence number.

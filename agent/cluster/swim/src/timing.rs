@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// All members of a pool should use the same values. The defaults are Consul's unless noted.
+/// The timing of one pool. All its members should use the same values. The defaults are Consul's unless noted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
     pub probe_interval: Duration,
@@ -32,7 +32,7 @@ pub struct Timing {
     pub reconnect_timeout: Duration,
     /// A member that left is listed for this long.
     pub tombstone_timeout: Duration,
-    /// Limit on each broadcast of a leave.
+    /// The time limit for each broadcast of a leave.
     pub broadcast_timeout: Duration,
     /// How long a member stays up after its leave, so that others do not suspect it. Consul: 3 s. Here gossip runs ten
     /// times as often during a leave.
@@ -90,7 +90,8 @@ impl Timing {
         }
     }
 
-    /// Larger pools exchange states less often, because more members do it and each state is longer.
+    /// The interval of push/pulls in a pool of this size. Larger pools exchange states less often, because more members
+    /// do it and each state is longer.
     pub(super) fn push_pull_interval_for(&self, members: usize) -> Duration {
         const THRESHOLD: usize = 32;
         if members <= THRESHOLD {

@@ -31,7 +31,7 @@ pub struct UserEvent {
     pub coalesce: bool,
 }
 
-/// The event was not sent.
+/// Why a user event was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FireEventRefusal {
     #[error("user event exceeds configured limit of {EVENT_BYTES_MAX} bytes before encoding")]
@@ -81,7 +81,7 @@ impl Swim {
         }
     }
 
-    /// Returns whether the event is new.
+    /// Records and delivers an event unless it is a duplicate, too old or too large. Returns whether it is new.
     fn record_event(&mut self, event: &EventMessage<'_>, out: &mut Output) -> bool {
         if event.name.len() + event.payload.len() > RECEIVED_BYTES_MAX {
             self.counters.refused += 1;

@@ -17,7 +17,7 @@ pub(super) struct Loaded {
     pub(super) skipped: Vec<String>,
 }
 
-/// Returns no certificates if no CA is configured.
+/// Reads the configured CA certificates. The result is empty if no CA is configured.
 pub(super) fn load(from: &TlsInterface) -> Result<Loaded, LoadError> {
     let files = match (&from.ca_file, &from.ca_path) {
         (None, None) => Vec::new(),
@@ -32,7 +32,7 @@ pub(super) fn load(from: &TlsInterface) -> Result<Loaded, LoadError> {
     Ok(loaded)
 }
 
-/// Consul: one valid certificate in a file is enough.
+/// Adds the certificates of one file. Consul: one valid certificate in a file is enough.
 fn add(file: &Path, loaded: &mut Loaded) -> Result<(), FileError> {
     let content = read(file)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&content).flatten().collect();

@@ -8,7 +8,8 @@ use shared_x509::verifier::Verifier;
 use super::LoadError;
 use super::configs::Interface;
 
-/// Both show the certificate of the RPC port, and have its versions and cipher suites.
+/// The TLS clients of health checks, with and without verification. Both present the certificate of the RPC port, and
+/// have its versions and cipher suites.
 pub(super) struct CheckClients {
     pub(super) verifying: Arc<ClientConfig>,
     pub(super) insecure: Arc<ClientConfig>,

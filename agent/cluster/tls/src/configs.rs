@@ -45,7 +45,7 @@ impl Interface {
         }
     }
 
-    /// The ends of the certificate and of the CAs. Of several CAs the last one counts: the others are
+    /// The expiries of the certificate and of the CAs. Of several CAs the latest expiry counts, since the others are
     /// being replaced.
     pub(super) fn expiries(&self) -> impl Iterator<Item = Expiry> {
         let file = self.rules.ca_file.as_ref().or(self.rules.ca_path.as_ref()).map(|path| path.display().to_string());
@@ -80,7 +80,7 @@ impl Interface {
         Self { identity: None, ..self }
     }
 
-    /// Whether one of its CAs has signed a client's chain.
+    /// Whether one of this interface's CAs has signed a client's chain.
     pub(super) fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
         let verifier = Verifier::with_roots(self.cas.iter().cloned());
         chain.split_first().is_some_and(|(leaf, rest)| verifier.verify_client_cert(leaf, rest, now()).is_ok())
@@ -105,7 +105,7 @@ impl Interface {
         Ok(Arc::new(config))
     }
 
-    /// None without a certificate.
+    /// The server configuration of this interface. `None` without a certificate.
     fn server(&self, protocols: &[&str], verifies: bool) -> Result<Option<Arc<ServerConfig>>, LoadError> {
         let Some(identity) = &self.identity else { return Ok(None) };
         let clients: Arc<dyn ClientCertVerifier> =
@@ -116,7 +116,8 @@ impl Interface {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
         if verifies {
-            // A resumed session shows no certificate, and so would outlast the end of the first one.
+            // Session resumption is off: a resumed session presents no certificate, and so would outlast the
+            // certificate's expiry.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
@@ -151,7 +152,8 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// `roots` are those of the built-in CA. Only clients of the RPC port are verified with them.
+    /// Builds the server configurations. `roots` are those of the built-in CA, with which only clients of the RPC port
+    /// are verified.
     pub(super) fn new(
         rpc: &Interface,
         https: &Interface,
@@ -187,7 +189,7 @@ pub enum Outgoing {
     /// No CA is configured.
     #[default]
     Never,
-    /// With the servers that announce it. Their certificates are not checked.
+    /// TLS is used with the servers that announce it. Their certificates are not checked.
     // Consul: agents that have a CA and no `verify_outgoing` do not encrypt.
     IfAnnounced(RpcClient),
     Always(RpcClient),
@@ -204,7 +206,7 @@ pub struct RpcClient {
 }
 
 impl RpcClient {
-    /// The same for the servers of another datacenter, whose certificates have its name.
+    /// This client for the servers of another datacenter, whose certificates have that datacenter's name.
     pub fn for_datacenter(self, datacenter: &str) -> Self {
         let domain = self.name.to_str().splitn(3, '.').nth(2).unwrap_or_default().to_owned();
         Self { name: format!("server.{datacenter}.{domain}").try_into().unwrap_or(self.name), ..self }

@@ -8,7 +8,7 @@ use shared_go::os::{self, OpenError};
 use shared_text::encoding;
 use shared_x509::identity::IdentityError;
 
-/// The certificates in use stay as they are.
+/// Why certificates were not loaded. Those in use stay as they are.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error("Error loading from {path}: {cause}")]
@@ -49,7 +49,7 @@ pub enum FileError {
     NoCertificate { path: PathBuf, found: Content },
     #[error("{path}: no private key in this file: {found}")]
     NoKey { path: PathBuf, found: Content },
-    /// Counts from 1.
+    /// The certificate at this position in the file, counted from 1, is invalid.
     #[error("certificate {0} in this file is not valid X.509")]
     InvalidCertificate(usize),
     #[error("tls: private key does not match public key\n    {key} is not the key of {certificate}")]
@@ -100,7 +100,7 @@ impl FileError {
             _ if wanted == Wanted::Certificate && has("PRIVATE KEY-----") => Content::Key,
             _ if wanted == Wanted::Key && has("-----BEGIN CERTIFICATE-----") => Content::Certificate,
             _ if has("-----BEGIN ") => Content::OtherPem,
-            // The first bytes of a sequence with a long length.
+            // These are the first bytes of a DER sequence with a long length.
             [0x30, 0x81..=0x84, ..] => Content::Der { command, path: path.to_owned() },
             _ => encoding::decode(content.to_vec()).map_or_else(Content::Encoding, |_| Content::Text),
         };

@@ -26,7 +26,7 @@ const NO_CERTIFICATE: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 112];
 const GREETING_BYTES_MAX: usize = 16 << 10;
 /// Shortest time between two log lines about failed handshakes, for all ports together.
 const LOG_PAUSE: Duration = Duration::from_secs(1);
-/// An agent that still needs the other one tries again within this time.
+/// How long a failed handshake stays a condition. An agent that still needs its peer tries again within this time.
 const FAILURE_TIME: Duration = Duration::from_secs(45);
 
 /// Whether the client begins with TLS. Consumes nothing. None if it closed the connection.
@@ -51,7 +51,8 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     peer: SocketAddr,
 ) -> Option<TlsStream<S>> {
     let Some(config) = certificates.server(purpose) else {
-        // The client's error then names the reason. An unread greeting could destroy the alert.
+        // The alert makes the client's error name the reason. The greeting is read first, since closing with unread
+        // data could reset the connection and destroy the alert.
         let _ = stream.read(&mut vec![0; GREETING_BYTES_MAX]).await;
         let _ = stream.write_all(&NO_CERTIFICATE).await;
         let _ = stream.shutdown().await;
@@ -67,7 +68,8 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         }
         Err(error) => {
             let text = explain(&error);
-            // A balancer checks a port by connecting to it, and a program may exit during a handshake.
+            // A mere hang-up sets no condition: a balancer checks a port by connecting to it, and a program may exit
+            // during a handshake.
             let is_hangup = tls_error(&error).is_none();
             let is_of_agent = matches!(purpose, Purpose::Rpc | Purpose::AutoEncrypt);
             if is_of_agent && !is_hangup {

@@ -19,7 +19,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// None unless both files are configured.
+    /// Loads the certificate and its key. `None` unless both files are configured.
     pub(super) fn load(from: &TlsInterface) -> Result<Option<Self>, LoadError> {
         let (Some(cert_file), Some(key_file)) = (&from.cert_file, &from.key_file) else { return Ok(None) };
         Self::read(cert_file, key_file).map(Some).map_err(LoadError::Identity)
@@ -45,7 +45,7 @@ impl Identity {
         Ok(Self { key: Arc::new(key), file: cert_file.display().to_string() })
     }
 
-    /// The earliest end among the certificates of the chain.
+    /// The earliest expiry among the certificates of the chain.
     pub(super) fn expiry(&self) -> Option<Expiry> {
         let ends = self.key.cert.iter().filter_map(|certificate| valid_until(certificate));
         ends.min().map(|until| Expiry { file: self.file.clone(), until, is_ca: false })

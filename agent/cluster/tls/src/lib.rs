@@ -1,8 +1,9 @@
-//! The agent's certificates and the TLS configurations made of them.
+//! The agent's certificates and the TLS configurations made of them, and the keys and signatures of the built-in CA.
 //!
-//! The root opens one set of [`Certificates`] and gives a clone to each part that accepts or opens connections.
-//! A reload replaces the set. Callers take a configuration for each connection, so that open ones go on and new ones
-//! use the new certificates. `auto_encrypt` adds to the set: the certificate of a client, or the roots that signed it.
+//! The agent opens one set of [`Certificates`] and gives a clone to each part that accepts or opens connections, so
+//! that a reload replaces the set for all of them. Callers take a configuration for each connection: open ones go on,
+//! and new ones use the new certificates. `auto_encrypt` adds to the set: the certificate of a client, or the roots
+//! that signed it.
 
 pub mod ca;
 mod ca_certificates;
@@ -47,7 +48,7 @@ pub enum Purpose {
     Https,
     /// Calls between agents.
     Rpc,
-    /// The same port, for a client that asks for its certificate and so has none.
+    /// The RPC port, for a client that asks for its certificate and so has none yet.
     AutoEncrypt,
     /// The public gRPC API.
     Grpc,
@@ -105,7 +106,7 @@ struct Automatic {
 #[derive(Default)]
 struct Set {
     sources: Option<Sources>,
-    /// For the request of a certificate.
+    /// The configuration without a client certificate, with which `auto_encrypt` asks for one.
     anonymous: Outgoing,
     servers: configs::Servers,
     expiries: Vec<Expiry>,
@@ -120,7 +121,7 @@ struct Set {
     server_name: Option<ServerName<'static>>,
 }
 
-/// The end of a certificate.
+/// When a certificate expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
     /// The configured path of the certificate.
@@ -134,7 +135,7 @@ pub struct Expiry {
 pub struct OwnCertificateError {
     /// The configured path of the certificate.
     pub file: String,
-    /// Continues "the certificate …".
+    /// What is wrong, as a phrase that continues "the certificate …".
     pub cause: String,
 }
 
@@ -162,7 +163,7 @@ impl Certificates {
         self.change(|old| Some(Sources { automatic, ..old? }))
     }
 
-    /// Lets a client use the certificate that a server has signed. It must have its key.
+    /// Installs on a client the certificate that a server has signed. The response must include the private key.
     pub fn install(&self, response: &SignedResponse) -> Result<(), LoadError> {
         let automatic = Automatic {
             roots: Vec::new(),
@@ -210,7 +211,7 @@ impl Certificates {
         Some(client.clone())
     }
 
-    /// The current certificates, which no reload replaces: for the several steps of one handshake.
+    /// A copy of the current certificates that no reload replaces, so that all steps of one handshake use the same set.
     #[must_use]
     pub fn fixed(&self) -> Self {
         Self { current: Arc::new(ArcSwap::new(self.current.load_full())), ..Self::default() }
@@ -241,7 +242,8 @@ impl Certificates {
     /// Whether the peer of an RPC connection may act as a server. `shown` are the certificates of the peer.
     pub fn may_be_server(&self, shown: Option<&[CertificateDer<'_>]>) -> bool {
         let set = self.current.load();
-        // Any service may get a certificate of the built-in CA, so that of a server must be one of the files' CAs.
+        // Any service may get a certificate from the built-in CA, so a server's certificate must be signed by a CA from
+        // the files.
         if let Some(sources) =
             set.sources.as_ref().filter(|it| it.rpc.rules.verify_incoming && !it.automatic.roots.is_empty())
             && !sources.rpc.trusts(shown.unwrap_or_default())
@@ -269,7 +271,7 @@ impl Certificates {
         matches!(self.current.load().outgoing, Outgoing::Always(_))
     }
 
-    /// The files and directories that they were read from.
+    /// The files and directories that the certificates were read from.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.current.load().paths.clone()
     }
@@ -279,14 +281,15 @@ impl Certificates {
         self.current.load().expiries.clone()
     }
 
-    /// Why other agents would have refused the certificate when it was loaded, apart from its end.
+    /// Why other agents would have refused the certificate when it was loaded, apart from its expiry.
     pub fn check_own(&self, is_server: bool) -> Option<OwnCertificateError> {
         self.current.load().own_errors[usize::from(is_server)].clone()
     }
 }
 
 impl Sources {
-    /// Bad files of gRPC are an error only while it `serves_grpc`: earlier releases started without reading them.
+    /// Reads the files of all interfaces. Bad files of gRPC are an error only if the agent `serves_grpc`, since earlier
+    /// releases started without reading them.
     fn load(settings: &Tls, serves_grpc: bool) -> Result<Self, LoadError> {
         let is_automatic = settings.auto_encrypt.tls;
         let rpc = Interface::load(&settings.rpc, is_automatic)?;

@@ -47,9 +47,10 @@ pub enum Role {
 #[derive(Clone, Debug)]
 pub struct Request {
     pub role: Role,
-    /// `server.dc1.consul`
+    /// The certificate's main name, such as `server.dc1.consul`.
     pub name: String,
-    /// Names and addresses before `name`, `localhost` and 127.0.0.1.
+    /// Further DNS names. They come before `name` and `localhost` in the certificate, as further addresses come before
+    /// 127.0.0.1.
     pub dns_names: Vec<String>,
     pub addresses: Vec<IpAddr>,
 }
@@ -58,13 +59,13 @@ pub struct Request {
 #[derive(Clone, Debug, Default)]
 pub struct CaOptions {
     pub common_name: Option<String>,
-    /// It can only sign certificates for names below these.
+    /// The name constraints: the CA can sign only certificates for names below these domains.
     pub domains: Option<Vec<String>>,
     /// `CLUSTER_ID.DOMAIN`, for its SPIFFE ID.
     pub trust_domain: Option<String>,
 }
 
-/// From now on, for a number of days.
+/// The validity of a new certificate: from now on, for a number of days.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
     pub now: WallTime,
@@ -217,7 +218,7 @@ pub(super) fn draft(name: &str, public_key: &[u8], from: WallTime, lifetime: Dur
     params
 }
 
-/// Consul: the whole SHA-256, by which its agents tell which root has signed.
+/// The identifier of a key. Consul: it is the whole SHA-256, by which its agents tell which root has signed.
 pub(super) fn key_identifier(public_key: &[u8]) -> Vec<u8> {
     ring::digest::digest(&ring::digest::SHA256, public_key).as_ref().to_vec()
 }

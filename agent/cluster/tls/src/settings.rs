@@ -37,7 +37,7 @@ pub struct Tls {
     pub shown_cipher_suites: Vec<&'static str>,
     /// HTTPS, or DNS over TLS or HTTPS, is served.
     pub needs_certificate: bool,
-    /// `enable_agent_tls_for_checks`
+    /// The setting `enable_agent_tls_for_checks`.
     pub is_for_checks: bool,
     /// The name that every server's certificate has: `server.dc1.consul`.
     pub server_name: String,
@@ -48,7 +48,7 @@ pub struct Tls {
 pub struct AutoEncrypt {
     /// This client gets its certificate from the servers.
     pub tls: bool,
-    /// This server signs those certificates, and accepts them.
+    /// This server signs the certificates of `auto_encrypt` clients, and accepts them.
     pub allow_tls: bool,
     /// Further names in the certificate.
     pub dns_san: Vec<String>,

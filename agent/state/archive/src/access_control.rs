@@ -14,8 +14,8 @@ use shared_api::acl::{Policy, Role, Token};
 /// The name of the table index with the last command that created a first token.
 pub(super) const BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";
 
-/// Returns the command for the access control that an earlier version restored without using it. None if there is
-/// none.
+/// The command that puts restored ACL records to use, which an earlier version kept without using them. `None` if there
+/// are none.
 pub fn adoption(view: &Store) -> Option<AdoptedAcl> {
     let mut adopted = AdoptedAcl { restore: view.restore_id(), ..AdoptedAcl::default() };
     for (at, (kind, value)) in (0..).zip(view.unused_records()) {

@@ -5,7 +5,7 @@ use agent_store::Store;
 use sha2::{Digest, Sha256};
 use shared_api::ca::{Authority, BUILT_IN, PRIVATE_KEY, ProviderState};
 
-/// The CA of the last restored archive. Its key is empty if that is with another provider, or in another datacenter.
+/// The CA of the last restored archive. Its private key is empty if another provider or another datacenter holds it.
 pub fn restored_authority(view: &Store) -> Option<Authority> {
     let mut config = None;
     let mut roots = Vec::new();
@@ -32,7 +32,7 @@ pub fn restored_authority(view: &Store) -> Option<Authority> {
 pub(super) fn records(authority: &Authority) -> impl Iterator<Item = Record> {
     let authority = authority.clone().sanitized();
     let option = |key| authority.config.config.text(key).ok().flatten().unwrap_or_default();
-    // Consul finds the key by this hash. Later releases hash more, and fall back to it.
+    // Consul finds the CA's key by this hash. Later releases hash more fields, but fall back to this form.
     let hash = Sha256::digest(format!("{},{},true", option(PRIVATE_KEY), option("RootCert")));
     let key = authority.active_root().map(|root| ProviderState {
         id: hash.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":"),

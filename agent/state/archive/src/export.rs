@@ -19,13 +19,13 @@ use super::{access_control, ca};
 /// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
 const TABLES: [&str; 7] = ["checks", "kvs", "nodes", "prepared-queries", "services", "sessions", "tombstones"];
 
-/// The same for access control, if there is any.
+/// The tables of ACLs whose indexes an archive has, if there are any ACLs.
 const ACL_TABLES: [&str; 5] = ["acl-auth-methods", "acl-binding-rules", "acl-policies", "acl-roles", "acl-tokens"];
 
-/// The same for the CA.
+/// The tables of the CA whose indexes an archive has, if there is a CA.
 const CA_TABLES: [&str; 3] = ["connect-ca-builtin", "connect-ca-config", "connect-ca-roots"];
 
-/// The records of a view of the state. They share its memory.
+/// The records of a view of the state, ready to be written. They share the view's memory.
 pub struct Export {
     last_index: u64,
     nodes: Vec<NodeHealth>,
@@ -71,7 +71,7 @@ impl Export {
             nodes: view.node_dump(),
             sessions: view.sessions(),
             keys: view.kv_entries(""),
-            // A restore gives every answer a new index.
+            // The history's own index is left out, since a restore gives every answer a new one.
             history: view.history_records().filter(|record| !matches!(record, HistoryRecord::Index(_))).collect(),
             prepared_queries: view.prepared_queries(),
             autopilot: view.autopilot(),

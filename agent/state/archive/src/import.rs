@@ -36,7 +36,7 @@ pub struct Contents {
     pub access_control: u64,
     /// The format of the state that servers must read for the optional fields in the pieces; 0 without any.
     pub format: u32,
-    /// Optional fields of a later format are left out.
+    /// The newest format that the servers read. Optional fields of a later one are left out.
     format_max: Option<u32>,
 }
 
@@ -63,7 +63,7 @@ pub struct Unused {
 }
 
 impl Unused {
-    /// The consequences for the operator.
+    /// A warning for the operator about the records that have no effect. `None` if there is nothing to say.
     pub fn warning(&self) -> Option<String> {
         let mut parts = Vec::new();
         if self.access_control > 0 {
@@ -148,7 +148,7 @@ enum Refusal {
 struct Import<'a> {
     known: &'a Contents,
     contents: Contents,
-    /// The nodes so far. Each is in several records.
+    /// The names of the nodes added so far. Each node occurs in several records.
     nodes: HashSet<String>,
     pieces: PieceWriter,
 }
@@ -167,7 +167,8 @@ impl Import<'_> {
                     Some(older) if !self.use_format(TIMELINE_FORMAT) => older,
                     _ => record,
                 };
-                // Otherwise the history is dropped: kept for later, it would lack the writes in between.
+                // If the servers cannot read the history, it is dropped: kept for later, it would lack the writes in
+                // between.
                 if self.use_format(HISTORY_FORMAT) {
                     self.pieces.history(record);
                 }
@@ -235,7 +236,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Notes that a record needs this format. False: the servers do not read it.
+    /// Notes that a record needs this format, and returns whether the servers read it.
     fn use_format(&mut self, format: u32) -> bool {
         let is_read = self.known.format_max.is_none_or(|max| format <= max);
         if is_read {
@@ -244,7 +245,7 @@ impl Import<'_> {
         is_read
     }
 
-    /// Later entries of the log must have higher indexes than these.
+    /// Notes the indexes of a record, since later entries of the log must have higher ones.
     fn see(&mut self, create_index: u64, modify_index: u64) {
         self.contents.last_index = self.contents.last_index.max(create_index).max(modify_index);
     }
@@ -324,7 +325,7 @@ fn is_used(index: &TableIndex) -> bool {
         "sessions",
         "tombstones",
     ];
-    // Consul 1.13 put this before the names of the local catalog's indexes.
+    // Consul 1.13 put the prefix `peer.~:` before the names of the local catalog's indexes.
     index.key.starts_with("peer.~:")
         || names.contains(&&*index.key)
         || index.key.starts_with("service.")

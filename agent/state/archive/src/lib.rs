@@ -1,7 +1,9 @@
-//! PURE: Consul's snapshot archive, in which a cluster is backed up and moves from Consul to Quorate and back.
+//! PURE: converts between the replicated state and Consul's snapshot archive, in which a cluster is backed up and moves
+//! from Consul to Quorate and back.
 //!
-//! `shared/snapshot` is the gzipped tar with its checksums, and `agent-state-file` has the records of its file `state.bin`.
-//! Everything is read and written as a stream, so an archive takes little memory whatever its size.
+//! Only this conversion needs the store, so the layers below are packages of their own: `shared/snapshot` is the
+//! gzipped tar with its checksums, and `agent-state-file` has the records of its file `state.bin`. Everything is read
+//! and written as a stream, so an archive takes little memory whatever its size.
 
 mod access_control;
 mod ca;

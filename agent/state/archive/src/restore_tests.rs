@@ -249,7 +249,7 @@ fn access_control_that_an_earlier_version_restored_takes_effect_once() {
     assert_eq!(server.store.acl_bootstrap_index(), 5);
     assert_eq!(server.store.unused_records().count(), unused - 10);
     assert_eq!(adoption(&server.store), None);
-    // Two leaders may propose it.
+    // Applying the command again changes nothing, since two leaders may propose it.
     let before = (server.store.acl_index(), server.store.acl_policies());
     server.apply(command());
     assert_eq!((server.store.acl_index(), server.store.acl_policies()), before);

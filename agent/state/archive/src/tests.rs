@@ -10,7 +10,8 @@ use proptest::prelude::*;
 use shared_snapshot::Metadata;
 use shared_time::WallTime;
 
-/// Has nodes, services of the mesh, checks, a session with a lock, queries, access control and a key that is no text.
+/// An archive of Consul with nodes, services of the mesh, checks, a session with a lock, queries, ACLs and a key that
+/// is not UTF-8.
 pub(super) const GENUINE: &[u8] = include_bytes!("consul-1.8.7.snap");
 pub(super) const STATE_BYTES_MAX: u64 = 1 << 20;
 

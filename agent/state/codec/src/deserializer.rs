@@ -88,7 +88,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    /// A visitor may take a map instead: so `agent-legacy` tells this encoding from the positional one.
+    /// Passes a map to the visitor if one is there instead of a tuple. That is how `agent-legacy` tells this encoding
+    /// from the positional one.
     fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value> {
         if self.is_at_map() { self.deserialize_map(visitor) } else { self.deserialize_seq(visitor) }
     }

@@ -3,6 +3,9 @@
 //! Names are the tags. The order of fields and variants does not matter, and unknown fields are skipped.
 //! A new field has `#[serde(default, skip_serializing_if = "is_default")]`; a renamed one keeps its name on disk with
 //! `#[serde(rename)]`. Consul's RPC and archives have the same encoding.
+//!
+//! The package has its own serializer and deserializer because rmp-serde compiles the dispatch on all types into the
+//! decoder of each record.
 
 mod deserializer;
 mod error;
@@ -22,7 +25,7 @@ pub use self::raw::Raw;
 use self::reader::Reader;
 use self::serializer::Writer;
 
-/// Room for most commands and messages, so that their buffer does not grow.
+/// The initial capacity of a buffer: enough for most commands and messages, so that it does not grow.
 const BYTES_EXPECTED: usize = 512;
 
 pub fn encode(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
@@ -61,8 +64,8 @@ fn any_field(_: &str) -> bool {
     true
 }
 
-/// For `skip_serializing_if`. A record without its new fields has the bytes that it had before them, which earlier
-/// versions read whole.
+/// Whether a value is its type's default, for `skip_serializing_if`. A record whose new fields are unset then keeps the
+/// bytes that it had before them, which earlier versions read in full.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -4,7 +4,7 @@ use rmp::Marker;
 
 use crate::error::{Cause, DecodeError};
 
-/// Lists and maps within each other. Protects the stack; the deepest message has about 20 levels.
+/// The deepest nesting of lists and maps, which protects the stack. The deepest real message has about 20 levels.
 const DEPTH_MAX: u8 = 64;
 
 pub(crate) type Result<T> = std::result::Result<T, DecodeError>;
@@ -45,7 +45,7 @@ impl Token<'_> {
 pub(crate) struct Reader<'de> {
     rest: &'de [u8],
     depth: u8,
-    /// The last name of a field.
+    /// The name of the field that was read last.
     name: &'de str,
     may_skip: fn(&str) -> bool,
 }
@@ -55,7 +55,8 @@ impl<'de> Reader<'de> {
         Self { rest: bytes, depth: 0, name: "", may_skip }
     }
 
-    /// Inlined, so that each caller below keeps only the arms for its type, and no token is built in memory.
+    /// Reads the next token. It is inlined, so that each caller keeps only the arms for its type, and no token is built
+    /// in memory.
     #[inline(always)]
     fn inlined_token(&mut self) -> Result<Token<'de>> {
         let [marker] = self.array()?;
@@ -142,7 +143,7 @@ impl<'de> Reader<'de> {
         }
     }
 
-    /// Strings and bytes are one type in the specification that Consul follows.
+    /// Reads a string or bytes, which are one type in the old specification that Consul follows.
     pub(crate) fn bytes(&mut self) -> Result<&'de [u8]> {
         match self.inlined_token()? {
             Token::String(bytes) | Token::Binary(bytes) => Ok(bytes),

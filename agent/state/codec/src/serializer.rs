@@ -19,7 +19,7 @@ type Result<T = ()> = std::result::Result<T, Infallible>;
 
 pub(crate) struct Writer {
     out: ByteBuf,
-    /// The next bytes are a whole value.
+    /// The next bytes are an encoded value, which is copied as it is.
     is_raw: bool,
 }
 

@@ -33,7 +33,8 @@ pub enum Sample {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Marker;
 
-/// Panics unless both write the same bytes for the value, which decode to it again. Returns them.
+/// Panics unless this codec and rmp-serde write the same bytes for the value, and these decode to it again. Returns the
+/// bytes.
 pub fn check_value<T: Debug + Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
     let bytes = crate::encode(value);
     assert_eq!(bytes, rmp_serde::to_vec_named(value).expect("encodes"), "{value:?}");
@@ -41,7 +42,7 @@ pub fn check_value<T: Debug + Serialize + DeserializeOwned>(value: &T) -> Vec<u8
     bytes
 }
 
-/// Panics if both decode the bytes, to different values.
+/// Panics if this codec and rmp-serde both decode the bytes, but to different values.
 pub fn check_bytes(bytes: &[u8]) {
     let mut input = rmp_serde::Deserializer::from_read_ref(bytes);
     input.set_max_depth(64);

@@ -1,8 +1,8 @@
 //! PURE: `?filter=` expressions (Consul's go-bexpr), which select rows of a response.
 //!
-//! [`Filter::compile`] parses an expression and checks it against the [`Schema`] of the rows: which selectors
-//! exist and which operators each allows. [`Filter::matches`] evaluates it for one row of JSON. Knows no endpoint;
-//! `schema` describes the rows of Consul's responses.
+//! [`Filter::compile`] parses an expression and checks it against the [`Schema`] of the rows: which selectors exist and
+//! which operators each allows. [`Filter::matches`] evaluates it for one row of JSON. The package knows no endpoint, so
+//! that every user of filters gets the same language; `schema` describes the rows of Consul's responses.
 
 mod parser;
 pub mod regex;
@@ -141,7 +141,8 @@ impl Filter {
         Ok(Self { root: compile_expression(expression, schema, patterns)?, schema })
     }
 
-    /// A key that a map lacks then matches no pattern. For expressions that grant something.
+    /// Makes a key that a map lacks match no pattern, unlike in Consul's filters. This is for expressions that grant
+    /// something.
     #[must_use]
     pub fn strict(mut self) -> Self {
         self.root.make_strict();
@@ -161,7 +162,8 @@ fn count_patterns(expression: &Expression) -> usize {
     }
 }
 
-/// `patterns` is the number of regular expressions in the whole filter.
+/// Checks an expression against the schema, and compiles it. `patterns` is the number of regular expressions in the
+/// whole filter, which share a memory limit.
 fn compile_expression(expression: Expression, schema: &'static Schema, patterns: usize) -> Result<Condition, Error> {
     let compile_all = |list: Vec<Expression>| {
         list.into_iter().map(|one| compile_expression(one, schema, patterns)).collect::<Result<_, _>>()
@@ -189,7 +191,7 @@ fn compile_comparison(comparison: Comparison, schema: &'static Schema, patterns:
         (_, Schema::Bool) => Operand::Bool(strconv::parse_bool(&value).map_err(invalid)?),
         _ => Operand::Text(value),
     };
-    // Consul: these three operators are false and all others true, even `matches`.
+    // Consul: for a missing key, these three operators are false and all others true, even `matches`.
     let if_missing = !matches!(operator, Operator::Equal | Operator::In | Operator::IsNotEmpty);
     Ok(Predicate { selector, operator, operand, if_missing })
 }

@@ -226,7 +226,7 @@ fn not_before(input: &mut Input<'_>) -> Parsed<()> {
     (spaces, token("not", "\"not\"")).void().parse_next(input)
 }
 
-/// `a.b["c"]`
+/// Parses a selector such as `a.b["c"]`.
 fn selector(input: &mut Input<'_>) -> Parsed<Vec<String>> {
     let first = identifier(input)?;
     let rest: Vec<String> = repeat(0.., alt((preceded(token(".", "\".\""), identifier), index))).parse_next(input)?;

@@ -9,7 +9,7 @@ use regex_lite::{Regex, RegexBuilder};
 const BYTES_MAX: usize = 256 << 10;
 /// Memory limit of all expressions of one filter.
 const TOTAL_BYTES_MAX: usize = 4 * BYTES_MAX;
-/// A search takes memory for each capturing group in each state of the expression.
+/// The most capturing groups of a pattern. A search takes memory for each of them in each state of the expression.
 const GROUPS_MAX: usize = 64;
 /// Go's limit on the count of a repetition, and on the product of nested counts.
 const COUNT_MAX: u32 = 1000;
@@ -61,7 +61,7 @@ fn build(pattern: &str, bytes_max: usize, groups: Option<usize>) -> Result<Regex
 #[derive(Clone, Copy)]
 enum Previous {
     None,
-    /// With the largest product of the nested counts in it.
+    /// An item that can be repeated, with the largest product of the nested counts in it.
     Atom(u32),
     /// Another repetition operator, with its offset and the product up to it.
     Repetition(usize, u32),
@@ -177,7 +177,7 @@ impl<'a> Translator<'a> {
         Ok(product)
     }
 
-    /// Reads what follows `(`. False: it opens no group, as `(?i)`.
+    /// Reads what follows `(`. Returns false if that opens no group, as in `(?i)`.
     fn open_group(&mut self, start: usize) -> Result<bool, Error> {
         if self.accept("?P<") {
             let name = self.rest().split_once('>').map(|(name, _)| name);
@@ -189,7 +189,7 @@ impl<'a> Translator<'a> {
         } else if self.accept("?") {
             return self.flags(start);
         }
-        // Groups are only used by their numbers.
+        // The group's name is dropped, since groups are used only by their numbers.
         self.out.push_str(if self.groups.is_some() { "(" } else { "(?:" });
         self.groups = self.groups.map(|count| count + 1);
         if self.groups > Some(GROUPS_MAX) {
@@ -205,7 +205,8 @@ impl<'a> Translator<'a> {
         loop {
             match self.next() {
                 Some(flag @ ('i' | 'm' | 's' | 'U')) => {
-                    // One by one, because `regex_lite` refuses a flag that is named twice.
+                    // Each flag gets a group of its own, because `regex_lite` refuses a flag that is named twice in
+                    // one.
                     flags.push_str(&format!("(?{sign}{flag})"));
                     lacks_flag = false;
                 }
@@ -378,7 +379,7 @@ mod tests {
         }
     }
 
-    /// Consul 1.8.7 finds the same.
+    /// The expected matches are those of Consul 1.8.7.
     #[test]
     fn patterns_mean_what_they_mean_to_go() {
         let check = |pattern: &str, text: &str, expected: &str| {

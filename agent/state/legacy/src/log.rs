@@ -23,7 +23,8 @@ pub fn upgrade(record: Record, bytes: &[u8]) -> Result<Vec<u8>, Error> {
     }
 }
 
-/// Only a snapshot's metadata is ever written: a log stays on its server.
+/// Translates a snapshot's metadata for an old release. Nothing else of the log is ever downgraded, since a log stays
+/// on its server.
 pub fn downgrade_snapshot_metadata(bytes: &[u8]) -> Result<Vec<u8>, Error> {
     translate::downgrade::<SnapshotMetadata>(bytes)
 }

@@ -12,15 +12,16 @@ use crate::translate::{read_positional, read_tagged, write_positional};
 
 const RAFT: u8 = 1;
 const BACKEND: u8 = 2;
-/// Its responses are frames of an event stream in every version.
+/// The number of the event service. Its responses are frames of an event stream in every version, and need no
+/// translation.
 const EVENTS: u8 = 3;
 const BOOTSTRAP: u8 = 4;
 
 const FORMAT: u8 = 1;
 const EVENTS_WITH_TOKENS: u8 = 2;
 
-/// The bytes of numbers, lengths and tags in a request whose sender is not authorized yet. The largest request over
-/// HTTP has half as many.
+/// The most bytes of numbers, lengths and tags in a request whose sender is not authorized yet. The largest request
+/// over HTTP has half as many.
 const STRUCTURE_BYTES_MAX: usize = 1 << 20;
 
 /// The response that the sender of a request understands.
@@ -28,7 +29,7 @@ const STRUCTURE_BYTES_MAX: usize = 1 << 20;
 pub struct Caller {
     service: u8,
     wants_sessions: bool,
-    /// False for a8fd702, which has no ACLs.
+    /// False for a caller of commit a8fd702, which has no ACLs.
     knows_tokens: bool,
 }
 
@@ -65,12 +66,13 @@ pub fn upgrade_request(service: u8, bytes: &[u8]) -> Result<(Vec<u8>, Caller), E
 
 pub fn downgrade_request(service: u8, bytes: &[u8]) -> Result<Vec<u8>, Error> {
     match service {
-        // Without stamps, a follower only misses a check of its own history.
+        // The stamps may be omitted: without them, a follower only skips a check of its own history.
         RAFT => write(&read_tagged::<raft::Request>(bytes, |field| field == "stamps")?),
         BOOTSTRAP => write(&read_tagged::<raft::BootstrapRequest>(bytes, |_| false)?),
         BACKEND => {
             let mut envelope: Envelope = read_tagged(bytes, |_| false)?;
-            // Servers that are sent no token are those of a8fd702, which have no sessions.
+            // Only a request with a token asks for the sessions of its keys. Servers that are sent no token are those
+            // of commit a8fd702, which have no sessions.
             if let Request::WithToken { request, .. } = &mut envelope.request {
                 **request = match std::mem::replace(&mut **request, Request::Health) {
                     Request::Read(read) if matches!(read.query, Query::KvGet { .. } | Query::KvList { .. }) => {
@@ -182,7 +184,7 @@ mod tests {
     }
 
     proptest! {
-        /// Small numbers are variants and lengths, so that many inputs get far.
+        /// Small numbers are favoured, since they are valid variants and lengths, and so take the decoder further.
         #[test]
         fn no_payload_panics(service in 1..=4_u8, rest in prop::collection::vec(prop_oneof![0..4_u8, 0..25_u8], 0..64)) {
             let bytes = [&[FORMAT][..], &rest].concat();

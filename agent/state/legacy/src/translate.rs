@@ -11,7 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Error;
 
-/// Agents send two levels: a token around a request, and metadata around its query.
+/// The deepest nesting of a request. Agents send only two levels: a token around a request, and metadata around its
+/// query.
 const DEPTH_MAX: u8 = 8;
 
 pub(crate) fn upgrade<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Result<Vec<u8>, Error> {
@@ -22,8 +23,8 @@ pub(crate) fn downgrade<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Result
     write_positional(&read_tagged::<T>(bytes, |_| false)?, Vec::new())
 }
 
-/// `room` limits the bytes of numbers, lengths and tags. One of them may become a value of dozens, unlike the bytes of
-/// a string.
+/// Decodes positional bytes. `room` limits the bytes of numbers, lengths and tags, since one such byte may become
+/// dozens in memory, unlike a byte of a string.
 pub(crate) fn read_positional<T: DeserializeOwned>(bytes: &[u8], room: usize) -> Result<T, Error> {
     let mut input = postcard::Deserializer::from_flavor(Limited { bytes: Slice::new(bytes), room });
     let value = T::deserialize(&mut input);
@@ -36,7 +37,7 @@ pub(crate) fn read_positional<T: DeserializeOwned>(bytes: &[u8], room: usize) ->
 }
 
 pub(crate) fn write_positional(value: &impl Serialize, head: Vec<u8>) -> Result<Vec<u8>, Error> {
-    // Not `to_extend`, which copies a long value byte by byte.
+    // `to_io` is used because `to_extend` copies a long value byte by byte.
     Ok(postcard::to_io(value, head)?)
 }
 
@@ -82,8 +83,8 @@ impl<'de, P: Deserialize<'de> + From<T>, T: Deserialize<'de> + From<P>> Visitor<
     }
 }
 
-/// For the field through which a type contains itself. postcard has no limit of depth, so that a few kilobytes from a
-/// peer could overflow the stack.
+/// Decodes the field through which a type contains itself, with a limit of depth. postcard has none, so a few kilobytes
+/// from a peer could overflow the stack.
 pub(crate) fn limit_nesting<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<T, D::Error> {
     thread_local!(static DEPTH: Cell<u8> = const { Cell::new(0) });
     let depth = DEPTH.get();

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-/// The depth of quoted texts within expressions.
+/// The deepest nesting of quoted texts within expressions.
 const DEPTH_MAX: usize = 8;
 
 /// The values that an expression can name.
@@ -38,7 +38,7 @@ impl fmt::Display for Error {
     }
 }
 
-/// The bytes that expressions add are taken from `room`.
+/// Replaces the expressions in a text by their values. The bytes that they add are subtracted from `room`.
 pub(super) fn interpolate(text: &str, variables: &Variables, room: &mut usize) -> Result<String, Error> {
     let mut parser = Parser { text, at: 0, depth: 0, variables, room };
     parser.text(None)
@@ -189,7 +189,7 @@ fn is_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// A leading zero makes the number octal, unlike in Consul 1.21. A plus sign is no part of one.
+/// Parses an integer. A leading zero makes it octal, unlike in Consul 1.21, and a plus sign is not accepted.
 fn integer(word: &str) -> Option<i64> {
     let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));
     if !is_digits(digits) {

@@ -1,5 +1,7 @@
 //! PURE: the meaning of a prepared query: what a template stands for, and the instances that it selects.
-//! `prepared_query` executes queries by it, and `backend` limits the token of a query to it.
+//!
+//! These rules are a package of their own because two layers need them: `agent-prepared-query` executes queries by
+//! them, and `agent-backend` limits the token of a query to what they select.
 
 mod interpolation;
 mod selection;

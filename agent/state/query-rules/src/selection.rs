@@ -6,7 +6,7 @@ use agent_store::command::CheckStatus;
 use agent_store::query::InstanceHealth;
 use shared_api::prepared_query::ServiceQuery;
 
-/// Consul: the instance on the node itself is looked for among this many.
+/// Consul: only this many instances at the front are searched for the one on the caller's own node.
 const FRONT_SEARCH_MAX: usize = 10;
 
 /// Removes the instances that the query does not want.

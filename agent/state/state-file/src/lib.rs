@@ -22,15 +22,16 @@ use shared_api::operator::AutopilotConfiguration;
 use shared_api::prepared_query::PreparedQuery;
 use shared_api::session::Session;
 
-/// The length of a record, which has one value of a key at most.
+/// The longest record. A record holds at most one value of a key.
 const RECORD_BYTES_MAX: usize = 64 << 20;
-/// Lists and maps inside each other. Consul's own records have 8.
+/// The deepest nesting of lists and maps. Consul's own records have 8 levels.
 const DEPTH_MAX: usize = 64;
-/// Records are small, and each call of gzip and of the checksums has a cost of its own.
+/// The size of the buffer around the stream. Records are small, and each call of gzip and of the checksums has a cost
+/// of its own.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Consul refuses an archive with an unknown kind of record, and discards the value of a tombstone. So the history of keys
-/// is written as the values of tombstones with this key.
+/// The key of the tombstones whose values hold the history of keys. Consul refuses an archive with an unknown kind of
+/// record, but accepts and discards the value of a tombstone.
 const HISTORY_KEY: &str = "quorate/kv-history";
 
 /// Consul's numbers of the records that this version uses.
@@ -122,7 +123,7 @@ pub enum RecordError {
     Invalid(Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// The state is no valid one. The text names the record.
+/// Why `state.bin` is invalid. The text names the record.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     #[error("record {number} (kind {kind}): {reason}")]

@@ -8,7 +8,8 @@ use imbl::OrdSet;
 
 use super::name::Name;
 
-/// Ordered by name, as Consul iterates over its tables.
+/// Nodes and services by their IP address. Those with one address are ordered by name, as Consul iterates over its
+/// tables.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct AddressIndex {
     nodes: OrdSet<(IpAddr, Name)>,

@@ -26,7 +26,7 @@ impl Autopilot {
         }
     }
 
-    /// Consul: a write with equal values raises the index too.
+    /// Stores the configuration. Consul: a write with equal values raises the index too.
     fn put(&mut self, index: u64, fields: AutopilotFields, changes: &mut Changes) {
         let create_index = self.0.as_ref().map_or(index, |entry| entry.create_index);
         self.0 = Some(Arc::new(AutopilotEntry { fields, create_index, modify_index: index }));

@@ -34,7 +34,7 @@ pub(super) struct NodeRow {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ServiceRow {
-    /// By node and service ID.
+    /// The service's instances, by node and service ID.
     pub(super) instances: OrdMap<(Name, Name), Arc<Service>>,
     pub(super) indexes: ServiceIndexes,
 }
@@ -50,7 +50,7 @@ pub(super) struct Catalog {
     pub(super) status_changes: StatusChanges,
 }
 
-/// Sessions end with these.
+/// A change of the catalog that ends the sessions which depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Lost {
     /// A deregistered node.
@@ -179,7 +179,7 @@ impl WriteTxn<'_> {
         match self.catalog.nodes.get_mut(&**name) {
             Some(row) => Arc::make_mut(row).node = node,
             None => {
-                // Its checks keep the index that they had while the node was absent.
+                // The index of a new node's checks stays what it was while the node was absent.
                 let indexes = NodeIndexes { checks: self.catalog.indexes.checks, ..NodeIndexes::default() };
                 let row = NodeRow { node, services: OrdMap::new(), checks: NodeChecks::default(), indexes };
                 self.catalog.nodes.insert(Arc::clone(name), Arc::new(row));
@@ -276,9 +276,10 @@ impl WriteTxn<'_> {
 
     fn remove_node(&mut self, name: &Name) {
         let Some(row) = self.catalog.nodes.get(&**name).cloned() else { return };
-        // Before its checks: this is the cause.
+        // The node is listed before its checks, so that its sessions end with the node's removal as their cause.
         self.lost.push(Lost::Node(Arc::clone(name)));
-        // First, since each service would search all checks of the node for its own.
+        // The checks of services are removed first, since each service would otherwise search all checks of the node
+        // for its own.
         for check in row.checks.values().filter(|check| !check.fields.service_id.is_empty()) {
             self.remove_check(name, &fold(&check.fields.id));
         }
@@ -349,7 +350,8 @@ impl WriteTxn<'_> {
         self.record(Object::on_node(Kind::Service, &service.node, &service.fields.id, &service.fields.name), action);
     }
 
-    /// Skips the gossip check, which comes and goes with its node.
+    /// Records the change of a check for `/v1/changes`. The gossip check is skipped, since it comes and goes with its
+    /// node.
     fn record_check(&mut self, check: &Check, action: Action) {
         if check.fields.id != SERF_HEALTH {
             self.record(Object::on_node(Kind::Check, &check.node, &check.fields.id, &check.service_name), action);
@@ -364,17 +366,17 @@ impl WriteTxn<'_> {
         names
     }
 
-    /// The node's record was changed, added or removed.
+    /// Raises the indexes after the node's record was changed, added or removed.
     fn touch_node(&mut self, node: &Name) {
         self.catalog.indexes.nodes = self.index;
         self.changes.touch(Topic::Nodes);
         self.touch_node_services(node);
     }
 
-    /// The node's record or one of its services changed.
+    /// Raises the indexes after the node's record or one of its services changed.
     fn touch_node_services(&mut self, node: &Name) {
         if self.catalog.nodes.get(&**node).is_some_and(|row| row.awaits_agent()) {
-            // It leaves the list of unregistered nodes.
+            // This write takes the node off the list of unregistered nodes, so the topic of all nodes changes too.
             self.catalog.indexes.nodes = self.index;
             self.changes.touch(Topic::Nodes);
         }
@@ -388,7 +390,7 @@ impl WriteTxn<'_> {
         self.changes.touch(Topic::NodeHealth(node.to_string()));
     }
 
-    /// An instance of the service, or the node of one, changed.
+    /// Raises the indexes after an instance of the service, or the node of one, changed.
     fn touch_instances(&mut self, service: &Name) {
         if let Some(row) = self.catalog.services.get_mut(&**service) {
             let indexes = &mut Arc::make_mut(row).indexes;
@@ -398,7 +400,7 @@ impl WriteTxn<'_> {
         self.changes.touch(Topic::ServiceHealth(service.to_string()));
     }
 
-    /// The list of service names and tags changed.
+    /// Raises the index after the list of service names and tags changed.
     fn touch_service_names(&mut self) {
         self.catalog.indexes.services = self.index;
         self.changes.touch(Topic::Services);

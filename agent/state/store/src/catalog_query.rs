@@ -31,7 +31,8 @@ impl Store {
         self.catalog.node(node).map(|row| row.checks.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// A node for anti-entropy: it lacks the metadata of its agent until that has registered it.
+    /// A node as its agent's anti-entropy should see it: without the agent's metadata until the agent has registered
+    /// with these servers.
     pub fn node_for_agent(&self, node: &str) -> Option<NodeHealth> {
         self.catalog.node(node).map(|row| row.for_agent())
     }
@@ -103,7 +104,7 @@ impl Store {
         instances.flat_map(|(row, service)| row.checks.of(&service.fields.id)).cloned().collect()
     }
 
-    /// None: in any state.
+    /// The checks in this state, or in any state for `None`, on the nodes that have this metadata.
     pub fn checks_in_state(&self, state: Option<CheckStatus>, meta: &NodeMeta) -> Vec<Arc<Check>> {
         let checks = self.catalog.nodes.values().filter(|row| row.has_meta(meta)).flat_map(|row| row.checks.values());
         checks.filter(|check| state.is_none_or(|state| check.fields.status == state)).cloned().collect()

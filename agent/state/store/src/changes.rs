@@ -23,7 +23,7 @@ pub enum Topic {
     ServiceNodes(String),
     NodeChecks(String),
     ServiceChecks(String),
-    /// The checks in a state. None: in any.
+    /// The checks in one state, or in any state for `None`.
     Checks(Option<CheckStatus>),
     ServiceHealth(String),
     /// A node with its services and checks.
@@ -31,7 +31,8 @@ pub enum Topic {
     /// All nodes with their services and checks.
     Catalog,
     KvKey(String),
-    /// The keys under a prefix. A watch matches the keys that were touched. Touched, it stands for any of its keys.
+    /// The keys under a prefix. A watch of it matches every touched key under the prefix. A command that touches it may
+    /// have changed any of those keys.
     KvPrefix(String),
     /// Any change of the history of keys.
     KvHistory,
@@ -45,7 +46,7 @@ pub enum Topic {
 }
 
 impl Store {
-    /// At least 1. Grows whenever a read of this topic may return something else.
+    /// The index of a topic, which is at least 1. It grows whenever a read of the topic may return something else.
     pub fn index_of(&self, topic: &Topic) -> u64 {
         let tables = &self.catalog.indexes;
         let node = |name: &str| self.catalog.nodes.get(name).map(|row| &row.indexes);
@@ -83,7 +84,7 @@ pub struct Changes {
     pub topics: BTreeSet<Topic>,
     /// The whole state was replaced, which touches every topic.
     pub everything: bool,
-    /// In order.
+    /// The notices about sessions and locks, in the order in which they happened.
     pub notices: Vec<SessionNotice>,
     /// The changed objects for `/v1/changes`, in order.
     pub objects: Vec<Change>,
@@ -105,7 +106,7 @@ impl Changes {
 
     /// Adds the changes of a later command.
     pub fn merge(&mut self, mut other: Self) {
-        // Not `append`, which rebuilds the whole set for each command of a batch.
+        // `extend` is used because `append` would rebuild the whole set for each command of a batch.
         self.topics.extend(other.topics);
         self.everything |= other.everything;
         self.notices.append(&mut other.notices);

@@ -15,10 +15,10 @@ use super::snapshot::{Record, for_each_record};
 /// Raised when the digest of an existing state changes. Digests of different versions are not compared.
 const VERSION: u32 = 1;
 
-/// About a tenth of a millisecond of work.
+/// The bytes that are hashed in one step: about a tenth of a millisecond of work.
 const STEP_BYTES: u64 = 32 << 10;
 
-/// Has all records of an unfinished restore.
+/// The name of the table that stands for all records of an unfinished restore.
 const RESTORE: &str = "restore";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct Digest {
 }
 
 impl Digest {
-    /// Whether this release would have computed the same for that state.
+    /// Whether this digest was computed in the way of this release, so that it can be compared.
     pub fn is_comparable(&self) -> bool {
         self.version == VERSION
     }
@@ -44,12 +44,12 @@ impl Digest {
 }
 
 impl Store {
-    /// Reads the whole state, which takes about as long as a snapshot.
+    /// Hashes the whole state, which takes about as long as a snapshot.
     pub fn digest(&self) -> Digest {
         self.digest_in_steps(&|| ())
     }
 
-    /// Calls `after_step` after each small part of the work.
+    /// Like [`Self::digest`], but calls `after_step` after each small part of the work.
     pub fn digest_in_steps(&self, after_step: &dyn Fn()) -> Digest {
         let mut hashes = BTreeMap::<&str, Sha256>::new();
         let mut buffer = Vec::new();
@@ -82,7 +82,8 @@ fn truncated(hash: Sha256) -> u64 {
     hash.finalize().iter().take(8).fold(0, |bits, byte| bits << 8 | u64::from(*byte))
 }
 
-/// The name that operators see. Without `_`, so that a new record does not compile until it has its table.
+/// The name of a record's table, as operators see it. The match has no `_`, so that a new record does not compile until
+/// it has its table.
 fn table(record: &Record<'_>) -> &'static str {
     match record {
         Record::Time(_) | Record::ClusterId(_) | Record::End { .. } => "metadata",

@@ -1,5 +1,5 @@
-//! Limits what a small request expands to. The leader asks before it proposes a command: applying one never depends on
-//! these limits, so servers of all versions agree.
+//! Limits the memory that a small request can expand to. Only the leader checks, before it proposes a command. Applying
+//! a command never depends on these limits, so servers of all versions agree.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::log_position::LogPosition;
 use super::name::{fold, is_same};
 use super::{Changes, Store};
 
-/// The most that one request may take in copies of what it names only once.
+/// The most memory that one request may take in copies of data that it names only once.
 const COPIES_BYTES_MAX: usize = 8 << 20;
 /// Memory for a row, and for a text in a list or map, beside their contents.
 const ROW_BYTES: usize = 256;
@@ -100,7 +100,8 @@ impl Store {
         let mut copy = self.clone();
         let mut room = COPIES_BYTES_MAX;
         let at = LogPosition { index: u64::MAX, time: self.time };
-        // The rows are kept, so that no other one gets the address of one.
+        // Repeated rows are recognised by their address in memory. The rows are kept alive, so that no other one can
+        // get the same address.
         let mut addresses = BTreeSet::new();
         let mut rows = Vec::new();
         for op in ops {

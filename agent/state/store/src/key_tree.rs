@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use super::record::KvEntry;
 
-/// A write copies one node of each level, and a lookup searches one.
+/// The most items in a node of the tree. A write copies one node of each level, and a lookup searches one.
 const ITEMS_MAX: usize = if cfg!(test) { 4 } else { 24 };
 
-/// A clone is a view that never changes. Positions count the entries in the order of their keys.
+/// The keys in order. A clone is a view that never changes. A *position* is the rank of an entry among the keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyTree {
     root: Subtree,
@@ -113,7 +113,8 @@ impl KeyTree {
         }
     }
 
-    /// The number of keys for which `is_before` holds. It must hold for all texts up to some, and for no others.
+    /// The number of keys for which `is_before` holds. It must hold for all keys up to some point in their order, and
+    /// for none after it.
     fn count_while(&self, is_before: &dyn Fn(&str) -> bool) -> usize {
         let mut node = &*self.root.node;
         let mut count = 0;
@@ -180,7 +181,7 @@ impl Subtree {
         }
     }
 
-    /// Returns the upper half if the node was split.
+    /// Inserts or replaces an entry below this node. Returns the upper half if the node was split.
     fn insert(&mut self, entry: Arc<KvEntry>) -> Option<Child> {
         let node = Arc::make_mut(&mut self.node);
         let upper_half = match node {
@@ -268,7 +269,7 @@ fn take_part(positions: &mut Range<usize>, count: usize) -> Range<usize> {
     part
 }
 
-/// `Vec` would double its capacity, which most nodes never use.
+/// Inserts an item and grows the vector by exactly one. `Vec` would double its capacity, which most nodes never use.
 fn insert_exact<T>(items: &mut Vec<T>, at: usize, item: T) {
     items.reserve_exact(1);
     items.insert(at, item);

@@ -31,10 +31,11 @@ const TOMBSTONE_AGE_MAX: i64 = 15 * 60 * 1_000_000;
 /// Limits the memory of tombstones to some 20 MiB.
 const TOMBSTONES_MAX: usize = 131_072;
 
-/// Expired tombstones dropped by one command, which limits its time.
+/// The most expired tombstones that one command drops, which limits its duration.
 const TOMBSTONES_DROPPED_MAX: usize = 256;
 
-/// The deletion of a larger tree leaves no tombstones. It decides the state, so it is part of the format.
+/// The deletion of a tree with more keys than this leaves no tombstones. The number decides the state, so it is part of
+/// the format.
 pub(super) const TREE_TOMBSTONES_MAX: usize = 2_048;
 
 /// A deletion of a key.
@@ -49,11 +50,11 @@ pub(super) struct Tombstone {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Kv {
     entries: KeyTree,
-    /// The last command that changed the table.
+    /// The index of the last command that changed the table.
     index: u64,
     /// Deleted keys that were not set again, with the index of their deletion.
     deleted: OrdMap<Arc<str>, u64>,
-    /// Ordered by deletion. A key that was set again stays until its tombstone expires.
+    /// The tombstones in the order of their deletion. That of a key that was set again stays until it expires.
     tombstones: Vector<Tombstone>,
     /// The highest index of the tombstones dropped.
     dropped_index: u64,
@@ -144,7 +145,7 @@ impl Kv {
         self.entries.get(key)
     }
 
-    /// 0 when the key does not exist. No write has index 0.
+    /// The modify index of a key, or 0 if it does not exist. No write has index 0.
     fn modify_index(&self, key: &str) -> u64 {
         self.entry(key).map_or(0, |entry| entry.modify_index)
     }
@@ -205,7 +206,8 @@ impl Kv {
         self.history.record_tree_deletion(at, prefix, &self.entries, changes);
         changes.record_tree(at, prefix, Action::Deleted);
         self.entries.remove_range(self.entries.positions(prefix));
-        // The new least index covers all tombstones. One of a key that was set again would count after a snapshot.
+        // All tombstones are dropped, since this index becomes the least one of every prefix. A remaining tombstone of
+        // a key that was set again would count again after a snapshot is loaded.
         self.tombstones = Vector::new();
         self.deleted = OrdMap::new();
         self.dropped_index = at.index;
@@ -300,7 +302,7 @@ impl Kv {
         })
     }
 
-    /// The last command that changed the table.
+    /// The index of the last command that changed the table.
     pub(super) fn index(&self) -> u64 {
         self.index
     }

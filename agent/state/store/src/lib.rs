@@ -74,7 +74,7 @@ pub struct Store {
     sessions: sessions::Sessions,
     prepared_queries: prepared_queries::PreparedQueries,
     acl: acl::Acl,
-    /// With the index of its last change.
+    /// The built-in CA, with the index of its last change.
     ca: Option<(u64, Arc<Authority>)>,
     restored: staged::Restored,
     /// Records of a restored archive that this version does not use, such as config entries: Consul's number for the
@@ -101,7 +101,7 @@ impl Default for Format {
 pub enum LoadError {
     #[error("read the state snapshot")]
     Io(#[from] io::Error),
-    /// Written by a later version, which alone can read it.
+    /// The snapshot has this format of a later version, which alone can read it.
     #[error("the state snapshot has format {0}, which this version does not read")]
     Format(u16),
     #[error("the state has format {0}, which earlier versions do not read")]
@@ -164,7 +164,7 @@ impl Store {
             }
             Command::AssignClusterId(AssignClusterId(id)) => {
                 self.cluster_id.get_or_insert(id);
-                // It is the first command of its format.
+                // The timelines begin here, since this is the first command of the format that has them.
                 self.begin_timelines();
                 Outcome::Done
             }
@@ -207,8 +207,8 @@ impl Store {
         self.restored.index.max(1)
     }
 
-    /// The index that the state has for an entry of the log, by its index there. They differ once an archive with
-    /// higher indexes was restored.
+    /// Converts an entry's index in the log to its index in the state. The two differ once an archive with higher
+    /// indexes was restored.
     pub fn index_of_entry(&self, in_log: u64) -> u64 {
         in_log + self.restored.offset
     }
@@ -218,7 +218,8 @@ impl Store {
         self.format.0
     }
 
-    /// No command changes it once it is assigned. It belongs to the servers: no archive has it, and a restore keeps it.
+    /// The cluster's ID, which no command changes once it is assigned. It belongs to the servers: no archive has it,
+    /// and a restore keeps it.
     pub fn cluster_id(&self) -> Option<Uuid> {
         self.cluster_id
     }

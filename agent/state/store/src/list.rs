@@ -17,7 +17,7 @@ pub struct ListQuery {
     pub of: ListOf,
     pub filter: String,
     pub order: String,
-    /// Rows before the page.
+    /// The number of rows to skip before the page.
     pub skip: u32,
     pub rows_max: u32,
 }
@@ -56,18 +56,18 @@ pub struct ListedMember {
     pub address: String,
     pub status: MemberStatus,
     pub is_server: bool,
-    /// `Consul 1.8.7`
+    /// The member's program and version, such as `Consul 1.8.7`.
     pub build: String,
 }
 
 /// A page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ListPage {
-    /// Rows without the filter.
+    /// The number of rows without the filter.
     pub total: u32,
     /// Rows that the filter admits, on all pages.
     pub matched: u32,
-    /// By status, of all rows that the filter admits. Of services: their instances.
+    /// The rows that the filter admits, counted by status. For a list of services, their instances are counted.
     pub counts: HealthCounts,
     pub rows: ListRows,
     /// Status changes of the checks in the rows, as far as this server saw them.
@@ -91,7 +91,7 @@ pub struct CheckHistory {
 pub struct CheckAges {
     /// A check that is not listed has had its status at least since then.
     pub since: WallTime,
-    /// Newest first.
+    /// The checks with their last status change, newest first.
     pub checks: Vec<CheckAge>,
 }
 
@@ -111,7 +111,7 @@ pub enum ListRows {
     Services(Vec<ListedService>),
     Instances(Vec<InstanceHealth>),
     Nodes(Vec<ListedNode>),
-    /// None if the node does not exist.
+    /// One node with its services and checks. `None` if it does not exist.
     Node(Option<NodeHealth>),
     Problems(Vec<Arc<Check>>),
     Keys(Vec<ListedKey>),
@@ -195,9 +195,9 @@ pub struct ListedService {
 pub struct ListedNode {
     pub name: String,
     pub address: String,
-    /// None for a member that is not in the catalog.
+    /// The node in the catalog. `None` for a member that is not in it.
     pub node: Option<Arc<Node>>,
-    /// None for a node without an agent.
+    /// The member's gossip status. `None` for a node without an agent.
     pub status: Option<MemberStatus>,
     pub is_server: bool,
     pub build: String,
@@ -209,7 +209,7 @@ pub struct ListedNode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedKey {
     pub key: String,
-    /// None for a folder.
+    /// The key's entry. `None` for a folder.
     pub entry: Option<ListedEntry>,
 }
 
@@ -223,13 +223,13 @@ pub struct ListedEntry {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedSession {
     pub session: Arc<Session>,
-    /// Number of keys that it holds.
+    /// The number of keys that the session holds.
     pub locks: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedLock {
     pub key: String,
-    /// The holder.
+    /// The session that holds the lock.
     pub session: Arc<Session>,
 }

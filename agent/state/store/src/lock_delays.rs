@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-/// Expired delays dropped by one command, which limits its time.
+/// The most expired delays that one command drops, which limits its duration.
 const DELAYS_DROPPED_MAX: usize = 256;
 
 /// Keys that cannot be locked yet, with the log time in microseconds until which that holds.
@@ -16,7 +16,7 @@ pub(super) struct LockDelays {
 }
 
 impl LockDelays {
-    /// `None` when the key can be locked at `now`.
+    /// The time until which a key cannot be locked. `None` if it can be locked at `now`.
     pub(super) fn of(&self, key: &str, now: i64) -> Option<i64> {
         self.until.get(key).copied().filter(|until| *until > now)
     }

@@ -16,7 +16,7 @@ pub(super) struct TableIndexes {
     pub(super) catalog: u64,
     /// Any change of a check.
     pub(super) checks: u64,
-    /// By state: passing, warning, critical.
+    /// The last change of the checks in each state: passing, warning, critical.
     pub(super) states: [u64; 3],
     /// The last removal of a node.
     pub(super) node_removed: u64,

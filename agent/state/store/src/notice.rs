@@ -8,7 +8,7 @@ use super::record::Session;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionNotice {
     Created(Arc<Session>),
-    /// Follows the notices of its locks.
+    /// A session has ended. This notice follows those of the locks that it held.
     Ended {
         session: Arc<Session>,
         cause: EndCause,
@@ -36,7 +36,7 @@ pub enum SessionNotice {
 /// The reason for the end of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndCause {
-    /// By request.
+    /// A request destroyed the session.
     Destroyed,
     /// Not renewed within its TTL.
     Expired,

@@ -17,37 +17,40 @@ use super::record::KvEntry;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct PastDeletions {
-    /// The last deletion of keys that are not known any more. It counts for all prefixes.
+    /// The index of the last deletion whose keys are no longer known. It counts for all prefixes.
     anywhere: u64,
-    /// Each has a prefix as its key, and the index of the deletion as its modify index.
+    /// The marks of dropped tombstones. Each has a prefix as its key, and the index of the deletion as its modify
+    /// index.
     #[serde(serialize_with = "serialize_marks", deserialize_with = "deserialize_marks")]
     marks: KeyTree,
 }
 
 impl PartialEq for PastDeletions {
-    /// Equal states may have been loaded from the snapshots of different releases.
+    /// Always equal: the marks are no part of the compared state, since equal states may have been loaded from the
+    /// snapshots of different releases.
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
 impl PastDeletions {
-    /// Knows only that no deletion came after `index`.
+    /// A value without marks, which knows only that no deletion came after `index`.
     pub(super) fn anywhere(index: u64) -> Self {
         Self { anywhere: index, marks: KeyTree::default() }
     }
 
-    /// Whether it knows no more than [`Self::anywhere`] with this index.
+    /// Whether this value knows no more than [`Self::anywhere`] with this index.
     pub(super) fn is_anywhere(&self, index: u64) -> bool {
         self.anywhere == index && self.mark_count() == 0
     }
 
-    /// With the indexes of its keys and tombstones, gives the last change of a prefix that has keys.
+    /// The index of the last dropped deletion under a prefix. Together with the indexes of its keys and tombstones, it
+    /// gives the last change of a prefix that has keys.
     pub(super) fn index_of(&self, prefix: &str) -> u64 {
         self.marks.summary(self.marks.positions(prefix)).index.max(self.anywhere)
     }
 
-    /// Takes over from the oldest tombstone. `entries` are the existing keys.
+    /// Leaves a mark for the oldest tombstone, which is being dropped. `entries` are the existing keys.
     pub(super) fn add(&mut self, key: &str, index: u64, entries: &KeyTree) {
         self.remove_marks_above(key);
         let prefix = entries.longest_shared_prefix(key);

@@ -1,4 +1,4 @@
-//! The table of prepared queries. The edges execute them.
+//! The table of prepared queries. It only stores them; `agent-prepared-query` executes them.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ pub(super) struct PreparedQueries {
     /// Folded names, of templates too. A query without a name is missing, unless it is a template: that one matches
     /// every name.
     names: OrdMap<Name, Uuid>,
-    /// By session.
+    /// Pairs of a session and a query that ends with it, ordered by session.
     by_session: OrdSet<(Uuid, Uuid)>,
-    /// The last command that changed the table.
+    /// The index of the last command that changed the table.
     index: u64,
 }
 

@@ -48,12 +48,12 @@ impl Store {
         self.kv.keys(prefix, separator, is_included)
     }
 
-    /// None until the first leader has written it.
+    /// The autopilot configuration. `None` until the first leader has written it.
     pub fn autopilot(&self) -> Option<Arc<AutopilotEntry>> {
         self.autopilot.get().1
     }
 
-    /// Ordered by ID.
+    /// All sessions, ordered by ID.
     pub fn sessions(&self) -> Vec<Arc<Session>> {
         self.sessions.all().cloned().collect()
     }
@@ -62,12 +62,12 @@ impl Store {
         self.sessions.get(&id).cloned()
     }
 
-    /// Ordered by ID.
+    /// The sessions of a node, ordered by ID.
     pub fn node_sessions(&self, node: &str) -> Vec<Arc<Session>> {
         self.sessions.on_node(node)
     }
 
-    /// Ordered by ID.
+    /// All prepared queries, ordered by ID.
     pub fn prepared_queries(&self) -> Vec<Arc<PreparedQuery>> {
         self.prepared_queries.all().cloned().collect()
     }

@@ -18,7 +18,7 @@ impl NodeRow {
         self.indexes.node > 0 && self.node.fields.meta.contains_key(AGENT_METADATA)
     }
 
-    /// An agent registered it with the servers that wrote the archive, and not yet with these.
+    /// Whether an agent registered this node with the servers that wrote the archive, but not yet with these.
     pub(super) fn awaits_agent(&self) -> bool {
         self.indexes.node == 0 && self.node.fields.meta.contains_key(AGENT_METADATA)
     }
@@ -34,18 +34,21 @@ impl NodeRow {
 }
 
 impl Store {
-    /// For a restored state: agents that had registered before have reached these servers, and stay registered.
+    /// Carries the registrations over into a restored state: agents that had registered before have reached these
+    /// servers, and stay registered.
     pub(super) fn keep_registrations(&mut self, before: &Self) {
         let registered = |name: &str| before.catalog.nodes.get(name).filter(|row| row.is_registered());
         self.set_node_indexes(|name| registered(name).map_or(0, |row| row.indexes.node));
     }
 
-    /// For a copy of `whole` from which services were removed, which is no registration.
+    /// Gives a filtered copy of `whole` the registrations of the original. Removing services from the copy is a write,
+    /// and would otherwise count as a registration.
     pub fn copy_registrations(&mut self, whole: &Self) {
         self.set_node_indexes(|name| whole.catalog.nodes.get(name).map_or(0, |row| row.indexes.node));
     }
 
-    /// For the answers of HashiCorp's servers, where the metadata alone decides.
+    /// Marks no node as waiting for its agent. This is for the answers of Consul's servers, where the metadata alone
+    /// decides.
     pub(super) fn await_no_agents(&mut self) {
         self.set_node_indexes(|_| 1);
     }

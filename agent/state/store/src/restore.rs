@@ -62,7 +62,8 @@ impl Staged {
 }
 
 impl Store {
-    /// Repeated commands of a restore change nothing, because their sender cannot always know the outcome.
+    /// Applies one step of a restore. A repeated step changes nothing, because its sender cannot always know the
+    /// outcome.
     pub(super) fn restore(&mut self, at: LogPosition, command: RestoreCommand, changes: &mut Changes) -> Outcome {
         let result = match command {
             RestoreCommand::Begin { id } | RestoreCommand::BeginFormat { id, .. }
@@ -100,7 +101,7 @@ impl Store {
         result.map_or_else(|error| Outcome::refused(&error), |()| Outcome::Done)
     }
 
-    /// The state that has these records, to query what another server answered.
+    /// Builds a state from these records, so that the answer of another server can be queried like local data.
     pub fn of(mut records: PieceWriter) -> Result<Self, RestoreError> {
         let mut staged = Staged { progress: Progress::default(), store: Self::default() };
         staged.add(&records.take(), 0)?;
@@ -151,7 +152,8 @@ impl Store {
         let untimed_through = self.kv.history.untimed_through();
         let in_log = at.index - self.restored.offset;
         let offset = self.restored.offset.max((last_index + 1).saturating_sub(in_log));
-        // Without a configuration of its own, the cluster would run without one until the next election.
+        // An archive without an autopilot configuration keeps the current one. The cluster would otherwise run without
+        // one until the next election.
         let autopilot = if store.autopilot.entry().is_some() { store.autopilot } else { self.autopilot.clone() };
         *self = Self {
             time: self.time,

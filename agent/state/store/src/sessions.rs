@@ -22,10 +22,10 @@ use super::refusal::Refusal;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Sessions {
     sessions: OrdMap<Uuid, Arc<Session>>,
-    /// By node and check, both folded.
+    /// The sessions by the node and check that they depend on, both in lower case.
     by_check: OrdSet<(Name, Name, Uuid)>,
     by_node: OrdSet<(Name, Uuid)>,
-    /// The last command that changed the table.
+    /// The index of the last command that changed the table.
     index: u64,
 }
 
@@ -161,7 +161,7 @@ impl Store {
         }
     }
 
-    /// Returns the checks that became critical.
+    /// Ends a session with all that depends on it. Returns the checks that became critical.
     fn end_session(&mut self, at: LogPosition, id: &Uuid, cause: EndCause, changes: &mut Changes) -> Vec<Lost> {
         let Some(session) = self.sessions.remove(id) else { return Vec::new() };
         self.touch_session(at, &session, changes);

@@ -67,7 +67,7 @@ impl From<RecordError> for LoadError {
     }
 }
 
-/// Borrows from the tables when it is written.
+/// One record of a snapshot. When it is written, it borrows from the tables.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record<'a> {
     /// The latest time of an entry, in microseconds.
@@ -82,12 +82,12 @@ pub(super) enum Record<'a> {
         index: u64,
         /// The highest index of the dropped tombstones.
         dropped_index: u64,
-        /// No part of a digest.
+        /// The marks of dropped tombstones. They are no part of a digest.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         past_deletions: Option<PastDeletions>,
     },
     Kv(Cow<'a, KvEntry>),
-    /// Follows the keys, oldest first.
+    /// A deleted key. The tombstones follow the keys, oldest first.
     Tombstone {
         key: Cow<'a, str>,
         index: u64,
@@ -98,15 +98,15 @@ pub(super) enum Record<'a> {
     },
     Autopilot(Cow<'a, AutopilotEntry>),
     // Format 2 from here on.
-    /// The index of the table.
+    /// The index of the table of sessions.
     SessionIndex(u64),
     Session(Cow<'a, Session>),
-    /// Until this log time, in microseconds.
+    /// A key that cannot be locked until this log time, in microseconds.
     LockDelay {
         key: Cow<'a, str>,
         until: i64,
     },
-    /// The index of the table.
+    /// The index of the table of prepared queries.
     PreparedQueryIndex(u64),
     PreparedQuery(Cow<'a, PreparedQuery>),
     Restored(Restored),
@@ -118,7 +118,7 @@ pub(super) enum Record<'a> {
     AclIndexes {
         /// The index of the tables.
         index: u64,
-        /// The last command that created a first token.
+        /// The index of the last ACL bootstrap.
         bootstrap_index: u64,
     },
     AclPolicy(Cow<'a, AclPolicy>),
@@ -127,7 +127,7 @@ pub(super) enum Record<'a> {
     // Format 4 from here on.
     AuthMethod(Cow<'a, AuthMethod>),
     BindingRule(Cow<'a, BindingRule>),
-    /// With the index of its last change.
+    /// The built-in CA, with the index of its last change.
     Ca(u64, Cow<'a, Authority>),
     // Format 5 from here on.
     History(HistoryRecord),
@@ -176,7 +176,7 @@ pub(super) fn for_each_record<E>(store: &Store, write: &mut Sink<'_, E>) -> Resu
 }
 
 fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
-    // Without `..`, so that a new table does not compile until it is in snapshots and digests.
+    // The pattern has no `..`, so that a new table does not compile until it is in snapshots and digests.
     let Store {
         time,
         catalog,
@@ -474,7 +474,7 @@ impl PieceWriter {
         self.write(&Record::Autopilot(Borrowed(entry)));
     }
 
-    /// The last command that created a first token.
+    /// Adds the index of the last ACL bootstrap.
     pub fn acl_indexes(&mut self, bootstrap_index: u64) {
         self.write(&Record::AclIndexes { index: bootstrap_index, bootstrap_index });
     }

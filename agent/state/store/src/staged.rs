@@ -9,7 +9,7 @@ use super::Store;
 /// The effect of restores on indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Restored {
-    /// The last restore.
+    /// The ID of the last restore.
     pub(super) id: Uuid,
     /// Added to the index in the log, so that new entries come after all restored ones.
     pub(super) offset: u64,

@@ -13,7 +13,7 @@ use super::list::{CheckAge, CheckAges, CheckHistory};
 use super::name::{Name, fold};
 use super::record::{Check, CheckStatus};
 
-/// Changes kept. The oldest are dropped first.
+/// The most status changes that are kept. The oldest are dropped first.
 const CHANGES_MAX: usize = 4_096;
 /// The period in which changes are counted, in microseconds.
 const RECENT: i64 = 10 * 60 * 1_000_000;
@@ -23,7 +23,7 @@ struct StatusChange {
     /// The time of the log entry in microseconds.
     at: i64,
     node: Name,
-    /// The folded ID.
+    /// The check's ID in lower case.
     check: Name,
     /// The check got its first status, which is no flap.
     is_registration: bool,
@@ -33,20 +33,20 @@ struct StatusChange {
 pub(super) struct StatusChanges {
     /// The time of the entry that is being applied.
     pub(super) now: i64,
-    /// All later changes are known. `None` before the first entry.
+    /// The time after which all status changes are known. `None` before the first entry.
     complete_since: Option<i64>,
     changes: Vector<StatusChange>,
 }
 
 impl PartialEq for StatusChanges {
-    /// Equal states may have different histories.
+    /// Always equal: the status changes are no part of the state, and equal states may know different ones.
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
 impl StatusChanges {
-    /// Precedes each entry of the log.
+    /// Sets the time of the log entry that is about to be applied.
     pub(super) fn advance(&mut self, now: i64) {
         self.now = now;
         self.complete_since.get_or_insert(now);

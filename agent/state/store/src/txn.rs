@@ -133,7 +133,7 @@ impl Store {
         }
     }
 
-    /// Consul: only reads return the value.
+    /// The result for a written key, without its value. Consul: only reads return the value.
     fn without_value(&self, key: &str) -> Option<TxnResult> {
         let entry = KvEntry { value: Default::default(), ..KvEntry::clone(self.kv.entry(key)?) };
         Some(TxnResult::Kv(Arc::new(entry)))

@@ -7,9 +7,9 @@ use super::key_tree::Summary;
 use super::name::fold;
 use super::{Store, Topic};
 
-/// A key without its name and value.
+/// The weight of a key without its name and value.
 const KEY_WEIGHT: usize = 128;
-/// A node, service or session, with its usual checks.
+/// The weight of a node, service or session, with its usual checks.
 const ROW_WEIGHT: usize = 1_024;
 
 impl Store {

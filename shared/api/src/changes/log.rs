@@ -8,7 +8,8 @@ use super::{Change, ChangeKey, Kind};
 
 /// The time for which a change is kept after its last repetition.
 pub const WINDOW_US: i64 = 3_600_000_000;
-/// Catalog, keys and ACLs each have this room, so that a flood of keys cannot push out a new token.
+/// The memory limit of each group of changes: catalog, keys and ACLs. The limits are separate so that a flood of key
+/// writes cannot push out the creation of a token.
 const GROUP_BYTES_MAX: usize = 2 << 20;
 /// The memory of a change without its texts.
 const CHANGE_BYTES: usize = 400;
@@ -44,7 +45,7 @@ impl ChangeLog {
         self.groups.iter_mut().for_each(|group| group.expire(now));
     }
 
-    /// The last changes, back to one that has `index` or a lower one. Oldest first.
+    /// The changes with an index above `index`, oldest first.
     pub fn after(&self, index: u64) -> Vec<Change> {
         let groups = self.groups.iter().map(|group| group.by_position.iter().rev());
         let mut rows: Vec<_> = groups.flat_map(|rows| rows.take_while(|(_, change)| change.index > index)).collect();
@@ -69,7 +70,7 @@ impl ChangeLog {
         if let Some(earlier) = earlier.and_then(|position| group.by_position.remove(&position)) {
             group.bytes -= bytes(&earlier);
             merge(&mut change, &earlier);
-            // The map of positions keeps this copy anyway.
+            // Shares the earlier change's object, which the map of positions keeps in memory anyway.
             change.object = earlier.object;
         }
         group.bytes += bytes(&change);

@@ -16,7 +16,7 @@ const NAME_CHARS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RecentChanges {
-    /// The `after` of the next request.
+    /// The index to send as `after` in the next request.
     pub index: u64,
     /// Changes before this time may be missing.
     pub since: WallTime,
@@ -24,7 +24,7 @@ pub struct RecentChanges {
     pub dropped_until: Option<WallTime>,
     /// The token may not see all changes.
     pub filtered: bool,
-    /// Oldest first.
+    /// The changes, oldest first.
     pub changes: Vec<Change>,
 }
 
@@ -53,7 +53,7 @@ impl Change {
         (Arc::clone(&self.object), self.action)
     }
 
-    /// Newest first.
+    /// The authors of the change and of its repetitions, newest first.
     pub fn authors(&self) -> impl Iterator<Item = &Arc<Author>> {
         self.author.iter().chain(&self.earlier_authors)
     }
@@ -71,7 +71,7 @@ pub struct Object {
     pub id: String,
     /// The service of an instance or check, the description of a token, or the name of a policy or role.
     pub name: String,
-    /// Empty outside the catalog.
+    /// The node that the object belongs to. Empty for objects outside the catalog.
     pub node: String,
 }
 

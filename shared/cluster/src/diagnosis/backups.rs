@@ -13,7 +13,8 @@ pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
     reports(facts).filter(|(_, backups)| backups.is_failing).map(finding).collect()
 }
 
-/// Needs the leader's figures: a follower with a directory of its own knows only the backups of its own terms.
+/// Finds overdue backups. The rule needs the leader's report, because a follower with a directory of its own knows only
+/// the backups of its own terms.
 pub(super) fn overdue(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = || {
         let (leader, _) = reports(facts).find(|(agent, _)| facts.raft.leader_name() == Some(&agent.node))?;

@@ -54,7 +54,8 @@ pub(super) fn service_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     let unregistered = facts.unregistered;
-    // The survey's catalog may be newer than the list.
+    // The survey's catalog may be newer than the list of unregistered clients, so a client that has registered
+    // meanwhile is left out.
     let has_registered =
         |name: &&String| facts.survey.catalog.iter().flatten().any(|it| it.is_of_agent && it.name == **name);
     if unregistered.names.iter().take_while(has_registered).count() == unregistered.count {
@@ -93,7 +94,8 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(catalog) = &facts.survey.catalog else { return Vec::new() };
     let status: HashMap<&str, MemberStatus> =
         facts.members.iter().map(|it| (it.state.name.as_str(), it.state.status)).collect();
-    // An agent that is no member may run without servers.
+    // A node that is no gossip member is orphaned only if no agent registered it: such an agent may still run, without
+    // contact to the servers.
     let is_agentless = |node: &CatalogNode| match status.get(node.name.as_str()) {
         Some(status) => *status == MemberStatus::Left,
         None => !node.has_agent(),
@@ -104,7 +106,8 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     let of_deserted = |node: &&CatalogNode| {
         Finding::new(Warning, &node.name, t!("its agent is gone, and the catalog still has the node"), remove(node))
     };
-    // A program that registers its instances in the catalog may have hundreds of such nodes.
+    // Nodes without agents are grouped, since a program that registers its instances directly in the catalog may have
+    // hundreds.
     let of_unattended = |group: &[&CatalogNode]| {
         let remove = remove(group.first()?);
         let evidence = t!("no agent runs there, so nothing checks or removes the services in the catalog");
@@ -113,7 +116,8 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let mut found: Vec<Finding> = deserted.iter().map(of_deserted).take(FINDINGS_MAX).collect();
     found.extend(per_finding(&unattended).filter_map(of_unattended));
-    // An agent without servers has had no chance to remove a service.
+    // Only agents that know a leader are examined: an agent without servers has had no chance to remove a service from
+    // the catalog.
     for (AgentFacts { node, registrations, .. }, _) in facts.followers() {
         let ids = registrations.iter().flat_map(|services| services.in_catalog.difference(&services.at_agent));
         found.extend(ids.filter(|id| *id != SERVER_SERVICE).take(FINDINGS_MAX).map(|id| {

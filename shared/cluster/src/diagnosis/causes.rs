@@ -1,4 +1,4 @@
-//! Makes one finding of a cause and its effects, and of one trouble in many places.
+//! Merges findings: a cause with its effects, and the occurrences of one problem in many places.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,19 +12,19 @@ use super::{Facts, Finding, Rule, SECOND_US, Severity, joined, names, sort};
 use crate::mark::Mark;
 use crate::member::is_server;
 
-/// A restart leaves its traces within this time.
+/// A restart explains other findings only within this time of it.
 const RESTART_US: u64 = 60 * SECOND_US;
 /// The failures of one service on this many nodes are one finding.
 const CHECKS_ALIKE_MIN: usize = 3;
 
-/// The finding of the cause that an effect belongs to.
+/// The relation that two findings must have for one to count as an effect of the other.
 #[derive(Clone, Copy)]
 enum Link {
-    /// Both are about one node or service.
+    /// Cause and effect are about the same node or service.
     Subject,
-    /// The same, if the cause is a condition, and the effect is not the refusal of a token.
+    /// Like `Subject`, but the cause must be a condition, and the effect must not be the refusal of a token.
     Condition,
-    /// The same, if the cause is a critical check.
+    /// Like `Subject`, but the cause must be a critical check.
     Failure,
     /// The effect is about a server.
     Server,
@@ -48,11 +48,12 @@ const CUT_OFF: &[Rule] = &[MemberFailed, ServerUnreachable, DeadRaftPeer, NoKnow
 const WITHOUT_CAUSE: &[Rule] = &[PathFailed, DnsMismatch, LogError, AgentSilent];
 const EXHAUSTED: &[Rule] = &[DescriptorsNearLimit, DiskNearlyFull];
 const NO_LEADER: &[Rule] = &[NoLeader, BootstrapWaiting];
-/// At a server, these can keep a cluster from having a leader.
+/// The rules whose findings, at a server, can keep a cluster from having a leader.
 const BLOCKS_RAFT: &[Rule] =
     &[DescriptorsNearLimit, GossipKeyMismatch, WrongDatacenter, DuplicateIdentity, TlsMismatch];
 
-/// Causes, their effects, and what links them. A finding takes in its effects before it becomes one.
+/// Causes, their effects, and the link between them. The order matters: a finding collects its own effects before it
+/// becomes the effect of another.
 const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
     (&[RecentInterruption], &[RecentInterruption, LogError], Link::Restart),
     (&[PathFailed, ServiceNotSynced, RateLimit], NOT_SYNCED, Link::Condition),
@@ -91,7 +92,7 @@ const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
 
 type Members<'a> = HashMap<&'a str, &'a MemberState>;
 
-/// Removes the findings that another one explains, and lists them there.
+/// Moves each finding that another one explains into the `effects` of that one.
 pub fn merge_effects(facts: &Facts<'_>, mut findings: Vec<Finding>) -> Vec<Finding> {
     let members: Members<'_> = facts.members.iter().map(|member| (member.state.name.as_str(), member.state)).collect();
     for (causes, effects, link) in EFFECTS {
@@ -153,10 +154,12 @@ fn is_trace_of_restart(cause: &Finding, effect: &Finding) -> bool {
     cause.is_restart && effect.severity == Severity::Advice && is_near
 }
 
-/// Compares whole words. The WAN pool adds the datacenter to a name, and DNS its domain.
+/// Whether a finding mentions this name or member as a whole word. A suffix after a dot is allowed, since the WAN pool
+/// adds the datacenter to a name, and DNS its domain.
 fn mentions(finding: &Finding, name: &str, member: Option<&MemberState>) -> bool {
     let is_name = |word: &str| word.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    // The evidence of a path also lists the ends that are not at fault.
+    // Only an error from a log is searched in its evidence. The evidence of a failed network path also lists agents
+    // that are not at fault.
     let text = if finding.id == LogError { &finding.evidence } else { &finding.subject };
     let mut words = text.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c));
     words.any(|word| is_name(word) || member.is_some_and(|state| state.address == word))
@@ -169,13 +172,14 @@ fn include(cause: &mut Finding, mut effect: Finding) {
     cause.effects.push(effect);
 }
 
-/// Adds what an operator must know of the effects.
+/// Adds to the evidence and the fix of a cause what an operator must know about its effects.
 fn add_consequences(cause: &mut Finding) {
     let of = |id: Rule| cause.effects.iter().filter(move |effect| effect.id == id);
     let down = names(of(ServiceDown).map(|effect| effect.subject.as_str()));
     let down = (!down.is_empty()).then(|| t!("DNS omits {down}", down));
     let tolerance = of(NoFailureTolerance).next().map(|effect| effect.evidence.clone());
-    // A server that lacks room or descriptors will return.
+    // The advice to remove the peer is left out for a server that lacks disk space or descriptors, since that server
+    // will return.
     let removal = of(DeadRaftPeer).find(|_| !EXHAUSTED.contains(&cause.id)).map(|effect| effect.fix.clone());
     cause.evidence = joined([Some(cause.evidence.clone()), tolerance, down]);
     cause.fix = joined([Some(cause.fix.clone()), removal]);

@@ -13,15 +13,15 @@ use crate::health::{Health, SERF_HEALTH, is_maintenance};
 use crate::mark::Mark;
 use crate::wording;
 
-/// A check that is critical for this long is no start or stop of its instance.
+/// A check that has been critical for this long is a failure, and not just its instance starting or stopping.
 const LONG_CRITICAL_US: u64 = 60 * SECOND_US;
 /// The failures of this many services on one node are one finding.
 const SERVICES_OF_NODE_MIN: usize = 3;
-/// The worst checks that are grouped.
+/// The most checks that are grouped into findings. The worst ones are taken.
 const CHECKS_MAX: usize = 10 * FINDINGS_MAX;
 
 impl CheckReport<'_> {
-    /// A new check is critical, and has no output.
+    /// Whether the check has not run yet: a new check is critical and has no output.
     fn awaits_result(&self) -> bool {
         self.health == Health::Critical && self.output.is_empty() && !is_maintenance(self.id)
     }
@@ -68,7 +68,8 @@ impl CheckReport<'_> {
     }
 }
 
-/// The catalog may be older than the checks, so each node must still have a critical one.
+/// Finds services without a healthy instance. The catalog may be older than the checks, so each node must still have a
+/// critical check.
 pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |(service, instances): (&String, &Instances)| {
         let critical =
@@ -90,7 +91,8 @@ pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
     facts.services().filter(|(_, instances)| instances.is_down).take(FINDINGS_MAX).filter_map(finding).collect()
 }
 
-/// A failed member implies its critical `serfHealth` check, and a flapping one has its condition.
+/// The checks that need a finding of their own. That excludes the `serfHealth` check of a failed member, and a flapping
+/// check that a condition reports.
 fn own_checks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a CheckReport<'a>> {
     let flapping = facts.reported().filter(|it| it.kind == Kind::CheckFlapping);
     let flapping: BTreeSet<(&str, &str)> = flapping.map(|it| (it.node.as_str(), it.subject.as_str())).collect();
@@ -118,7 +120,7 @@ pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// All checks are of one node, worst first.
+/// The findings for the checks of one node, which come worst first.
 fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
     let single = |check: &&CheckReport<'_>| {
         let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);

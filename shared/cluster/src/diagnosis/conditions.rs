@@ -11,20 +11,22 @@ use super::remedies::{cause, fix};
 use super::{FINDINGS_MAX, Facts, Finding, Rule, Severity, joined, log, names};
 use crate::member::is_server;
 
-/// Both ends of a path see these, and the subject is the other end.
+/// The kinds that concern the network path between two agents. Both ends report them, with the other end as the
+/// subject.
 const OF_PATHS: [Kind; 4] = [Kind::GossipKey, Kind::UdpBlocked, Kind::Tls, Kind::ServerUnreachable];
-/// The subject of these is the agent at fault.
+/// The kinds whose subject is the agent at fault.
 const OF_PEERS: [Kind; 5] =
     [Kind::WrongDatacenter, Kind::NodeIdConflict, Kind::NodeNameConflict, Kind::Stranger, Kind::WrongAddress];
 
-/// The subject of these is a name that programs do not find.
+/// The kinds whose subject is a name that programs look up and do not find.
 const LOOKUPS: [Kind; 2] = [Kind::DnsEmpty, Kind::EmptyLookup];
 
 /// One finding for each kind and culprit.
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let logged = log::conditions(facts);
     let mut by_kind: BTreeMap<Kind, Vec<&Condition>> = BTreeMap::new();
-    // The misses of an agent in reach have more about its lookups.
+    // Advice about an empty lookup is dropped for an agent that the doctor has reached, whose list of failed requests
+    // has more detail.
     let is_read = |node: &str| facts.agent(node).is_some_and(|agent| agent.log.is_read);
     let is_known_better =
         |it: &Condition| it.kind == Kind::EmptyLookup && is_read(&it.node) && severity(facts, it) == Severity::Advice;
@@ -47,7 +49,7 @@ struct Pool<'a> {
     members: HashMap<&'a str, Option<&'a MemberState>>,
     live_servers: BTreeSet<&'a str>,
     size: usize,
-    /// The end of their names in the WAN pool, such as `.dc1`.
+    /// The suffix of the members' names in the WAN pool, such as `.dc1`.
     wan_suffix: String,
 }
 
@@ -89,14 +91,14 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
         partners.entry(node).or_default().insert(peer);
         partners.entry(peer).or_default().insert(node);
     }
-    // The end that has the trouble with all servers, or else with more agents, is its cause.
+    // Of the two ends of a failing path, the one at fault fails with all servers, or else with more agents.
     let weight = |end: &str| {
         let has_choice = pool.live_servers.len() > usize::from(kind != Kind::ServerUnreachable);
         partners.get(end).map(|others| (has_choice && others.is_superset(&pool.live_servers), others.len()))
     };
     let is_reporters_fault = |node: &'a str, peer: &'a str| {
         let rank = |end: &'a str| (!pool.live_servers.contains(end), end);
-        // A server that only one client misses is reached by the others.
+        // If only one client cannot reach a server, the other clients do reach it, so a tie counts against the client.
         let is_contested = paths.contains(&(peer, node)) || kind == Kind::ServerUnreachable && rank(node).0;
         let wins_tie = weight(node) == weight(peer) && is_contested && rank(node) > rank(peer);
         let cannot_join = kind == Kind::GossipKey && paths.contains(&(node, ""));
@@ -119,7 +121,7 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
     by_culprit
 }
 
-/// All conditions are of one kind.
+/// Makes one finding about `culprit` from conditions that are all of one kind.
 fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Condition]) -> Option<Finding> {
     let sample = all.iter().min_by_key(|it| (severity(facts, it), it.evidence.is_empty()))?;
     let kind = sample.kind;
@@ -155,7 +157,8 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
     Some(Finding { id: Rule::of(kind), condition: Some(kind), ..finding.listed("agent") })
 }
 
-/// An agent calls a trouble advice if it cannot see the harm, which the catalog or another condition may show.
+/// The severity of a condition. An agent reports mere advice where it cannot see any harm; this raises it to a warning
+/// if the catalog or another condition shows the harm.
 fn severity(facts: &Facts<'_>, condition: &Condition) -> Severity {
     let name = &condition.subject;
     let is_harmful = match condition.kind {

@@ -10,7 +10,7 @@ use super::Severity::Advice;
 use super::repetitions::origin;
 use super::{Facts, Finding, REMEMBERED_US, joined, masked, names, per_finding};
 
-/// Only advice: most deletions are meant.
+/// Finds recently deleted records. The findings are only advice, since most deletions are intended.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_kind: BTreeMap<Kind, BTreeMap<&str, Vec<&Change>>> = BTreeMap::new();
     for change in losses(facts) {
@@ -23,12 +23,13 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     by_kind.into_values().flat_map(of_kind).collect()
 }
 
-/// Leaves out the routine of programs: a replaced instance, a single key, a logout, and the checks of a removed owner.
+/// The deletions worth reporting. Routine ones are left out: a replaced instance, a single key, a logout, and the
+/// checks of a removed node or service.
 fn losses<'a>(facts: &Facts<'a>) -> Vec<&'a Change> {
     let Some(recent) = &facts.survey.recent else { return Vec::new() };
     // The restore of a snapshot may have undone earlier deletions.
     let changes = recent.changes.iter().filter(|change| change.time > recent.since);
-    // A token can change its description, and a check its service.
+    // The name is no part of an object's identity here: a token can change its description, and a check its service.
     let newest: HashMap<_, &Change> =
         changes.map(|it| ((it.object.kind, &it.object.node, &it.object.id), it)).collect();
     let is_gone = |it: &&Change| it.action == Action::Deleted && facts.now.micros_since(it.time) <= REMEMBERED_US;
@@ -45,7 +46,7 @@ fn losses<'a>(facts: &Facts<'a>) -> Vec<&'a Change> {
         Kind::Check => !owners.contains(&owner(&change.object)) && !crate::health::is_maintenance(&change.object.id),
         Kind::Key => change.object.id.ends_with('/') || keys_by_command.get(&change.index) > Some(&1),
         Kind::Token => change.author.as_ref().is_some_and(|author| author.accessor_id != change.object.id),
-        // A member that has left has a rule of its own.
+        // The node of a member that has left is reported by another rule.
         Kind::Node => !members.contains(&change.object.id),
         Kind::Policy | Kind::Role => true,
     };
@@ -67,7 +68,7 @@ fn label(Object { kind, id, name, .. }: &Object) -> &str {
     }
 }
 
-/// All changes are of one kind.
+/// Makes one finding from deletions that are all of one kind.
 fn finding(facts: &Facts<'_>, changes: &[&Change]) -> Option<Finding> {
     let last = changes.iter().max_by_key(|change| change.time)?;
     let age = format::age_whole(facts.now.micros_since(last.time));

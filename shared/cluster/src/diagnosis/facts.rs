@@ -57,7 +57,7 @@ impl Facts<'_> {
         self.reported().any(|condition| condition.node == node && kinds.contains(&condition.kind))
     }
 
-    /// Leaves out the service of the servers.
+    /// The services of the catalog with their instances, without the `consul` service of the servers.
     pub(super) fn services(&self) -> impl Iterator<Item = (&String, &super::Instances)> {
         self.survey.services.iter().flatten().filter(|(name, _)| *name != SERVER_SERVICE)
     }
@@ -67,7 +67,7 @@ impl Facts<'_> {
         if self.member(self.here).is_some_and(|member| is_quorate(&member.tags)) { "agent" } else { "consul" }
     }
 
-    /// Members and catalog are those of an agent that has contact with the leader.
+    /// Whether members and catalog are current, because they come from an agent that has contact with the leader.
     pub(super) fn is_view_current(&self) -> bool {
         self.raft.has_leader() && !self.raft.is_view_partial()
     }
@@ -86,9 +86,9 @@ impl Facts<'_> {
 #[derive(Clone, Copy, Debug)]
 pub struct MemberReport<'a> {
     pub state: &'a MemberState,
-    /// Time of its last status change, if observed.
+    /// The time of the member's last status change, if it was observed.
     pub since: Option<WallTime>,
-    /// The latest gossip report about it, such as its accuser.
+    /// The latest gossip report about the member, such as who suspected it.
     pub note: Option<&'a str>,
 }
 
@@ -111,24 +111,24 @@ pub struct CheckReport<'a> {
 /// The node that explains most of the refuted suspicions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Culprit {
-    /// Suspects several nodes that are alive, or one again and again.
+    /// The node suspects several nodes that are alive, or one again and again.
     Accuser { node: String, refuted: u32, total: u32, targets: usize },
-    /// Several nodes suspect it, and it is alive.
+    /// Several nodes suspect this one, although it is alive.
     Target { node: String, refuted: u32, accusers: usize },
 }
 
-/// Facts that take requests of their own. The screens have few of them.
+/// The facts that need extra requests. The doctor collects them all, whereas the screens have few of them.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// The agents that answered, the one in use first.
     pub agents: Vec<AgentFacts>,
-    /// `None` if no agent in reach keeps them.
+    /// The conditions that agents report. `None` if no reachable agent keeps conditions.
     pub conditions: Option<Conditions>,
     pub catalog: Option<Vec<CatalogNode>>,
     pub keyring: Option<Keyring>,
     pub tokens: Vec<ExpiringToken>,
     pub logins: Logins,
-    /// Empty without a federation.
+    /// The datacenters of the federation. Empty without one.
     pub datacenters: Vec<Datacenter>,
     pub values: Vec<ValueSize>,
     /// The time of the last join of each member, by its name and by its address.
@@ -153,7 +153,7 @@ pub struct Survey {
 pub struct AgentFacts {
     pub node: String,
     pub id: String,
-    /// The IP address that it advertises.
+    /// The IP address that the agent advertises.
     pub address: String,
     pub is_server: Option<bool>,
     pub raft: RaftView,
@@ -163,7 +163,7 @@ pub struct AgentFacts {
     /// The settings that are [compared](crate::debug_config::comparable) between agents.
     pub settings: BTreeMap<String, String>,
     pub protection: Option<Protection>,
-    /// Known only under ACLs that deny by default.
+    /// What a caller without a token may do. Known only if ACLs deny by default.
     pub tokenless: Option<Tokenless>,
     pub certificates: Vec<CertificateExpiry>,
     pub registrations: Option<Registrations>,
@@ -175,9 +175,9 @@ pub struct AgentFacts {
 
 #[derive(Clone, Debug, Default)]
 pub struct RaftView {
-    /// The Raft address of its leader, which is empty without one; or why it could not tell.
+    /// The Raft address of the agent's leader, empty if it has none; or the error with which the agent answered.
     pub leader: Option<Result<String, String>>,
-    /// The number of servers in the Raft configuration that it reports.
+    /// The number of servers in the Raft configuration, as the agent reports it.
     pub peers: Option<usize>,
 }
 
@@ -185,7 +185,7 @@ pub struct RaftView {
 pub struct GossipView {
     /// The status of each member, as this agent sees it.
     pub members: Option<BTreeMap<String, MemberStatus>>,
-    /// The members that have failed in its WAN pool.
+    /// The members that have failed in the agent's WAN pool.
     pub failed_in_wan: Vec<String>,
     /// Lifeguard's local health: 0 is healthy, and each probe without an answer adds to it.
     pub health_score: Option<u64>,
@@ -194,29 +194,29 @@ pub struct GossipView {
 /// The measurements of an agent's process and host.
 #[derive(Clone, Debug, Default)]
 pub struct Process {
-    /// By the console's clock.
+    /// When the process started, by the console's clock.
     pub started: Option<WallTime>,
-    /// Its clock minus that of the console.
+    /// The agent's clock minus the console's clock.
     pub clock_offset_ms: Option<i64>,
     /// The mean time of recent syncs of the Raft log.
     pub sync_ms: Option<f64>,
     /// Open file descriptors, and their limit.
     pub descriptors: Option<(u64, u64)>,
-    /// Its goroutines, which are tasks at a Quorate agent.
+    /// The number of goroutines of a Consul agent, or of tasks of a Quorate agent.
     pub goroutines: Option<u64>,
     /// The root file system of a server that keeps no conditions.
     pub disk: Option<Disk>,
-    /// Of servers only.
+    /// The state of the scheduled backups. Only servers have it.
     pub backups: Option<Backups>,
     pub audit: Audit,
-    /// A Quorate agent ignores settings of the service mesh.
+    /// The agent runs Quorate and has settings of the service mesh, which it ignores.
     pub has_mesh_settings: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Dns {
     pub token: Option<DnsToken>,
-    /// Its metrics count queries.
+    /// The agent's metrics show that it gets DNS queries.
     pub has_queries: bool,
     pub trial: super::DnsTrial,
 }
@@ -231,7 +231,7 @@ impl AgentFacts {
         self.probes.iter().any(|probe| probe.path == Path::Rpc && probe.node.is_empty() && probe.error.is_some())
     }
 
-    /// It answers, and names no leader.
+    /// Whether the agent answers, and says that it has no leader.
     pub(super) fn has_no_leader(&self) -> bool {
         matches!(&self.raft.leader, Some(Ok(address)) if address.is_empty())
     }
@@ -240,9 +240,9 @@ impl AgentFacts {
 /// A server's scheduled backups.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backups {
-    /// None without the `backup` block.
+    /// The configured time between two backups. `None` without the `backup` block.
     pub interval_us: Option<u64>,
-    /// None if its directory has no good backup.
+    /// The age of the newest good backup. `None` if the directory has none.
     pub age_us: Option<u64>,
     pub is_failing: bool,
 }
@@ -287,11 +287,11 @@ pub struct Disk {
 pub struct CatalogNode {
     pub name: String,
     pub id: String,
-    /// Its metadata say that it has no agent.
+    /// The node's metadata say that it has no agent.
     pub is_external: bool,
-    /// An agent has written its metadata.
+    /// The node has the metadata that only its own agent writes.
     pub is_of_agent: bool,
-    /// The status of its `serfHealth` check, if it has one.
+    /// The status of the node's `serfHealth` check, if it has one.
     pub serf_health: Option<Health>,
 }
 

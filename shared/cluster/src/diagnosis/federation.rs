@@ -31,7 +31,8 @@ pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.datacenters.iter().filter(is_cut_off).map(finding).collect()
 }
 
-/// A datacenter whose servers have all failed, and a server that has failed in the LAN pool, have rules of their own.
+/// Finds servers that have failed in the WAN pool. Other rules report a datacenter whose servers have all failed, and a
+/// server that has also failed in the LAN pool.
 pub(super) fn failed_servers(facts: &Facts<'_>) -> Vec<Finding> {
     let is_explained = |member: &str| {
         let (node, datacenter) = member.rsplit_once('.').unwrap_or((member, ""));

@@ -19,7 +19,7 @@ use crate::server::ServerRole;
 /// The local health score from which on an agent is named. A single lost member raises it by 1 or 2 for a moment.
 const HEALTH_SCORE_MIN: u64 = 4;
 
-/// The members that the pool counts on.
+/// The members that are alive or suspect.
 fn running<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
     facts.members.iter().map(|member| member.state).filter(|state| is_up(state.status))
 }
@@ -56,7 +56,8 @@ pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
     facts.members.iter().filter_map(finding).take(FINDINGS_MAX).collect()
 }
 
-/// Only advice: most clients that leave are meant to. Servers have a rule of their own.
+/// Finds clients that have left the pool. This is only advice, since most leave on purpose. Another rule reports
+/// servers.
 pub(super) fn left(facts: &Facts<'_>) -> Vec<Finding> {
     let gone = facts.members.iter().map(|it| it.state).filter(|it| it.status == MemberStatus::Left && !is_server(it));
     let gone = names(gone.map(|state| state.name.as_str()));
@@ -65,7 +66,8 @@ pub(super) fn left(facts: &Facts<'_>) -> Vec<Finding> {
     (!gone.is_empty()).then(|| Finding::new(Advice, &gone, evidence, fix)).into_iter().collect()
 }
 
-/// Gossip against Raft, against the catalog, and against the gossip of other servers.
+/// Finds disagreements about membership: between gossip and Raft, gossip and the catalog, and the gossip of different
+/// servers.
 pub(super) fn mismatch(facts: &Facts<'_>) -> Vec<Finding> {
     let is_outside = |role| role == ServerRole::NotInRaft && facts.raft.leader_info().is_some();
     let outside = facts.servers.iter().filter(|row| is_outside(row.role)).map(|row| {
@@ -116,7 +118,7 @@ fn outside_pool(facts: &Facts<'_>) -> Option<Finding> {
 }
 
 fn against_other_view(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
-    // An agent without a leader has a finding of its own.
+    // An agent without a leader is skipped, since another rule reports it.
     let view = agent.gossip.members.as_ref().filter(|view| !view.is_empty() && agent.named_leader().is_some())?;
     let is_lost = |state: &&MemberState| view.get(&state.name).is_none_or(|status| !is_up(*status));
     let lost = names(running(facts).filter(is_lost).map(|state| state.name.as_str()));
@@ -129,7 +131,8 @@ pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
     let new_id = &remedies::fix(facts, Kind::NodeIdConflict);
     let new_name = &remedies::fix(facts, Kind::NodeNameConflict);
     let mut found = Vec::new();
-    // Agents that the pool refused are known only if they were asked.
+    // An agent that the pool has refused is no member, so its node ID is known only if the doctor has asked it
+    // directly.
     let members =
         running(facts).map(|it| (it.name.as_str(), it.tags.get("id").map_or("", String::as_str), &it.address));
     let asked = facts.survey.agents.iter().filter(|agent| !agent.id.is_empty());
@@ -165,10 +168,11 @@ fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
     running(facts).filter_map(finding).collect()
 }
 
-/// The clients that have measured no round trip. A server also reports that while it is alone.
+/// The clients whose coordinate shows no measured round trip. Servers are left out, since a server reports such a
+/// coordinate while it is alone.
 fn unanswered<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
     let members = || facts.members.iter().map(|member| member.state);
-    // Our agents take coordinates from the answers to their probes, where the first one is at the origin too.
+    // Quorate's agents take coordinates from the answers to their probes, where the first one is at the origin too.
     let is_from_probes =
         members().any(|state| is_quorate(&state.tags) && (is_server(state) || state.name == facts.here));
     let is_evidence = facts.is_view_current() && !is_from_probes;
@@ -208,7 +212,7 @@ pub(super) fn wrong_suspicions(facts: &Facts<'_>) -> Vec<Finding> {
             (node, t!("it answers late: it refuted {refuted} suspicions of {accusers} members", refuted, accusers))
         }
     });
-    // An agent that is cut off has a finding of its own.
+    // An agent that is cut off from the leader is skipped, since another rule reports it.
     let scores = facts.followers().filter_map(|(agent, _)| {
         let score = agent.gossip.health_score.filter(|score| *score >= HEALTH_SCORE_MIN)?;
         Some((&agent.node, t!("its own probes fail, so it suspects others: its health score is {score}, not 0", score)))
@@ -235,7 +239,7 @@ pub(super) fn version_skew(facts: &Facts<'_>) -> Vec<Finding> {
             .push((is_quorate(&states[0].tags), numbers));
         versions.entry(version).or_default().extend(states.iter().map(|state| state.name.as_str()));
     }
-    // The numbers of the two programs say nothing about each other.
+    // Versions are compared only within one program: those of Consul and of Quorate are unrelated.
     let is_ahead =
         |(is_ours, numbers): &(bool, Vec<u64>)| of_servers.iter().any(|it| it.0 == *is_ours && it.1 < *numbers);
     let (severity, problem, fix) = if of_servers.iter().any(is_ahead) {
@@ -249,7 +253,7 @@ pub(super) fn version_skew(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let each = versions.into_iter().map(|(version, nodes)| Some(format!("{version}: {}", names(nodes))));
     let finding = Finding::new(severity, "versions", joined([Some(problem.to_owned())].into_iter().chain(each)), fix);
-    // The column of the members shows older clients.
+    // Mere advice gets no row in "Needs attention": the list of members already shows the versions of older clients.
     vec![if severity == Warning { finding.listed("version") } else { finding }]
 }
 

@@ -1,8 +1,9 @@
-//! The warnings and errors that a healthy agent logs. One that keeps conditions marks them itself.
+//! The warnings and errors that a healthy agent logs, which the doctor ignores. An agent that keeps conditions marks
+//! such lines itself.
 
 /// The start of a harmless message, and a further part of it.
 const HARMLESS: &[(&str, &str)] = &[
-    // The results of checks are in the catalog, where their rules read them.
+    // Lines about failed checks are ignored: the results are in the catalog, where the rules about checks read them.
     ("Check is now ", ""),
     ("Check missed TTL", ""),
     ("Check socket connection failed", ""),
@@ -25,7 +26,7 @@ const HARMLESS: &[(&str, &str)] = &[
     // Consul 1.19 logs these for queries that it answers correctly.
     ("Failed to parse TTL for prepared query ,", ""),
     ("error serializing DNS results", "no data"),
-    // These are notices, and no failures.
+    // These lines are mere notices, and report no failure.
     ("This request used the token query parameter", ""),
     ("Newer Consul version available", ""),
     ("skipping application of old log", ""),
@@ -33,7 +34,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("no known peers, aborting election", ""),
     ("heartbeat timeout reached", "the cluster is formed"),
     ("heartbeat timeout reached", "the only voter"),
-    // The flag `bootstrap` has a rule of its own.
+    // Another rule reports the flag `bootstrap`.
     ("BootstrapExpect is set to 1", ""),
     ("bootstrap = true", ""),
 ];

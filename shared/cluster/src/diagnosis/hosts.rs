@@ -9,14 +9,14 @@ use shared_text::format;
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Disk, Facts, Finding, remedies};
 
-/// A mean sync that takes half of autopilot's limit for the contact with a server.
+/// The mean duration from which syncs count as slow: half of autopilot's limit for the contact with a server.
 const SLOW_SYNC_MS: f64 = 100.0;
 const DISK_PERCENT_MAX: f64 = 90.0;
-/// A large disk has room for logs and snapshots also above that share.
+/// A disk with this much free space is not nearly full, whatever share of it is used: logs and snapshots still fit.
 const DISK_BYTES_ENOUGH: u64 = 20 << 30;
-/// Less than a few segments of the Raft log.
+/// A server's nearly full disk is urgent below this free space, which holds only a few segments of the Raft log.
 const DISK_BYTES_MIN: u64 = 256 << 20;
-/// `Date` headers have whole seconds.
+/// The difference between clocks from which it is reported. It is coarse because `Date` headers have whole seconds.
 const CLOCK_SKEW_MS: i64 = 3_000;
 
 pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
@@ -24,7 +24,7 @@ pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
         let ms = agent.process.sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS)?;
         Some((&agent.node, t!("a sync of the Raft log takes {time} on average", time = format::millis(ms as u64))))
     });
-    // A client passes on the state of a server.
+    // A client's report of a slow disk is ignored, since it only passes on the state of a server.
     let has_log = |node: &str| facts.member(node).is_none_or(crate::member::is_server);
     let reported = facts.raft.reports.iter().filter(|report| report.is_disk_slow && has_log(&report.node));
     let reported =
@@ -59,7 +59,8 @@ pub(super) fn descriptors_near_limit(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.agents.iter().filter_map(finding).collect()
 }
 
-/// A past loss is advice: the count stays until a restart, and nothing mends it.
+/// Finds audit logs that lose events. A past loss is only advice: the count stays until a restart, and nothing can
+/// repair it.
 pub(super) fn audit_events_lost(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
         let count = format::count(agent.process.audit.dropped);
@@ -79,7 +80,7 @@ pub(super) fn clock_skew(facts: &Facts<'_>) -> Vec<Finding> {
     let offsets = || facts.survey.agents.iter().filter_map(|agent| Some((&agent.node, agent.process.clock_offset_ms?)));
     let mut sorted: Vec<i64> = offsets().map(|(_, offset)| offset).collect();
     sorted.sort_unstable();
-    // Of the two in the middle, the console's clock chooses.
+    // With an even number of agents, the median is the middle value that is closer to the console's clock.
     let middle = sorted.iter().skip(sorted.len().saturating_sub(1) / 2).take(2 - sorted.len() % 2);
     let Some(median) = middle.min_by_key(|offset| offset.abs()) else { return Vec::new() };
     let finding = |(node, offset): (&String, i64)| {

@@ -8,7 +8,8 @@ use super::Severity::Advice;
 use super::shape::masked_line;
 use super::{Facts, Finding, OUTPUT_CHARS_MAX, joined, names};
 
-/// The verdicts of health endpoints and monitoring plugins, and the traces of a script that has failed.
+/// Words that indicate a failure in the output of a check: the verdicts of health endpoints and monitoring plugins, and
+/// the errors of failed scripts.
 const FAILURE_WORDS: [&str; 9] = [
     "DOWN",
     "OUT_OF_SERVICE",
@@ -54,10 +55,10 @@ pub struct Instances {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peculiarity {
-    /// It has no check of its own.
+    /// The instance has no check of its own.
     Unchecked,
     NoPort,
-    /// Its address is a host name.
+    /// The instance's address is a host name.
     HostName,
     Ipv6,
 }
@@ -94,7 +95,8 @@ pub(super) fn differing(facts: &Facts<'_>) -> Vec<Finding> {
     of_spellings.chain(facts.services().filter_map(of_service)).collect()
 }
 
-/// Only advice: an endpoint may report a failed part that the service can do without.
+/// Finds passing checks whose output reports a failure. This is only advice, since an endpoint may report a failed part
+/// that the service can do without.
 pub(super) fn doubtful_checks(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |(service, instances): (&String, &Instances)| {
         let DoubtfulCheck { node, id, output } = instances.doubtful.as_ref()?;
@@ -107,7 +109,8 @@ pub(super) fn doubtful_checks(facts: &Facts<'_>) -> Vec<Finding> {
     facts.services().filter_map(finding).collect()
 }
 
-/// Only advice: the health of its node may be all that a service needs.
+/// Finds services whose instances have no checks. This is only advice, since the health of its node may be all that a
+/// service needs.
 pub(super) fn unchecked(facts: &Facts<'_>) -> Vec<Finding> {
     let has_no_check = |it: &Instances| it.peculiar.get(&Peculiarity::Unchecked).map(Vec::len) == Some(it.nodes.len());
     let unchecked = names(facts.services().filter(|(_, it)| has_no_check(it)).map(|(name, _)| name.as_str()));

@@ -18,7 +18,7 @@ use super::{AgentFacts, Facts, Finding, OUTPUT_CHARS_MAX, REMEMBERED_US, SECOND_
 use crate::election::Outcome;
 use crate::health::is_maintenance;
 
-/// The start of a process is known to about a second, and the clocks of two hosts differ.
+/// The tolerance for the start time of a process, which is known to about a second and comes from another host's clock.
 const START_ERROR_US: u64 = 3 * SECOND_US;
 
 /// One failure that is over.
@@ -59,7 +59,7 @@ impl Interrupted {
 
 /// Finds the interruptions in the buffered events of agents. The events of each agent come oldest first.
 pub fn interruptions(events: &[Event]) -> Vec<Interruption> {
-    // An agent also has events of the servers.
+    // Duplicates are dropped, since each agent's buffer also has events that were relayed from the servers.
     let mut seen = HashSet::new();
     let events: Vec<&Event> = events.iter().filter(|it| seen.insert((&it.origin.boot, it.origin.seq))).collect();
     let single = events.iter().filter_map(|event| of_event(event));
@@ -98,7 +98,8 @@ fn session_name(SessionIdentity { session, .. }: &SessionIdentity) -> &str {
     if session.is_empty() { t!("without a name") } else { session }
 }
 
-/// A check that has never passed is a new one, and one that still fails has a rule of its own.
+/// Finds checks that failed and have recovered. A check that has never passed is just new, and another rule reports one
+/// that still fails.
 fn of_checks(events: &[&Event]) -> Vec<Interruption> {
     let mut failures = BTreeMap::new();
     let mut found = Vec::new();
@@ -153,7 +154,8 @@ fn of_sessions(events: &[&Event]) -> Vec<Interruption> {
     found
 }
 
-/// A quick restart is no failure for the pool. At a first start, the servers list the creation of the node.
+/// Finds a recent restart of an agent by its start time, since the gossip pool does not notice a quick one. A first
+/// start is told apart by the creation of the node in the servers' list of changes.
 fn restart(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Interruption> {
     let started = agent.process.started?;
     if !is_quorate(&facts.member(&agent.node)?.tags) {
@@ -170,7 +172,7 @@ fn restart(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Interruption> {
     (is_registered && !is_new).then_some(restart)
 }
 
-/// The first leader replaces none.
+/// The elections that replaced a lost leader. The election of term 1 and leadership transfers do not count.
 fn lost_leaders(facts: &Facts<'_>) -> impl Iterator<Item = Interruption> {
     let won = facts.elections.newest().filter(|it| it.outcome == Outcome::Won && it.term > 1 && !it.is_transfer());
     won.map(|election| Interruption {
@@ -181,7 +183,8 @@ fn lost_leaders(facts: &Facts<'_>) -> impl Iterator<Item = Interruption> {
     })
 }
 
-/// Only advice: all of it has healed, and some of it was planned.
+/// Finds the failures of the last minutes that are over. The findings are only advice: all have healed, and some were
+/// planned.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     let restarts = facts.survey.agents.iter().filter_map(|agent| restart(facts, agent));
     let derived: Vec<Interruption> = restarts.chain(lost_leaders(facts)).collect();
@@ -199,7 +202,7 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     by_kind.into_iter().flat_map(of_kind).collect()
 }
 
-/// Each group has the interruptions of one subject.
+/// Makes one finding from `groups`, each of which has the interruptions of one subject.
 fn finding(facts: &Facts<'_>, groups: &[Vec<&Interruption>]) -> Option<Finding> {
     let all = groups.concat();
     let last = all.iter().max_by_key(|it| it.at)?;

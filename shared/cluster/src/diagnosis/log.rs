@@ -16,11 +16,12 @@ use super::shape::{line_shape, masked_line};
 use super::symptoms::{self, without_logger};
 use super::{AgentFacts, Facts, Finding, REMEMBERED_US, SECOND_US, names};
 
-/// Groups of each sort at one agent.
+/// The most groups of symptoms, of errors and of notices that are kept for one agent.
 const GROUPS_MAX: usize = 200;
 const SAMPLE_MAX: usize = 400;
 const SUBJECT_MAX: usize = 80;
-/// A check is synced up to four times in the life of its instance, and not that often within a survey.
+/// The number of identical lines from which they count as a loop. A check is synced up to four times in the life of its
+/// instance, and less often within a survey.
 const LOOP_MIN: u64 = 5;
 const QUICK_LOOP_MIN: u64 = 3;
 const QUICK_LOOP_SECONDS: u64 = 12;
@@ -31,21 +32,21 @@ const SIGN_RETRY_US: u64 = 15 * SECOND_US;
 
 #[derive(Clone, Debug)]
 pub struct LogEntry {
-    /// By the console's clock.
+    /// The time of the line, by the console's clock.
     pub at: WallTime,
     pub level: Level,
     pub text: String,
     pub times: u64,
 }
 
-/// The log of one agent. It takes lines oldest first.
+/// The grouped log lines of one agent. Lines must be added oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
-    /// By kind and subject.
+    /// The lines that show a known condition, grouped by its kind and subject.
     symptoms: BTreeMap<(Kind, String), Group>,
-    /// By shape.
+    /// The other warnings and errors, grouped by their shape.
     errors: BTreeMap<String, Group>,
-    /// By text.
+    /// The lines of level `INFO`, grouped by their exact text.
     notices: BTreeMap<String, Group>,
     pub is_read: bool,
     /// The agent keeps conditions, which tell what repeats and what its lines mean.
@@ -62,7 +63,8 @@ struct Group {
 }
 
 impl Log {
-    /// `is_wanted` is false for a line that counts only as a symptom, such as an error of the console's own request.
+    /// Adds a line to its group. `is_wanted` is false for a line that counts only as a symptom, such as an error of the
+    /// console's own request.
     pub fn read(&mut self, LogEntry { at, level, text, times }: &LogEntry, is_wanted: bool) {
         let message = without_logger(text);
         if !self.has_conditions {
@@ -93,7 +95,7 @@ impl Log {
         }
     }
 
-    /// The subject is that of a condition of this kind.
+    /// Records a symptom. `subject` has the meaning that it has in a condition of this kind.
     pub fn add_symptom(&mut self, kind: Kind, subject: &str, at: WallTime, text: &str) {
         self.dropped += usize::from(!add(&mut self.symptoms, (kind, subject.to_owned()), at, text, 1));
     }
@@ -107,7 +109,8 @@ impl Log {
         self.is_read && self.dropped == 0 && self.symptoms.is_empty() && !has_error
     }
 
-    /// A client logs a call that the servers refuse twice: as an RPC, and with the request that caused it.
+    /// Whether this error only repeats another one. A client logs a call that the servers refuse twice: as an RPC, and
+    /// with the request that caused it.
     fn is_duplicate(&self, shape: &str) -> bool {
         let is_rpc = |shape: &str| shape.starts_with("RPC failed to server");
         let error = shape.rsplit("error=").next().unwrap_or(shape);
@@ -115,7 +118,7 @@ impl Log {
     }
 }
 
-/// Returns whether there was room.
+/// Counts a line in the group with this key. Returns false if the group is new and there is no room for it.
 fn add<K: Ord>(groups: &mut BTreeMap<K, Group>, key: K, at: WallTime, line: &str, times: u64) -> bool {
     let sample = masked_line(line, SAMPLE_MAX);
     if let Some(group) = groups.get_mut(&key) {
@@ -152,7 +155,8 @@ pub(super) fn conditions(facts: &Facts<'_>) -> Vec<Condition> {
 fn condition(facts: &Facts<'_>, agent: &AgentFacts, kind: Kind, subject: &str, group: &Group) -> Option<Condition> {
     let age_us = group.age_us(facts.now);
     let is_fresh = |group: &Group| group.age_us(facts.now) < symptoms::returns_within_us(kind);
-    // An agent probes each member of a large pool only once in a while.
+    // Symptoms about several peers count like a repeated one, since an agent probes each member of a large pool only
+    // once in a while.
     let has_several_peers = agent.log.symptoms.iter().filter(|(key, it)| key.0 == kind && is_fresh(it)).count() > 1;
     let needs_repetition = symptoms::happens_by_chance(kind) && !has_several_peers;
     if age_us > REMEMBERED_US
@@ -188,7 +192,8 @@ fn has_ended(facts: &Facts<'_>, agent: &AgentFacts, kind: Kind, peer: &str, grou
             agent.named_leader().is_some() || members.map_or(is_listed && facts.members.len() > 1, |all| all.len() > 1)
         }
         (_, "") => false,
-        // Anybody can ask for a certificate with any name.
+        // Anybody can ask for a certificate with any name, so a refusal counts only for a member, and only while it is
+        // repeated.
         (Kind::AgentToken, _) => facts.member(peer).is_none() || group.age_us(facts.now) > SIGN_RETRY_US,
         _ => is_refusal && facts.survey.joins.get(peer).is_some_and(|joined| *joined > wall_time(group.seen.last)),
     }

@@ -57,11 +57,11 @@ use shared_time::WallTime;
 
 use crate::mark::Mark;
 
-/// Findings of one rule. Further ones are not searched for.
+/// The most findings of one rule. The search stops there.
 pub const FINDINGS_MAX: usize = 200;
-/// Names in one sentence.
+/// The most names that one sentence lists.
 const NAMES_MAX: usize = 5;
-/// The characters of a check's output in one finding.
+/// The most characters of a check's output in one finding.
 const OUTPUT_CHARS_MAX: usize = 300;
 const SECOND_US: u64 = 1_000_000;
 /// Older events and lines of logs are ignored.
@@ -88,7 +88,8 @@ pub struct Finding {
     /// The findings that this one explains, or that it stands for. They have no effects of their own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<Self>,
-    /// The mark and the word of its row in "Needs attention". `None` if the first line or another row says it.
+    /// The mark and the category of the finding's row in "Needs attention". `None` if the verdict line or another row
+    /// already shows the problem.
     #[serde(skip)]
     pub row: Option<(Mark, &'static str)>,
     #[serde(skip)]
@@ -99,7 +100,7 @@ pub struct Finding {
     /// The node and the ID of its check, if it is about a single one.
     #[serde(skip)]
     pub check: Option<(String, String)>,
-    /// The kind of the conditions that it reports.
+    /// The kind of the conditions that the finding reports.
     #[serde(skip)]
     pub condition: Option<Kind>,
     /// The time of something that a restart may explain, or of the first and the last restart.
@@ -110,23 +111,25 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// [`diagnose`] adds the ID.
+    /// A finding without the ID of its rule, which [`diagnose`] adds.
     pub fn new(severity: Severity, subject: &str, evidence: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { severity, subject: subject.to_owned(), evidence: evidence.into(), fix: fix.into(), ..Self::default() }
     }
 
-    /// Only such a finding explains others.
+    /// Whether the finding reports harm that exists now, as opposed to advice or a forecast. Only such a finding can be
+    /// the cause of others.
     fn is_present_harm(&self) -> bool {
         self.severity == Severity::Critical || self.severity == Severity::Warning && !self.id.is_forecast()
     }
 
-    /// Gives it a row in "Needs attention".
+    /// Gives the finding a row in "Needs attention", with the mark of its severity.
     fn listed(self, word: &'static str) -> Self {
         let mark = Mark::from(self.severity);
         self.marked(mark, word)
     }
 
-    /// The same with the mark of its subject's state, such as that of a failed member.
+    /// Gives the finding a row in "Needs attention" with another mark than that of its severity, such as the mark of a
+    /// failed member.
     fn marked(self, mark: Mark, word: &'static str) -> Self {
         Self { row: Some((mark, word)), ..self }
     }
@@ -157,14 +160,14 @@ pub fn diagnose(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn sort(findings: &mut [Finding]) {
     findings.sort_by_key(|finding| {
-        // A probe is one look, so it follows the troubles that have lasted.
+        // A failed probe is a single observation, so it is sorted after the problems that have lasted.
         let is_probe = finding.id == Rule::PathFailed && finding.condition.is_none();
         let rank = if is_probe { Rule::PathSlow } else { finding.id };
         (finding.severity, finding.id.is_forecast() && !finding.is_present_harm(), rank, finding.id)
     });
 }
 
-/// `a, b, c, d, e and 7 more`
+/// Lists the first names and counts the rest: `a, b, c, d, e and 7 more`.
 pub fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     crate::wording::first_names(names, NAMES_MAX)
 }

@@ -1,4 +1,5 @@
-//! The closing lines of the doctor. A line needs something that was seen to work, and no finding against it.
+//! The closing lines of the doctor's report, which say what is well. A line appears only if something was seen to work,
+//! and no finding contradicts it.
 
 use shared_api::self_test::{Path, Probe};
 use shared_events::{MemberStatus, Protection};
@@ -11,7 +12,7 @@ use super::security::{allows_plain_gossip, allows_unverified_rpc};
 use super::{AgentFacts, Facts, Finding, Record, Rule, Severity, names};
 use crate::quorum::Verdict;
 
-/// With one of these, the catalog may have old results of checks.
+/// The rules whose findings mean that the catalog may have outdated results of checks.
 const OUTDATE_CHECKS: [Rule; 8] = [
     AgentSilent,
     AgentTokenRefused,

@@ -1,4 +1,4 @@
-//! Rules about the paths that were tried. One that fails is a finding, whether its cause is known or not.
+//! Rules about the network paths that were probed. A path that fails is a finding, whether its cause is known or not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::change_request::quoted;
 const LABEL_MAX: usize = 63;
 /// Consul's limit for round trips within a datacenter.
 pub const ROUND_TRIP_MS_MAX: u64 = 100;
-/// Where most probes take this long, some exceed their limit of time on an open path.
+/// An agent counts as overloaded if most of its probes take this long: some then time out although the path is open.
 const OVERLOAD_MS: u64 = 500;
 
 /// The answers of an agent's DNS, compared with the catalog.
@@ -25,7 +25,7 @@ pub struct DnsTrial {
     /// The number of services that resolve as the catalog says.
     pub resolved: usize,
     pub mismatches: Vec<DnsMismatch>,
-    /// The reason why its DNS port gave no response.
+    /// Why the agent's DNS port gave no response.
     pub port_error: Option<String>,
 }
 
@@ -34,7 +34,7 @@ pub struct DnsMismatch {
     pub answer: DnsAnswer,
     /// The number of instances without a critical check.
     pub healthy: usize,
-    /// All of these instances warn, and the agent has `only_passing`.
+    /// All of the healthy instances have a warning, and the agent's DNS has `only_passing`, which hides them.
     pub is_hidden_by_warnings: bool,
 }
 
@@ -68,7 +68,7 @@ pub struct EmptyQuery {
     pub name: String,
     pub service: String,
     pub error: Option<String>,
-    /// Its service has passing instances.
+    /// The query returns nothing although its service has passing instances.
     pub misses_instances: bool,
 }
 
@@ -79,7 +79,7 @@ pub fn is_dns_label(name: &str) -> bool {
 }
 
 impl AgentFacts {
-    /// Most of its probes that were answered were very slow.
+    /// Whether most of the agent's answered probes were very slow.
     pub(super) fn is_overloaded(&self) -> bool {
         let answered = self.probes.iter().filter(|it| it.error.is_none() && it.path != Path::CatalogSync);
         let (slow, quick): (Vec<u64>, Vec<u64>) =
@@ -87,7 +87,7 @@ impl AgentFacts {
         slow.len() > quick.len()
     }
 
-    /// Whether this error of one of its probes shows only that it is slow.
+    /// Whether this error of a probe is a timeout at an overloaded agent, which does not show that the path is closed.
     fn is_slowness(&self, error: &str) -> bool {
         let time_outs = ["in time", "timed out", "timeout", "no ack"];
         time_outs.iter().any(|words| error.contains(words)) && self.is_overloaded()
@@ -112,7 +112,8 @@ pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
     by_subject.iter().filter_map(|((subject, _), failures)| failed_path(facts, subject, failures)).collect()
 }
 
-/// An agent that reaches none of several members by a path is itself the cause.
+/// The node to blame for a failed probe. That is the probing agent itself if it reaches none of several members in this
+/// way.
 fn faulty_end<'a>(agent: &'a AgentFacts, probe: &'a Probe) -> &'a str {
     let port = |probe: &'a Probe| probe.address.rsplit(':').next();
     let alike = || agent.probes.iter().filter(|it| it.path == probe.path && port(it) == port(probe));
@@ -149,7 +150,7 @@ fn failed_path(facts: &Facts<'_>, subject: &str, failures: &[(&str, &Probe)]) ->
     Some(Finding::new(Warning, subject, joined([Some(evidence), last_sync]), fix).about(member))
 }
 
-/// A member of the LAN pool is slow if the quickest of all probes towards it is.
+/// Finds slow agents and links. A member of the LAN pool counts as slow if even the quickest probe towards it is slow.
 pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
         let fix = t!("check the link and the CPUs of both hosts; distant hosts belong in a datacenter of their own");
@@ -217,7 +218,8 @@ pub(super) fn dns_mismatch(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// Only advice without queries: the DNS of many agents has no users, and so no token. `dns-denied` has its own cases.
+/// Finds an agent whose DNS resolves no service. Unless the agent gets queries this is only advice, since the DNS of
+/// many agents has no users and so no token. The cases of `dns-denied` are left to that rule.
 fn resolves_nothing(agent: &AgentFacts) -> Option<Finding> {
     if agent.dns.token.is_some_and(DnsToken::may_be_denied) {
         return None;

@@ -9,21 +9,23 @@ use shared_text::format;
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, Facts, Finding, Severity, joined};
 
-/// A group grows if it gains this many records between two looks.
+/// A group counts as growing if it gains this many records between the doctor's two counts.
 const GROWTH_MIN: usize = 3;
-/// Many keys can be meant, as in Vault's storage. They are a warning if they grow by this many in a second.
+/// The growth of keys per second that is a warning. A large number of keys alone may be intended, as in Vault's
+/// storage.
 const KEYS_PER_SECOND_MAX: usize = 100;
-/// Every server keeps all values in its memory and in each snapshot.
+/// The size from which a folder of keys is reported. Every server keeps all values in its memory and in each snapshot.
 const FOLDER_BYTES_MAX: usize = 20_000_000;
 const MB: f64 = 1e6;
-/// The rates of one caller on one subject from which it is advice, and a warning.
+/// The write rates of one caller on one subject from which the doctor gives advice, and from which it warns.
 const WRITES: [Rate; 2] = [rate(4.0, 0.1 * MB), rate(200.0, MB)];
 const READS: [Rate; 2] = [rate(15.0, MB), rate(500.0, 20.0 * MB)];
-/// A caller that works on many keys or services may have this many times these rates.
+/// The factor by which the rate limits of the rules are raised for a caller that works on many keys or services.
 const SPREAD_FACTOR: f64 = 10.0;
-/// Changes of one instance in a second for advice, and for a warning. Each wakes all who watch its service.
+/// The changes of one instance per second from which the doctor gives advice, and from which it warns. Each change
+/// wakes every watcher of the service.
 const INSTANCE_CHANGES: [f64; 2] = [0.9, 2.5];
-/// The goroutines that an agent has room for, and that a server has room for in addition for each member.
+/// The number of goroutines that is normal for an agent. A server is allowed some more for each member.
 const GOROUTINES_MAX: u64 = 2_000;
 const GOROUTINES_PER_MEMBER: u64 = 50;
 
@@ -85,7 +87,7 @@ pub struct RecordGroup {
     pub count: usize,
     /// The number of nodes that have these records; 0 for a kind that belongs to no node.
     pub nodes: usize,
-    /// The increase between two looks.
+    /// The increase between the doctor's two counts.
     pub growth: usize,
     /// The size of the values of keys, estimated from a sample.
     pub bytes: usize,
@@ -97,7 +99,7 @@ pub struct Census {
     /// The kinds that were counted.
     pub totals: BTreeMap<Record, usize>,
     pub groups: Vec<RecordGroup>,
-    /// The time between the two looks.
+    /// The time between the doctor's two counts.
     pub seconds: usize,
     /// The keys, prefixes (with `*`) and instances that change again and again. A rate is a lower bound.
     pub churn: Vec<(Record, Caller)>,
@@ -108,7 +110,8 @@ impl Census {
         self.totals.get(&record).copied().unwrap_or(0)
     }
 
-    /// The size that a group has room for: a base, and a share for each of its nodes, or else for each of the catalog.
+    /// The largest size that is normal for a group: a base, plus a share for each node of the group or, if it has none,
+    /// of the catalog.
     fn room(&self, group: &RecordGroup) -> usize {
         let (base, per_node) = match (group.record, group.by) {
             (Record::Check, GroupedBy::Node) => (4_000, 0),
@@ -176,7 +179,7 @@ fn of_group(census: &Census, severity: Severity, group: &RecordGroup) -> Finding
     Finding::new(severity, if label.is_empty() { records } else { label }, joined([Some(share), size, growth]), fix)
 }
 
-/// `40.0/s, 3.1 MB/s`
+/// Formats a rate as `40.0/s, 3.1 MB/s`.
 pub fn rate_text(rate: Rate) -> String {
     let requests = format::rate(rate.requests_per_second);
     match rate.bytes_per_second {
@@ -186,8 +189,8 @@ pub fn rate_text(rate: Rate) -> String {
     }
 }
 
-/// A warning also needs half of `total`, so that one of many equal callers of a large cluster is none. With that
-/// share, a caller is advice however many subjects it has.
+/// The severity of one caller's load. A warning also needs half of `total`, so that one of many equal callers in a
+/// large cluster gets none. A caller with that share gets at least advice, however many subjects it has.
 fn load_severity(is_spread: bool, own: Rate, total: Rate, [advice, warning]: [Rate; 2]) -> Option<Severity> {
     // A single large request, such as a snapshot, is no load that lasts.
     let bytes = if own.requests_per_second >= 1.0 { own.bytes_per_second } else { 0.0 };
@@ -212,7 +215,8 @@ pub(super) fn heavy_load(facts: &Facts<'_>) -> Vec<Finding> {
     of_callers.chain(facts.survey.census.churn.iter().filter_map(of_churn)).chain(of_agents).collect()
 }
 
-/// A request that waits has no rate, and shows only in what the agent holds for it.
+/// Finds an agent with very many open requests. Waiting requests have no rate, and show only in the number of
+/// goroutines.
 fn of_open_requests(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
     let served = if agent.is_server == Some(true) { facts.members.len() as u64 } else { 0 };
     let count = agent.process.goroutines.filter(|count| *count > GOROUTINES_MAX + GOROUTINES_PER_MEMBER * served)?;

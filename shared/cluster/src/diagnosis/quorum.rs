@@ -15,12 +15,14 @@ use crate::wording;
 
 pub(super) const CLUSTER: &str = "cluster";
 const HOUR_US: u64 = 3_600_000_000;
-/// Leaders lost within an hour, from which on elections are frequent.
+/// Elections count as frequent from this many lost leaders within an hour.
 const LOSSES_MIN: usize = 3;
-/// The same with transfers, of which a rolling restart needs one or two.
+/// Elections also count as frequent from this many within an hour, transfers included. A rolling restart needs one or
+/// two transfers.
 const ELECTIONS_MIN: usize = 6;
 
-/// No server has a Raft configuration yet. `/v1/status` tells this without a token, which nobody has at that time.
+/// Whether no server has a Raft configuration yet. `/v1/status` tells this without a token, which nobody has at that
+/// time.
 fn is_unformed(facts: &Facts<'_>) -> bool {
     let is_empty = |agent: &AgentFacts| agent.has_no_leader() && agent.raft.peers == Some(0);
     let is_observed = facts.raft.peers_known && facts.raft.peers.is_empty() && !facts.servers.is_empty();
@@ -133,7 +135,7 @@ pub(super) fn two_leaders(facts: &Facts<'_>) -> Vec<Finding> {
 pub(super) fn no_failure_tolerance(facts: &Facts<'_>) -> Vec<Finding> {
     let add = t!("run three or five servers");
     match facts.verdict {
-        // Voters that are not seen may be well.
+        // Voters whose state is unknown may be healthy, so they are counted as healthy here.
         Verdict::NoSpare(quorum) if quorum.healthy() + quorum.unseen <= quorum.need() => {
             let is_lacking =
                 |row: &&ServerRow| row.vote == Some(true) && (row.up != Some(true) || row.is_up_and_unhealthy());
@@ -168,7 +170,7 @@ pub(super) fn even_voters(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let evidence = t!("{voters} voters tolerate no more failures than {fewer}", voters, fewer = voters - 1);
     let finding = Finding::new(Advice, CLUSTER, evidence, t!("add a server, or remove one"));
-    // The first line says that two can lose none.
+    // Two voters get no row in "Needs attention", since the verdict line already says that they can lose none.
     vec![if voters > 2 { finding.listed("voters") } else { finding }]
 }
 
@@ -189,7 +191,7 @@ pub(super) fn bootstrap_flag(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn frequent_elections(facts: &Facts<'_>) -> Vec<Finding> {
     let is_recent = |it: &&Election| it.outcome == Outcome::Won && facts.now.micros_since(it.at) < HOUR_US;
-    // The first leader replaces none.
+    // The election of term 1 replaces no leader, so it does not count.
     let won: Vec<&Election> = facts.elections.newest().filter(is_recent).filter(|it| it.term > 1).collect();
     let losses = won.iter().filter(|election| !election.is_transfer()).count();
     if losses < LOSSES_MIN && won.len() < ELECTIONS_MIN {
@@ -218,7 +220,8 @@ pub(super) fn frequent_elections(facts: &Facts<'_>) -> Vec<Finding> {
     vec![Finding::new(Warning, CLUSTER, evidence, fix).listed("leader")]
 }
 
-/// Only advice: a cluster whose servers are far apart is meant to run like this.
+/// Reports Raft timeouts that have widened. This is only advice: a cluster whose servers are far apart is meant to run
+/// so.
 pub(super) fn timing_widened(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(timing) = facts.raft.widened_timing() else { return Vec::new() };
     let causes = wording::timing_causes(timing);

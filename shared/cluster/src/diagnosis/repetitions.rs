@@ -11,11 +11,12 @@ use super::Severity::Advice;
 use super::log::moment;
 use super::{Facts, Finding, SECOND_US, joined, masked, name_shape, names};
 
-/// A repetition has stopped after this time.
+/// A series of changes counts as over after this time without another one.
 const RECENT_US: u64 = 300 * SECOND_US;
-/// An object comes and goes from this many deletions on.
+/// An object counts as coming and going from this many deletions on.
 const DELETIONS_MIN: u64 = 3;
-/// A deployment changes an instance once or twice, and an operator creates a few tokens alike.
+/// The number of similar changes from which they count as a repetition. A deployment changes an instance once or twice,
+/// and an operator creates a few similar tokens.
 const REPEATS_MIN: u64 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +27,8 @@ enum Pattern {
     Multiplies,
 }
 
-/// Keys and checks are left out: locks and queues come and go by design, and checks follow their services.
+/// Finds objects that change again and again. Keys and checks are left out: locks and queues come and go by design, and
+/// checks follow their services.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     let mut groups: BTreeMap<(Pattern, Kind, String), Vec<&Change>> = BTreeMap::new();
     let changes = facts.survey.recent.iter().flat_map(|recent| &recent.changes);
@@ -53,7 +55,8 @@ fn has_several_authors(change: &Change) -> bool {
     change.authors().map(|author| &author.accessor_id).collect::<BTreeSet<_>>().len() > 1
 }
 
-/// A series that has ended, such as the tokens of a new cluster, is no repetition.
+/// Whether similar objects are still being created. A series that has ended, such as the tokens of a new cluster, does
+/// not count.
 fn multiplies(facts: &Facts<'_>, changes: &[&Change]) -> bool {
     let mut times = changes.iter().map(|change| moment(change.time)).collect::<BTreeSet<_>>().into_iter();
     let Some(mut seen) = times.next().map(|first| Recurrence::new(first, 1)) else { return false };

@@ -1,4 +1,4 @@
-//! Rules about the requests of programs: those that get them nothing, and those that are slow.
+//! Rules about the requests of programs that fail, find nothing, have no effect or are slow.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,13 +11,13 @@ use shared_text::format;
 use super::Severity::Advice;
 use super::{AgentFacts, Facts, Finding, joined, names, per_finding};
 
-/// A miss that an agent has kept or logged, with its words.
+/// A failed, empty or slow request that an agent has recorded or logged, with the texts that describe it in a finding.
 #[derive(Clone, Debug, Default)]
 pub struct MissedRequest {
     pub miss: Miss,
-    /// Such as `/v1/health/service/web tag=v2` or `web.service.consul.`
+    /// What the request asked for, such as `/v1/health/service/web tag=v2` or `web.service.consul.`
     pub subject: String,
-    /// Such as `NXDOMAIN`, with its cause if that is known.
+    /// The result of the request, such as `NXDOMAIN`, with its cause if that is known.
     pub outcome: String,
 }
 
@@ -38,7 +38,8 @@ pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.agents.iter().filter_map(finding).collect()
 }
 
-/// Only advice: programs also look for optional keys, and resolvers try their search domains.
+/// Finds requests that fail or return nothing. This is only advice: programs also look for optional keys, and resolvers
+/// try their search domains.
 ///
 /// Many requests of one kind make one finding, which names the most frequent ones.
 pub(super) fn empty(facts: &Facts<'_>) -> Vec<Finding> {
@@ -64,7 +65,8 @@ fn count<'a>(requests: impl Iterator<Item = &'a MissedRequest>) -> u64 {
     requests.fold(0, |sum, request| request.miss.count.saturating_add(sum))
 }
 
-/// Adds the name of the member on that host. Every host has a loopback address.
+/// The caller's address, with the name of the member on that host. A loopback address gets no name, since every host
+/// has one.
 fn caller(facts: &Facts<'_>, address: &str) -> String {
     let is_remote = address.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback());
     let member = || facts.members.iter().find(|member| member.state.address == address);
@@ -74,7 +76,8 @@ fn caller(facts: &Facts<'_>, address: &str) -> String {
     }
 }
 
-/// Each group has the requests for one subject. All have the same method and outcome.
+/// Makes one finding from `groups`, each of which has the requests for one subject. All requests have the same method
+/// and outcome.
 fn finding(facts: &Facts<'_>, groups: &[Vec<AtAgent<'_>>]) -> Option<Finding> {
     let (agents, all): (BTreeSet<&str>, Vec<&MissedRequest>) = groups.concat().into_iter().unzip();
     let MissedRequest { miss: Miss { method, .. }, outcome, .. } = all.first()?;

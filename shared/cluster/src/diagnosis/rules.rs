@@ -13,11 +13,12 @@ use super::{
 /// Defines [`Rule`] by one row for each: `Name = "id", function => kinds of conditions`.
 macro_rules! rules {
     ($($rule:ident = $id:literal $(, $find:path)? $(=> $($kind:ident)|+)?;)*) => {
-        /// Among findings of one severity, causes come before their effects.
+        /// A rule of the doctor. Findings of one severity are sorted in this order, which puts causes before their
+        /// effects.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
         pub enum Rule {
             $(#[serde(rename = $id)] $rule,)*
-            /// A gap in what the doctor has seen.
+            /// Something that the doctor could not check.
             #[default]
             #[serde(rename = "not-checked")]
             NotChecked,
@@ -26,7 +27,7 @@ macro_rules! rules {
         impl Rule {
             pub const ALL: &[Self] = &[$(Self::$rule),*];
 
-            /// Scripts compare it: it does not change.
+            /// The ID of the rule. It must never change, because scripts compare it.
             pub fn id(self) -> &'static str {
                 match self {
                     $(Self::$rule => $id,)*
@@ -40,7 +41,7 @@ macro_rules! rules {
                 }
             }
 
-            /// The findings that need no condition.
+            /// The rule's findings from the facts alone. Those from the agents' conditions are added separately.
             pub(super) fn find(self, facts: &Facts<'_>) -> Vec<Finding> {
                 match self {
                     $($(Self::$rule => $find(facts),)?)*
@@ -144,7 +145,7 @@ rules! {
 }
 
 impl Rule {
-    /// A healthy cluster passes through this state, so a single look does not prove it.
+    /// Whether a healthy cluster also passes through this state, so that a single observation does not prove a problem.
     pub fn is_transient(self) -> bool {
         let of_raft = [Self::NoLeader, Self::TwoLeaders, Self::NoFailureTolerance, Self::FollowerLagging];
         let of_servers = [Self::NoKnownServers, Self::ServerUnreachable, Self::DeadRaftPeer, Self::MembershipMismatch];
@@ -153,7 +154,8 @@ impl Rule {
         [&of_raft[..], &of_servers, &of_catalog, &of_services].iter().any(|rules| rules.contains(&self))
     }
 
-    /// Its warnings tell of harm that is still to come, and so explain nothing and follow the other warnings.
+    /// Whether the rule warns of harm that is still to come. Such a warning explains no other finding, and is sorted
+    /// after the other warnings.
     pub(super) fn is_forecast(self) -> bool {
         matches!(self, Self::DiskNearlyFull | Self::CertificateExpiring)
     }

@@ -41,7 +41,7 @@ pub(super) fn keyring(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
     let all = facts.survey.agents.iter().flat_map(|agent| agent.certificates.iter().map(move |it| (agent, it)));
-    // Each server reports the same root.
+    // The CA root is handled apart from the agents' own certificates, since every server reports the same root.
     let (roots, own): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.file == CertificateExpiry::CA_ROOT);
     let kinds = [Kind::CertificateInvalid, Kind::CertificateExpiring];
     let own = own.iter().filter(|(agent, _)| !facts.reports(&agent.node, &kinds));
@@ -81,7 +81,7 @@ fn certificate(
     Some(finding.listed("TLS"))
 }
 
-/// Only advice: a token with a time limit is often meant to end.
+/// Finds tokens that expire soon. This is only advice, since a token with a time limit is often meant to expire.
 pub(super) fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
     let program = facts.program();
     let finding = |token: &ExpiringToken| {
@@ -99,7 +99,8 @@ pub(super) fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.tokens.iter().filter_map(finding).collect()
 }
 
-/// A login is refused, or gets too little, if its role or policy does not exist. Identities need not exist.
+/// Finds binding rules whose role or policy does not exist: a login is then refused, or gets too few permissions.
+/// Identities need not exist.
 pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
     let logins = &facts.survey.logins;
     let program = facts.program();

@@ -1,4 +1,4 @@
-//! Rules about single servers, and the way to them.
+//! Rules about single servers, and about reaching them.
 
 use shared_api::conditions::Kind;
 use shared_events::{MemberState, MemberStatus};
@@ -54,7 +54,7 @@ fn without_contact(facts: &Facts<'_>, row: &ServerRow) -> Option<Finding> {
             (Some("silent"), t!("no Raft contact, though gossip lists it as alive"))
         }
         ServerRole::Silent => (Some("silent"), t!("no Raft contact")),
-        // As a member it has a row of its own.
+        // A failed member already has a row in "Needs attention", so this finding gets none.
         ServerRole::Down if row.status == Some(MemberStatus::Failed) => (None, t!("gossip lists it as failed")),
         ServerRole::Down if row.status.is_none_or(is_up) => (None, t!("its host refuses connections")),
         _ => return None,
@@ -88,7 +88,7 @@ fn status_at(facts: &Facts<'_>, observer: &str, member: &str) -> Option<MemberSt
     facts.agent(observer)?.gossip.members.as_ref()?.get(member).copied()
 }
 
-/// Nobody suspects this server, and its own probes are answered.
+/// Whether gossip works for this server: nobody suspects it, and its own probes are answered.
 fn is_gossip_whole(facts: &Facts<'_>, row: &ServerRow) -> bool {
     let leader = facts.raft.leader_name().unwrap_or_default();
     let status = row.status.or_else(|| status_at(facts, leader, &row.node));
@@ -181,7 +181,7 @@ pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
     if !facts.is_view_current() {
         return Vec::new();
     }
-    // With ACLs, a member may be hidden.
+    // With ACLs the token may not see every member, so a peer's absence from the list proves nothing.
     let is_complete = facts.member(facts.here).is_some_and(|it| it.tags.get("acls").is_none_or(|mode| mode == "0"));
     let finding = |row: &ServerRow| {
         let state = match row.status {
@@ -197,7 +197,7 @@ pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
             t!("it counts in the Raft configuration, and in gossip it is {state}", state),
             t!("if it will not return: `{program} operator raft remove-peer -id={id}`", program, id),
         );
-        // A failed member has a row of its own.
+        // A failed member already has a row in "Needs attention", so this finding gets none.
         Some(if row.status == Some(MemberStatus::Failed) { finding } else { finding.listed("raft") })
     };
     let is_dead = |row: &&ServerRow| row.in_raft && row.up != Some(true) && row.role != ServerRole::CutOff;

@@ -31,10 +31,10 @@ const COMMON: [&str; 15] = [
 ];
 /// The tags of gossip that show the settings of a server whose HTTP API is out of reach.
 const SERVER_TAGS: [&str; 6] = ["acls", "expect", "port", "raft_vsn", "use_tls", "wan_join_port"];
-/// Settings in one finding.
+/// The most settings that one finding lists.
 const SETTINGS_MAX: usize = 8;
 
-/// Commands and libraries look for the agent here, unless they are told another address.
+/// The address at which commands and libraries expect the agent, unless they are given another.
 const DEFAULT_HTTP: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8500));
 
 /// An agent or member, and its value of one setting.
@@ -43,7 +43,8 @@ type Value<'a> = (&'a str, &'a str);
 /// For each set of agents, the settings in which they differ from their peers, with the evidence.
 type Differences<'a> = BTreeMap<BTreeSet<&'a str>, BTreeMap<&'a str, String>>;
 
-/// Names, addresses and paths of each host have no majority, and so make no finding.
+/// Finds agents whose settings differ from the majority's. Settings of a single host, such as names, addresses and
+/// paths, have no majority, and so make no finding.
 pub(super) fn differing(facts: &Facts<'_>) -> Vec<Finding> {
     let mut differences = Differences::new();
     compare_agents(facts, &mut differences);
@@ -66,7 +67,7 @@ pub(super) fn differing(facts: &Facts<'_>) -> Vec<Finding> {
     differences.into_iter().map(finding).collect()
 }
 
-/// Defaults change between versions, so only agents of one version are peers.
+/// Adds the differences among agents of the same version. Other versions are not compared, since defaults change.
 fn compare_agents<'a>(facts: &Facts<'a>, differences: &mut Differences<'a>) {
     let mut by_setting: BTreeMap<_, Vec<Value<'a>>> = BTreeMap::new();
     for AgentFacts { node, settings, is_server, .. } in &facts.survey.agents {
@@ -95,7 +96,8 @@ fn minority<'a>(name: &str, values: &[Value<'a>]) -> Option<(BTreeSet<&'a str>, 
     Some((others().map(|(agent, _)| *agent).collect(), evidence))
 }
 
-/// An agent without plain HTTP is meant to have none, and several on one host's loopback cannot all have that address.
+/// Finds agents whose HTTP API is not at `127.0.0.1:8500`. An agent without plain HTTP is meant to have none, and
+/// several agents on one host's loopback cannot all have that address.
 pub(super) fn http_not_on_loopback(facts: &Facts<'_>) -> Vec<Finding> {
     let is_default =
         |it: &SocketAddr| *it == DEFAULT_HTTP || it.ip().is_unspecified() && it.port() == DEFAULT_HTTP.port();

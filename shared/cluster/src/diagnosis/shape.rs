@@ -1,6 +1,6 @@
 //! Reduces names and log lines to the parts that a program repeats, so that they can be counted in groups.
 
-/// Characters that are kept of a shape.
+/// The most characters of a shape.
 const SHAPE_MAX: usize = 240;
 /// The fields of a log line that tell one problem from another. The others name peers, IDs and times.
 const TELLING_FIELDS: [&str; 3] = ["error", "err", "method"];
@@ -49,18 +49,18 @@ fn stem(word: &str) -> &str {
 pub(super) fn line_shape(line: &str) -> String {
     let mut words = Vec::new();
     let mut is_telling = true;
-    // Each server that forwards a call adds this to its error.
+    // Each server that forwards a call adds this prefix to the error, so it is removed.
     let line = line.replace("rpc error making call: ", "");
     for word in line.split_whitespace() {
         let field = word.split_once('=').filter(|(key, _)| key.chars().all(|c| c.is_alphabetic() || c == '_'));
         if let Some((key, value)) = field {
             is_telling = TELLING_FIELDS.contains(&key);
             if key == "url" {
-                // The family of the endpoint, such as `kv`.
+                // Of a URL only the family of the endpoint is kept, such as `kv`.
                 words.extend(value.split(['/', '?']).nth(2));
             }
         }
-        // Errors quote the key or service of each request.
+        // Quoted names are left out of the shape, since errors quote the key or service of each request.
         let is_quoted_name = word.starts_with("\\\"");
         if is_telling && !is_quoted_name {
             words.push(word);

@@ -11,7 +11,7 @@ use shared_events::consul_server::{MESH_MESSAGE, REMOVAL_MESSAGES, STRANGER_MESS
 
 use super::SECOND_US;
 
-/// Characters that are kept of a line.
+/// The most characters that are kept of a log line.
 const TEXT_MAX: usize = 200;
 const OWN_JOIN: &str = "(LAN) couldn't join";
 const OWN_SYNC: &str = "failed to sync remote state";
@@ -25,8 +25,9 @@ const CURES: [(&str, Kind); 5] = [
     ("Updated agent's ACL token", DnsDenied),
 ];
 
-/// A known line: its kind; its start, because other lines quote what users send, such as URLs; words of which it has
-/// one, in any case of letters; and the text before the other agent, which is empty if it is about its writer.
+/// A known log line. The fields are: the kind of condition that it shows; its start, which must match because other
+/// lines quote what users send; words of which it has one, in any letter case; and the text that precedes the other
+/// agent's name, empty if the line is about its writer.
 struct Line(Kind, &'static str, &'static [&'static str], &'static str);
 
 const ANY: &[&str] = &[""];
@@ -36,7 +37,7 @@ const REFUSED: &[&str] = &["acl not found", "permission denied"];
 const NO_FILES: &[&str] = &["too many open files"];
 const NO_SPACE: &[&str] = &["no space left"];
 
-/// The first match counts.
+/// The known log lines. The first one that matches counts.
 const LINES: &[Line] = &[
     Line(GossipKey, OWN_JOIN, KEY, ""),
     Line(WrongDatacenter, OWN_JOIN, &["wrong datacenter"], ""),
@@ -118,7 +119,8 @@ pub(super) fn happens_by_chance(kind: Kind) -> bool {
     matches!(kind, UdpBlocked | WrongAddress | Recursor)
 }
 
-/// The time in which a trouble that lasts shows again. Joins are retried every 30 s, and some lines come once a minute.
+/// The time within which a lasting problem is logged again. Joins are retried every 30 s, and some lines come once a
+/// minute.
 pub(super) fn returns_within_us(kind: Kind) -> u64 {
     SECOND_US * if happens_by_chance(kind) || matches!(kind, ConnectionLimit | DnsDenied) { 30 } else { 100 }
 }

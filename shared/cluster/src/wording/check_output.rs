@@ -1,6 +1,6 @@
 //! The reason in the output of a check, without the request that precedes it.
 
-/// Texts of Go's network errors that say all, wherever they stand.
+/// Go's network errors that explain a failed check by themselves, wherever they occur in its output.
 const NETWORK_ERRORS: [&str; 7] = [
     "connection refused",
     "connection reset by peer",
@@ -11,8 +11,9 @@ const NETWORK_ERRORS: [&str; 7] = [
     "context deadline exceeded",
 ];
 
-/// `503 Service Unavailable: busy` for `HTTP GET http://10.0.0.1/health: 503 Service Unavailable Output: busy`.
-/// The output of a script or a TTL check stays as it is.
+/// Extracts the reason from a check's output: `503 Service Unavailable: busy` from
+/// `HTTP GET http://10.0.0.1/health: 503 Service Unavailable Output: busy`. The output of a script or a TTL check stays
+/// as it is.
 pub fn reason(output: &str) -> String {
     if let Some(response) = http_response(output) {
         let (status, body) = response.split_once(" Output:").unwrap_or((response, ""));

@@ -93,7 +93,8 @@ pub fn safer(impact: &QuorumImpact) -> Option<Sentence> {
     Some(labelled(t!("safer"), text))
 }
 
-/// `removes_dead` is whether autopilot removes servers that stay down, if that is known.
+/// The effects of a member's leave. `removes_dead` is whether autopilot removes servers that stay down, if that is
+/// known.
 pub fn leave(is_in_raft: bool, removes_dead: Option<bool>) -> Vec<Sentence> {
     let text = t!("its services leave the catalog; starting it again brings it back");
     let mut sentences = vec![labelled(t!("also"), text)];
@@ -123,7 +124,7 @@ fn without_leader(has_leader: bool) -> Option<Sentence> {
     (!has_leader).then(|| marked(Mark::Warning, text))
 }
 
-/// `up` is none for a server that gossip does not list.
+/// The effects of removing a server from the Raft configuration. `up` is `None` for a server that gossip does not list.
 pub fn remove_peer(name: &str, up: Option<bool>, has_leader: bool) -> Vec<Sentence> {
     let mut sentences = vec![match up {
         Some(true) => {
@@ -146,7 +147,7 @@ pub fn remove_peer(name: &str, up: Option<bool>, has_leader: bool) -> Vec<Senten
     sentences
 }
 
-/// Whether the server is ready to lead. Without one, the leader chooses.
+/// Says whether the target of a leadership transfer is ready to lead. Without a target, the leader chooses one.
 pub fn successor(to: Option<&ServerRow>) -> Vec<Sentence> {
     match to {
         Some(row) => readiness(row),
@@ -154,8 +155,7 @@ pub fn successor(to: Option<&ServerRow>) -> Vec<Sentence> {
     }
 }
 
-/// The cost of a leadership transfer. `last_gap_ms` is how long no write succeeded at the last change of the
-/// leader.
+/// The cost of a leadership transfer. `last_outage_ms` is how long no write succeeded at the last change of the leader.
 pub fn transfer(last_outage_ms: Option<u64>) -> Sentence {
     let outage = last_outage_ms
         .map_or(String::new(), |ms| t!(" (last time: no writes for {outage})", outage = format::millis(ms)));

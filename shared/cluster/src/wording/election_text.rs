@@ -128,7 +128,7 @@ pub fn line(event: &ElectionEvent) -> (Mark, String) {
             (Mark::Candidate, candidacy(candidate, *term, (*need, *voters), *pre_vote, cause))
         }
         ElectionEvent::SteppedDown { term, leader, cause } => (Mark::Failed, stepped_down(*term, leader, cause)),
-        // `Vote::of` has these.
+        // Votes never get here: `Vote::of` has matched them above.
         ElectionEvent::VoteAsked { .. } | ElectionEvent::VoteGranted { .. } | ElectionEvent::VoteRefused { .. } => {
             (Mark::Candidate, String::new())
         }

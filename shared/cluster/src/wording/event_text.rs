@@ -68,7 +68,7 @@ pub fn leader_lost(who: &str, cause: &str) -> String {
     }
 }
 
-/// Term 0 is unknown.
+/// The line that announces a new leader. Term 0 stands for an unknown term.
 pub fn new_leader(node: &str, term: u64) -> String {
     if term == 0 { t!("{node} leads", node) } else { t!("{node} leads term {term}", node, term) }
 }

@@ -1,4 +1,5 @@
-//! The words for what the rules have decided. This file has those that several lists and views show.
+//! The texts, in the reader's language, for what the rules of this package have decided. This file has those that
+//! several lists and views share.
 
 pub mod check_output;
 pub mod consequences;

@@ -21,7 +21,7 @@ pub struct Facts<'a> {
     pub lost_voters: Option<&'a LostVoters>,
     /// Node name of the active agent.
     pub here: &'a str,
-    /// How the reader reaches another agent, for the time when this one cannot observe the cluster.
+    /// Advice on how to reach another agent, shown when the active one cannot observe the cluster.
     pub advice: Option<&'a str>,
     pub now: WallTime,
     pub utc_offset_s: i32,
@@ -30,7 +30,7 @@ pub struct Facts<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     Long,
-    /// For narrow terminals.
+    /// The form for narrow terminals.
     Short,
 }
 
@@ -201,7 +201,7 @@ fn partition(facts: Facts<'_>, form: Form, quorum: Quorum, cut_off: String) -> V
     phrases
 }
 
-/// `as srv-1 sees it`, with the names of all agents in reach.
+/// Names the reachable agents whose view this is: `as srv-1 sees it`.
 pub fn point_of_view(raft: &ObservedRaft) -> String {
     let mut names: Vec<&str> = raft.reports.iter().map(|it| it.node.as_str()).filter(|it| !it.is_empty()).collect();
     names.sort_unstable();

@@ -21,7 +21,7 @@ fn is_part_of_a_program(file: &str) -> bool {
     is_source && !is_test && !file.starts_with("shared/files/")
 }
 
-/// A type with a longer name, such as `ScriptFile`, is another one.
+/// Whether a line has this call. A type whose name only ends in the same way, such as `ScriptFile`, does not count.
 fn has_call(line: &str, call: &str) -> bool {
     let continues_name =
         |at: usize| call.starts_with(char::is_uppercase) && line[..at].ends_with(char::is_alphanumeric);

@@ -1,4 +1,5 @@
-//! Checks the conventions of the workspace that neither the compiler nor clippy knows.
+//! Tests of the workspace's conventions that neither the compiler nor clippy knows; `cargo tidy` runs them. They are a
+//! package of their own so that they run without compiling the programs.
 
 mod dependencies;
 mod documents;

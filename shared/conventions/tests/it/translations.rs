@@ -13,7 +13,7 @@ fn table() -> BTreeMap<String, String> {
 
 /// The texts in `t!("…")`.
 fn translated(code: &str) -> impl Iterator<Item = String> {
-    // Not `format!(`.
+    // The end of a longer macro name, such as `format!(`, is no call of `t!`.
     let calls = code.match_indices("t!(").filter(|(at, _)| !code[..*at].ends_with(char::is_alphanumeric));
     let literals = calls.filter_map(|(at, call)| code[at + call.len()..].trim_start().strip_prefix('"'));
     literals.map(|text| {

@@ -21,7 +21,8 @@ pub enum Kind {
     /// A decimal number, or one with a prefix: 0x, 0o, 0b or 0.
     Uint,
     UintValue,
-    /// Only for commands. Consul checks the durations of agent flags together with those of files.
+    /// A duration, for the flags of commands only. Consul checks the durations of the agent's flags later, together
+    /// with those of its files.
     Duration,
     DurationValue,
     /// Can be repeated. All values are kept in order.
@@ -195,7 +196,7 @@ fn check_value(flag: &Flag, value: &str) -> Result<(), Error> {
         Kind::Uint => parse_prefixed_uint(value).err().map(flag_text),
         Kind::UintValue => parse_prefixed_uint(value).err().map(|error| error.to_string()),
         Kind::IntValue => atoi(value).err().map(|error| error.to_string()),
-        // A negative one is valid for Go. The command refuses it.
+        // A negative duration is valid for Go's `flag`, so it passes here and the command refuses it.
         Kind::Duration => duration::parse_signed(value).err().map(|_| "parse error".to_owned()),
         Kind::DurationValue => duration::parse(value).err().map(|error| error.to_string()),
     };

@@ -20,12 +20,12 @@ pub enum JsonError {
     UnsupportedField { field: &'static str, reason: &'static str },
     #[error("json: cannot unmarshal {actual} into Go value of type {expected}")]
     BodyType { actual: String, expected: &'static str },
-    /// `field` begins with the name of its struct.
+    /// A field has the wrong type. `field` is its path, beginning with the name of its struct.
     #[error("json: cannot unmarshal {actual} into Go struct field {field} of type {expected}")]
     FieldType { actual: String, field: String, expected: &'static str },
     #[error("time: invalid duration \"{0}\"")]
     Duration(String),
-    /// `cause` quotes the text without its sign, Go's error with it.
+    /// An invalid duration. `text` is kept because Go's error quotes it with its sign, and `cause` without.
     #[error("{}", with_sign(.text, .cause))]
     DurationSyntax { text: String, cause: crate::duration::ParseError },
     #[error("strconv.ParseFloat: parsing {}: {reason}", Quoted(.literal))]

@@ -43,7 +43,7 @@ impl Fields {
         self.0.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// 0 if the number is absent or out of range for `N`.
+    /// The number in a field; 0 if it is absent or out of range for `N`.
     pub fn number<N: TryFrom<i128> + Default>(&self, name: &str) -> N {
         let number = self.0.get(name);
         let number = number.and_then(|number| number.as_i64().map(i128::from).or(number.as_u64().map(i128::from)));
@@ -93,7 +93,7 @@ impl Fields {
         self.0.get(name).and_then(Value::as_object).cloned().map(Self)
     }
 
-    /// The same as [`Fields::object`], without a copy.
+    /// Like [`Fields::object`], but moves the object out instead of copying it.
     pub fn take_object(&mut self, name: &str) -> Option<Self> {
         match self.0.remove(name) {
             Some(Value::Object(fields)) => Some(Self(fields)),

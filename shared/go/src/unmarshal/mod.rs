@@ -19,25 +19,26 @@ use self::parser::{Json, OutOfRange};
 /// The Go type of a value. The names appear in error messages.
 pub enum GoType {
     Text(&'static str),
-    /// Name, minimum and maximum.
+    /// An integer type: its Go name, minimum and maximum.
     Integer(&'static str, i128, i128),
     Float,
     Bool,
     /// Base64, or a list of numbers; decodes to Base64.
     Bytes,
-    /// Name and element type.
+    /// A list: its Go name and the type of its elements.
     List(&'static str, &'static Self),
-    /// Name and value type.
+    /// A map: its Go name and the type of its values.
     Map(&'static str, &'static Self),
     Struct(&'static Struct),
     /// A duration in Go's notation or in nanoseconds; decodes to nanoseconds. Other types count as absent. Texts are
     /// parsed after the rest of the struct turned out to be valid.
     Duration,
-    /// The same, but parsed immediately, and other types are errors.
+    /// Like `Duration`, but a text is parsed immediately, and other JSON types are errors.
     StrictDuration,
     /// Any JSON value.
     Any,
-    /// A field of a feature that is missing for this reason. It may only be empty, or name the `default`.
+    /// A field of a feature that Quorate lacks, with the reason for the error. Its value may only be empty or
+    /// `default`.
     Unsupported(&'static str),
 }
 
@@ -61,11 +62,12 @@ pub struct Struct {
 /// How Consul decodes a struct, which decides the order and the text of errors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Decoding {
-    /// Together with the enclosing struct.
+    /// The struct is decoded together with the enclosing one.
     Inline,
-    /// By an `UnmarshalJSON` of its own: its errors precede those of the enclosing struct, and do not name its fields.
+    /// The struct has an `UnmarshalJSON` of its own: its errors precede those of the enclosing struct, and do not name
+    /// that struct's fields.
     Separate,
-    /// The same, but unknown names are ignored.
+    /// Like `Separate`, but unknown field names are ignored.
     Lenient,
 }
 
@@ -165,7 +167,7 @@ impl Decoder {
                 Some(number) => Some(number.into()),
                 None => self.mismatch(&format!("number {literal}"), "float64", path),
             },
-            // `Field::finish` parses it.
+            // The text is kept for now; `Field::finish` parses it once the rest of the struct is known to be valid.
             (GoType::Duration, Json::Text(text)) => Some(text.into()),
             (GoType::Duration, _) => None,
             (GoType::StrictDuration, json) => Some(parse_strict_duration(json)?.into()),

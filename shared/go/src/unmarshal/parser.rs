@@ -8,9 +8,10 @@ use super::error::JsonError;
 
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 128;
-/// Objects in one body. An empty one has two bytes, and may become a struct of hundreds.
+/// The most objects in one body. This bounds memory: an empty object has two bytes, and may become a struct of
+/// hundreds.
 const OBJECTS_MAX: usize = 8_192;
-/// Values in one body: as many as fit into 1 MiB.
+/// The most values in one body: as many as fit into 1 MiB.
 const VALUES_MAX: usize = 1 << 19;
 
 #[derive(Debug, PartialEq)]
@@ -263,7 +264,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// At least one digit.
+    /// Consumes a digit where the syntax requires one.
     fn digit(&mut self, place: &'static str) -> Result<(), JsonError> {
         let byte = self.next()?;
         if !byte.is_ascii_digit() {

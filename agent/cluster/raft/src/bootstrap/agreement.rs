@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use super::plan::Founders;
 use crate::types::ServerId;
 
-/// The file of the agreement. A new name would lose the agreements of existing servers.
+/// The file of the agreement. The name must stay, or existing servers would lose their agreements.
 pub(crate) const NAME: &str = "promise.json";
-/// Far more than the servers of a cluster take.
+/// The size limit of the file: far more than the servers of a cluster take.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// Clones share one agreement.
+/// The set of servers with which this one has agreed to form a cluster. Clones share one agreement.
 #[derive(Clone)]
 pub(crate) struct Agreement {
     /// `raft/` under the data directory; none with `-dev`.

@@ -1,6 +1,6 @@
 //! Forms a cluster of `bootstrap_expect` servers: watches gossip, proposes a cluster or agrees to one, and starts Raft
-//! once all have agreed. `plan` decides, this carries it out. The root starts it on a server without Raft state; it
-//! ends once there is some.
+//! once all have agreed. `plan` decides, and this module carries the decision out. The agent starts it on a server
+//! without Raft state, and it ends once there is some.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -25,16 +25,17 @@ use crate::election::timing::{ROUND_TRIP_MAX, SYNC_MAX};
 use crate::transport::message::{Message, Response};
 use crate::transport::request;
 
-/// How long a proposal waits while this server makes one itself.
+/// How long an incoming proposal waits while this server is making one itself.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
-/// The other server has to write its agreement to disk, and syncs the file and its directory.
+/// The time limit of a proposal. It includes a sync, since the other server writes its agreement to disk.
 const REQUEST_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_add(SYNC_MAX);
-/// Other servers may see the same members a little later.
+/// The shortest pause before a proposal is repeated. It is short because other servers may see the same members only a
+/// little later.
 const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// For probing a host that should be a server; members that come meanwhile are handled afterwards.
+/// The time limit for probing a host that should be a server. Members that join meanwhile are handled afterwards.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// A log line about more hosts would be of no use.
+/// The most hosts that are probed. A log line about more would be of no use.
 const PROBES_MAX: usize = 16;
 
 /// Asks a server to agree to a cluster.
@@ -44,7 +45,8 @@ struct Proposal {
     servers: Vec<(u128, Founder)>,
     /// The servers that have agreed already, the proposer among them.
     agreed: Vec<u128>,
-    /// The fingerprint of the proposer's `bootstrap_snapshot`. Gossip may still have that of its last start.
+    /// The fingerprint of the proposer's `bootstrap_snapshot`. It is sent along because gossip may still have the one
+    /// of the proposer's previous start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     snapshot: Option<String>,
 }
@@ -73,7 +75,7 @@ enum ProposalError {
     OtherHasState(String),
     #[error("cannot write the agreement to form a cluster: {0}")]
     WriteAgreement(io::Error),
-    /// `missing` has the name of each other server with its answer.
+    /// Some founders have not agreed. `missing` has the name of each with its answer.
     #[error("{agreed} of {founders} servers have agreed; {}", .missing.join("; "))]
     NotAgreed { agreed: usize, founders: usize, missing: Vec<String> },
     #[error(transparent)]
@@ -93,7 +95,7 @@ enum RequestError {
     Raft(#[from] request::RequestError),
 }
 
-/// Clones act for the same server.
+/// Forms the cluster together with the other founders. Clones act for the same server.
 #[derive(Clone)]
 pub struct BootstrapCoordinator {
     own: BootstrapConfig,
@@ -101,7 +103,7 @@ pub struct BootstrapCoordinator {
     pool: Pool,
     members: watch::Receiver<Arc<Vec<GossipServer>>>,
     targets: JoinTargets,
-    /// Held from reading the agreement until it is replaced or acted on.
+    /// A lock that is held from reading the agreement until it is replaced or acted on.
     turn: Arc<Mutex<()>>,
 }
 
@@ -249,7 +251,8 @@ impl BootstrapCoordinator {
         self.initializer.agree(founders).await.map_err(ProposalError::WriteAgreement)?;
         let mut agreed = vec![self.own.id.as_u128()];
         let mut missing = Vec::new();
-        // Two rounds: a server that agrees in the first may release another one for the second.
+        // There are two rounds: a server that agrees in the first may thereby release another from an earlier
+        // agreement.
         for _ in 0..2 {
             missing.clear();
             let others = founders.iter().filter(|(id, _)| !agreed.contains(&id.as_u128()));
@@ -272,8 +275,9 @@ impl BootstrapCoordinator {
         Err(ProposalError::NotAgreed { agreed: agreed.len(), founders: founders.len(), missing })
     }
 
-    /// Precedes every agreement, because an agreement lets a server without a log vote. If that server was wiped, its
-    /// vote for a founder with state could elect a leader that lacks acknowledged writes.
+    /// Checks that no founder has Raft state. This precedes every agreement, because an agreement lets a server without
+    /// a log vote. If that server was wiped, its vote for a founder with state could elect a leader that lacks
+    /// acknowledged writes.
     async fn check_founders_are_new(&self, founders: &Founders) -> Result<(), ProposalError> {
         let others = founders.iter().filter(|(id, _)| **id != self.own.id);
         let requests = others.map(|(id, founder)| async move { (founder, self.has_state(*id, founder).await) });
@@ -295,7 +299,8 @@ impl BootstrapCoordinator {
         let server = (id.into(), rpc_address(founder)?);
         match request::send(&self.pool, Priority::Urgent, server, Message::Term, REQUEST_TIMEOUT).await {
             Ok(response) => Ok(!matches!(response, Response::NoLog)),
-            // An earlier version tells in its answer to the proposal.
+            // An earlier version does not know this request. It reports its state in its answer to the proposal
+            // instead.
             Err(error) if error.is_unsupported() => Ok(false),
             Err(error) => Err(error.into()),
         }
@@ -326,7 +331,7 @@ impl BootstrapCoordinator {
         if proposal.datacenter != self.own.datacenter {
             return Ok(Objection::OtherDatacenter(self.own.datacenter.clone()).into());
         }
-        // Two servers that propose to each other must not wait for each other.
+        // The wait has a limit, so that two servers that propose to each other do not deadlock.
         let Ok(_turn) = timeout(TURN_TIMEOUT, self.turn.lock()).await else {
             return Ok(Objection::Proposing.into());
         };
@@ -354,7 +359,8 @@ fn rpc_address(founder: &Founder) -> Result<SocketAddr, RequestError> {
     founder.address.parse().map_err(|_| RequestError::Address(founder.address.clone()))
 }
 
-/// Consul: the line is written once the expected number of servers is there, here again for other servers.
+/// Logs Consul's line that the expected number of servers is there. Unlike Consul, logs it again if the set of servers
+/// changes.
 fn log_complete(founders: &Founders, logged: &mut Option<Founders>) {
     if logged.as_ref() != Some(founders) {
         let peers = founders.values().map(|founder| founder.address.as_str()).collect::<Vec<_>>().join(",");

@@ -32,7 +32,7 @@ pub(crate) enum FormError {
     StoreSeed(#[from] io::Error),
 }
 
-/// Clones act on the same server.
+/// Starts Raft on a server without state. Clones act on the same server.
 #[derive(Clone)]
 pub struct Initializer {
     pub(crate) core: OpenRaft,
@@ -67,7 +67,8 @@ impl Initializer {
             result.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", agreement.place())))
         })
         .await;
-        // Votes are requested before there is a configuration, and are reported by name.
+        // The founders are entered into the directory now, since votes are requested before there is a configuration,
+        // and are reported by name.
         if self.state.borrow().peers.is_empty() {
             self.observed.peers.set_configuration(&raft_peers(founders));
         }
@@ -102,7 +103,8 @@ impl Initializer {
         let snapshots = Arc::clone(&self.snapshots);
         // From here on the cluster exists, also after a crash.
         let body = blocking(move || snapshots.write(&meta, |out| seed.dump(out))).await?;
-        // openraft takes snapshots only from a leader. With its own ID, this server would lead without an election.
+        // openraft takes snapshots only from a leader, so the sender is a dummy. With its own ID as the sender, this
+        // server would lead without an election.
         let sender = Vote::new_committed(0, ServerId::default());
         self.core.install_full_snapshot(sender, Snapshot { meta: body.openraft_meta(), snapshot: body }).await?;
         Ok(self.core.trigger().elect(false).await?)

@@ -17,7 +17,7 @@ use crate::GossipServer;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Founder {
     pub(crate) name: String,
-    /// `address:port` of its RPC.
+    /// `address:port` of the server's RPC listener.
     pub(crate) address: String,
 }
 
@@ -32,13 +32,13 @@ pub struct BootstrapConfig {
     pub datacenter: String,
     /// `bootstrap_expect`; 0 when it is not set.
     pub expect: u32,
-    /// The fingerprint of its `bootstrap_snapshot`.
+    /// The fingerprint of this server's `bootstrap_snapshot`.
     pub snapshot: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The servers do not fit yet; the text says why.
+    /// The live servers cannot form a cluster yet; the text says why.
     Wait(String),
     /// This server proposes the cluster.
     Propose(Founders),
@@ -129,7 +129,7 @@ pub(crate) enum Objection {
         .0.values().next().map_or("nobody", |proposer| &proposer.name)
     )]
     Bound(Founders),
-    /// Has the status line of [`Step::Wait`].
+    /// The server is still waiting itself. The text is the status line of its [`Step::Wait`].
     #[error("{0}")]
     Waiting(String),
     #[error("it sees other servers than those named")]

@@ -11,9 +11,9 @@ use tokio::sync::OnceCell;
 
 use crate::storage::file::blocking;
 
-/// For a server without Raft state.
+/// The initial state from `bootstrap_snapshot`, for a server without Raft state.
 pub struct Seed {
-    /// Its [`Store::restore_index`] becomes the index of the first snapshot.
+    /// The restored state. Its [`Store::restore_index`] becomes the index of the first snapshot.
     pub store: Store,
     pub takeover: Takeover,
 }
@@ -26,7 +26,8 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// `work` may block. It runs again, but never concurrently, if it failed or its caller was cancelled.
+    /// Wraps `work`, which may block. It is run again, but never concurrently, if it failed or its caller was
+    /// cancelled.
     pub fn new(work: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
         let work = parking_lot::Mutex::new(work);
         Self { work: Arc::new(move || work.lock()()), done: Arc::default() }

@@ -23,16 +23,17 @@ use super::voting::{Voter, VoterState};
 use crate::transport::client::ClientFactory;
 use crate::types::{Config, ServerId, Vote};
 
-/// Servers that noticed the leader's death campaign one after the other, by ID.
+/// The delay between the campaigns of servers that have noticed the leader's death. They campaign in the order of their
+/// IDs.
 const STAGGER: Duration = Duration::from_millis(40);
-/// Between requests to a voter that may not have noticed the leader's death yet.
+/// The pause between two requests to a voter that may not have noticed the leader's death yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// PURE: when this server campaigns next.
 #[derive(Clone, Copy, Debug)]
 struct Timer {
     vote: Vote,
-    /// When the vote was stored. None: before this process started.
+    /// When the vote was stored. `None` if that was before this process started.
     voted_at: Option<Moment>,
     /// The beginning of the last campaign, or the start of this process.
     campaigned_at: Moment,
@@ -40,7 +41,8 @@ struct Timer {
 }
 
 impl Timer {
-    /// `heard_at` is the leader's last message, `turn` this server's time to campaign after the leader's death.
+    /// When the next campaign is due. `heard_at` is the leader's last message, and `turn` this server's time to
+    /// campaign after the leader's death.
     fn due(&self, heard_at: Option<Moment>, turn: Option<Moment>, timeouts: &Timeouts) -> Moment {
         if let Some(turn) = turn.filter(|turn| *turn > self.campaigned_at) {
             return turn;
@@ -92,7 +94,7 @@ impl Candidate {
                 timer.voted_at = Some(now);
             }
             let is_alone = state.membership.nodes().count() == 1;
-            // The root starts the first election of a lone server, when it is ready to lead.
+            // A lone server sets no timer for its first election: the agent starts that one when it is ready to lead.
             let awaits_root = is_alone && contact.latest().is_none();
             let is_timed = state.may_campaign && !state.is_leader && !awaits_root;
             let due = timer.due(contact.heard_at(state.vote.leader_id.term), self.turn(&state), &self.timeouts());
@@ -102,7 +104,7 @@ impl Candidate {
                 self.campaign(state.vote).await?;
                 continue;
             }
-            // The timeouts may narrow meanwhile.
+            // The sleep is capped, since the timeouts may narrow meanwhile and bring the campaign forward.
             let pause = due.since(now).min(narrowest.lease());
             tokio::select! {
                 biased;
@@ -133,13 +135,15 @@ impl Candidate {
         let result = self.pre_vote(&state).await;
         let may_yield = !std::mem::take(&mut self.has_yielded);
         let Some(state) = self.still_leaderless(vote).await? else { return Ok(()) };
-        // Two servers that ask at once grant each other their pre-votes. A split vote would cost several syncs.
+        // Two servers that ask at once grant each other their pre-votes. The one with the higher ID yields, since a
+        // split vote would cost several syncs.
         let has_rival = self.voter.granted.lock().to_lower_id >= Some(began_at);
         match result {
             PreVote::Won if has_rival && may_yield => self.has_yielded = true,
             PreVote::Won => self.voter.core.trigger().elect(false).await?,
             PreVote::Lost => {}
-            // Without the later term, the server with the longest log might never be elected.
+            // This server adopts the voter's later term. Otherwise the server with the longest log might never be
+            // elected.
             PreVote::Outdated(later) => {
                 let later = Vote::new(later.leader_id.term, later.leader_id.voted_for);
                 self.voter.vote(VoteRequest::new(later, state.last_log), &state).await?;
@@ -191,7 +195,7 @@ impl Candidate {
         PreVote::Won
     }
 
-    /// None: the voter gave no answer, or the campaign is over.
+    /// Asks one voter for its pre-vote. `None` if it gave no answer, or if the campaign is over.
     async fn ask(&self, id: ServerId, state: &VoterState) -> Option<VoteResponse<Config>> {
         let term = state.vote.leader_id.term;
         let request = VoteRequest::new(Vote::new(term.saturating_add(1), self.voter.id), state.last_log);
@@ -209,7 +213,7 @@ impl Candidate {
     }
 }
 
-/// A joint configuration has two sets of voters, and needs a majority of each.
+/// Whether the granted votes are a quorum. A joint configuration has two sets of voters, and needs a majority of each.
 fn is_quorum(configuration: &[BTreeSet<ServerId>], granted: &BTreeSet<ServerId>) -> bool {
     configuration.iter().all(|voters| voters.intersection(granted).count() > voters.len() / 2)
 }

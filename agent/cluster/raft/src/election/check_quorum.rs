@@ -24,7 +24,7 @@ impl QuorumCheck {
         Self { elected_at: now, commit: 0, progressed_at: now }
     }
 
-    /// `quorum_age` is the age of the last message that a quorum has answered.
+    /// Whether the leader must step down. `quorum_age` is the age of the last message that a quorum has answered.
     pub(super) fn lacks_quorum(
         &mut self,
         now: Moment,
@@ -39,11 +39,11 @@ impl QuorumCheck {
         }
         let is_unanswered = match quorum_age {
             Some(age) => age > timeouts.silence(),
-            // A follower stores the new term before its first answer.
+            // Before the first answer more time is allowed, since a follower stores the new term before it answers.
             None => now.since(self.elected_at) > timeouts.silence() + timeouts.replication(),
         };
-        // A follower whose disk is full or hangs still answers. Another leader can then do better only if it reaches
-        // more voters than it loses with this one.
+        // A follower whose disk is full or hangs still answers, so commits can stall without silence. Stepping down
+        // then helps only if another leader could reach more voters than it would lose with this one.
         let is_silent = |follower: &&Progress| follower.voter && follower.contact_ms > millis(timeouts.silence());
         let may_be_bettered = followers.iter().filter(is_silent).count() > 1;
         let is_stalled = now.since(self.progressed_at) > SYNC_MAX + timeouts.silence();

@@ -40,7 +40,7 @@ impl LeaderContact {
         self.last.lock()
     }
 
-    /// The leader of `term` sent something.
+    /// Records that the leader of `term` has sent a message.
     pub(crate) fn record(&self, term: u64, leader: ServerId, now: Moment) {
         let mut contact = self.lock();
         if contact.death.is_some_and(|(dead_term, at)| dead_term == term && now < at + IN_FLIGHT_TIME_MAX) {
@@ -49,13 +49,13 @@ impl LeaderContact {
         *contact = Contact { leader: Some((term, leader, now)), latest: Some(now), death: None, ..*contact };
     }
 
-    /// This server leads, and a quorum answered it last at `at`.
+    /// Records that a quorum last answered this server, as the leader, at `at`.
     pub(crate) fn record_quorum(&self, at: Moment) {
         let mut contact = self.lock();
         contact.latest = contact.latest.max(Some(at));
     }
 
-    /// The process of the leader of `term` seems to be gone.
+    /// Records that the process of the leader of `term` seems to be gone.
     pub(crate) fn record_death(&self, term: u64, now: Moment) {
         let mut contact = self.lock();
         contact.leader.take_if(|(last_term, ..)| *last_term <= term);
@@ -67,7 +67,7 @@ impl LeaderContact {
         self.lock().death.filter(|(dead_term, _)| *dead_term == term).map(|(_, at)| at)
     }
 
-    /// For a single caller.
+    /// Waits until the leader's death is recorded. Only one task may wait.
     pub(crate) async fn until_death(&self) {
         self.died.notified().await;
     }

@@ -14,7 +14,7 @@ use crate::membership::peer_directory::PeerDirectory;
 use crate::replica_check::ReplicaCheck;
 use crate::types::{Peer, ServerId};
 
-/// Clones share all of it.
+/// What this server has observed of itself and its peers. Clones share all of it.
 #[derive(Clone)]
 pub(crate) struct Observations {
     pub(crate) elections: ElectionTracker,

@@ -86,7 +86,7 @@ impl Observer {
         let old = self.state.clone();
         let is_leader_changed = (old.term, &old.leader_id) != (new.term, &new.leader_id);
         if new.leader_id.is_some() {
-            // A server that was cut off finds the same leader again.
+            // The start of the term is kept if a server that was cut off finds the same leader again.
             self.term_start = self.term_start.filter(|(term, _)| *term == new.term).or(Some((new.term, wall)));
         }
         new.leader_since = if new.leader_id.is_some() { self.term_start.map(|(_, at)| at) } else { None };
@@ -160,7 +160,7 @@ impl Observer {
         }
     }
 
-    /// None unless this server leads. `follower_progress` reports the others'.
+    /// This server's own progress, if it leads. `follower_progress` reports that of the others.
     fn own_progress(&self) -> Option<Progress> {
         let state = &self.state;
         (state.role == Role::Leader).then(|| Progress {
@@ -234,7 +234,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics, timing: &Timing) -> RaftSta
     }
 }
 
-/// The other servers' progress as the leader knows it; empty elsewhere.
+/// The other servers' progress as the leader knows it. Empty on a server that does not lead.
 fn progress_of_followers(state: &RaftState, metrics: &Metrics) -> Vec<Progress> {
     let (Role::Leader, Some(replication)) = (state.role, &metrics.replication) else {
         return Vec::new();
@@ -276,7 +276,7 @@ pub(crate) struct Context {
 impl Context {
     fn set_configuration(&self, peers: &[RaftPeer]) {
         self.observed.peers.set_configuration(peers);
-        // The timer would be most of the work of a lone, idle server.
+        // Heartbeats are off without other servers: their timer would be most of the work of a lone, idle server.
         let own = self.maintenance.id.to_string();
         self.maintenance.core.runtime_config().heartbeat(peers.iter().any(|peer| peer.id != own));
     }
@@ -352,7 +352,7 @@ impl ObserverTask {
                 }
                 changed = indexes.changed(), if pause_left.is_none() => {
                     if changed.is_err() { break }
-                    // The time of a leader's first commit is reported exactly.
+                    // There is no pause before a leader's first commit, so that its time is reported exactly.
                     pause = (!self.awaits_first_commit()).then(|| clock::now() + INDEX_INTERVAL);
                 }
                 () = tokio::time::sleep(deadline_in.unwrap_or_default()), if deadline_in.is_some() => {}
@@ -384,7 +384,7 @@ impl ObserverTask {
         can_expire.then(|| now + self.context.observed.timing.narrowest().lease() / 2)
     }
 
-    /// Returns false when Raft has stopped by itself.
+    /// Reads openraft's metrics, and publishes what has changed. Returns false when Raft has stopped by itself.
     async fn observe(&mut self) -> bool {
         let Context { maintenance, observed: Observations { elections, contact, timing, .. }, .. } = &self.context;
         let metrics = maintenance.core.metrics().borrow_watched().clone();
@@ -394,7 +394,8 @@ impl ObserverTask {
         let old = self.observer.state();
         let mut new = state_of(&self.observer.own, &metrics, timing);
         let mut leader = metrics.current_leader;
-        // openraft shows a new term only once it is on disk. Requests are forwarded to its leader meanwhile.
+        // openraft shows a new term only once it is on disk. While the disk is slow, the new leader is taken from its
+        // messages, so that requests can be forwarded to it.
         if let Some((term, id)) = contact.later_leader(new.term)
             && *self.context.is_disk_slow.borrow()
         {
@@ -427,7 +428,8 @@ impl ObserverTask {
             self.quorum_check = QuorumCheck::new(now);
         }
         let effects = self.observer.update(now, clock::wall(), new);
-        // Before the state is published: tasks that wait for it write log lines too, and those come later.
+        // The effects are logged before the state is published, so that they precede the log lines of tasks that wait
+        // for the state.
         self.perform(effects);
         let state = self.observer.state();
         self.published.send_if_modified(|published| {
@@ -460,7 +462,8 @@ impl ObserverTask {
         let lacks_quorum = self.quorum_check.lacks_quorum(now, state, followers, quorum_age, &timing.current());
         if lacks_quorum && !contact.has_stepped_down(state.term) {
             metrics::counter!("consul.raft.transition.leader_lease_timeout").increment(1);
-            // This server goes on replicating and holds no election, so no refused vote will name the next step.
+            // The line names the next step itself: this server goes on replicating and holds no election, so no refused
+            // vote will name it.
             let next_step = "bring the missing voters back; if too few of them have their data, recover with \
                              raft/peers.json, which raft/peers.info explains";
             tracing::warn!(name: EXPLAINED, target: "agent.server.raft", next_step, "failed to contact quorum of nodes, stepping down");
@@ -503,7 +506,7 @@ impl ObserverTask {
     }
 }
 
-/// Consul: the words and fields of each line.
+/// Writes a log line with Consul's words and fields.
 fn write_line(address: &str, line: &Line) {
     match line {
         Line::InitialConfiguration { index, servers } => {

@@ -21,12 +21,13 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request;
 use crate::types::ServerId;
 
-/// Below the election timeout, so that a candidate learns of a slow sync while it waits for that vote.
+/// The time between two probes. It is below the election timeout, so that a candidate learns of a slow sync while it
+/// waits for that vote.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// A process that is ending may still accept connections for a moment.
+/// The most redials after a connection has closed. A process that is ending may still accept connections for a moment.
 const REDIALS_MAX: u32 = 10;
 const REDIAL_INTERVAL: Duration = Duration::from_millis(2);
-/// Between attempts to reach a server that does not answer.
+/// The pause between two attempts to reach a server that does not answer.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone)]

@@ -14,7 +14,7 @@ type ServerMetrics = RaftServerMetrics<Config>;
 
 pub(super) struct RoleChanges {
     metrics: WatchReceiverOf<Config, ServerMetrics>,
-    /// `None` before the first change.
+    /// The metrics at the last change; `None` before the first.
     seen: Option<ServerMetrics>,
 }
 
@@ -23,7 +23,7 @@ impl RoleChanges {
         Self { metrics, seen: None }
     }
 
-    /// Fails when Raft has stopped. It is cancel safe.
+    /// Waits for the next change. Fails when Raft has stopped. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<(), RecvError> {
         loop {
             self.metrics.changed().await?;

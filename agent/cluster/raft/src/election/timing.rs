@@ -16,7 +16,7 @@ use crate::latency::Latency;
 use crate::membership::peer_directory::PeerDirectory;
 use crate::types::ServerId;
 
-/// At `raft_multiplier` 1.
+/// The time between two heartbeats at `raft_multiplier` 1.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A server that answers later than this counts as silent.
 pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ pub(crate) struct Timeouts {
 }
 
 impl Timeouts {
-    /// For an answer that needs no disk. It allows for one retransmission.
+    /// The time to allow for an answer that needs no disk, with one retransmission.
     pub(crate) fn answer(&self) -> Duration {
         3 * (self.heartbeat + self.round_trip)
     }
@@ -52,7 +52,8 @@ impl Timeouts {
         2 * self.lease()
     }
 
-    /// Until another server has stored a vote or an entry. Its sync may have to wait for an earlier one.
+    /// The time until another server has stored a vote or an entry. It has two syncs, since one may have to wait for an
+    /// earlier one.
     pub(crate) fn replication(&self) -> Duration {
         self.round_trip + 2 * self.sync
     }
@@ -67,13 +68,13 @@ impl Timeouts {
         self.answer() + 2 * self.sync
     }
 
-    /// From a granted pre-vote until its candidate asks for the vote.
+    /// The time from granting a pre-vote until its candidate asks for the real vote.
     pub(crate) fn candidacy(&self) -> Duration {
         self.heartbeat + 2 * self.round_trip + self.sync
     }
 }
 
-/// Clones share the measurements.
+/// The measured round trips and sync times, from which the timeouts follow. Clones share the measurements.
 #[derive(Clone)]
 pub(crate) struct Timing {
     heartbeat: Duration,
@@ -112,7 +113,8 @@ impl Timing {
     }
 
     pub(crate) fn is_within_lease(&self, age: Duration) -> bool {
-        // The first comparison spares each write the lock.
+        // The comparison with the narrowest lease comes first because it needs no lock, which every write would
+        // otherwise take.
         age < self.narrowest().lease() || age < self.current().lease()
     }
 
@@ -131,7 +133,8 @@ impl Timing {
         (widened.round_trip.is_some() || widened.sync.is_some()).then_some(widened)
     }
 
-    /// The longest time, and the first server that is about as slow: equally slow ones would be named in turns.
+    /// The longest of the measured times, and the first server that is about that slow. Naming the very slowest would
+    /// alternate between equally slow servers.
     fn slowest(&self, time: impl Fn(&Measurements) -> Duration) -> (Duration, ServerId) {
         let now = clock::now();
         let mut servers = self.servers.lock();

@@ -7,7 +7,8 @@ use shared_time::{Moment, millis};
 
 use super::observations::Observations;
 
-/// A link or disk that is slow now and then has one episode in the log, which ends after this long without slowness.
+/// The log says that the timeouts are normal again only after this long without slowness, so that a link or disk that
+/// is slow now and then is logged once.
 const NORMAL_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +19,7 @@ enum Line {
 
 #[derive(Default)]
 pub(super) struct TimingReport {
-    /// The last time at which the timeouts were wide, while the log's episode lasts.
+    /// The last time at which the timeouts were wide. `None` once the log has said that they are normal again.
     wide_at: Option<Moment>,
 }
 

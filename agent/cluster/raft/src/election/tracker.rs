@@ -20,19 +20,19 @@ use crate::membership::peer_directory::PeerDirectory;
 use crate::types::{Config, Peer, ServerId};
 use crate::{Notice, send_notice};
 
-/// Candidates remembered at once; a cluster has a few servers.
+/// The most candidates that are remembered at once; a cluster has only a few servers.
 const CANDIDATES_MAX: usize = 64;
 /// How long this server counts as excluded after a voter refused it with an [`Objection`]. A removed server requests
 /// votes again and again, and each refusal extends the time.
 const EXCLUDED_FOR: Duration = Duration::from_secs(30);
-/// Between two log lines about one voter that cannot be reached.
+/// The least time between two log lines about one voter that cannot be reached.
 const UNREACHABLE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A server that cannot ask its original considers its data directory a copy when its node ID has had a live duplicate
 /// for this long. A server that was killed and restarted elsewhere under another name has a duplicate too, but only
 /// until its death is noticed.
 const COPY_AFTER: Duration = Duration::from_secs(30);
 
-/// Clones share one tracker.
+/// Tracks and reports this server's elections and votes. Clones share one tracker.
 #[derive(Clone)]
 pub(crate) struct ElectionTracker {
     inner: Arc<Mutex<Inner>>,
@@ -50,7 +50,7 @@ struct Inner {
     cause: Option<String>,
     /// The last leader that was observed, with its term; it may be gone.
     last_leader: Option<(u64, ServerId)>,
-    /// None while there is a leader.
+    /// Since when there has been no leader. `None` while there is one.
     leaderless_since: Option<Moment>,
     /// The latest election that this server won, until its first commit.
     won: Option<ElectionRecord>,
@@ -62,7 +62,7 @@ struct Inner {
     unreachable_logged_at: BTreeMap<ServerId, Moment>,
     /// Since when voters have refused this server for a live duplicate of its node ID.
     duplicate_since: Option<Moment>,
-    /// Whether the original of this copy has answered.
+    /// Whether the server whose data directory this one has copied has answered, which proves the copy.
     has_original_answered: bool,
     /// The last answer to each candidate: term, whether it was granted, whether it was a pre-vote. The same answer
     /// again is not reported: removed servers ask for as long as they run.
@@ -74,7 +74,7 @@ struct Election {
     term: u64,
     is_pre_vote: bool,
     cause: String,
-    /// By the voter's name.
+    /// The answers so far, by the voter's name.
     votes: BTreeMap<String, VoteAnswer>,
     tally: u32,
     need: u32,
@@ -115,8 +115,8 @@ impl ElectionTracker {
         self.lock().cause = Some(cause.to_owned());
     }
 
-    /// The leader as this server sees it now. Ends this server's election: won by the only voter, which requests no
-    /// votes, or lost to another leader.
+    /// Records the leader as this server sees it now. That ends this server's election: won, if it is the only voter
+    /// and so requests no votes, or lost to another leader.
     pub(crate) fn observe_leader(&self, term: u64, leader: Option<ServerId>) {
         let mut inner = self.lock();
         let Some(leader) = leader else {
@@ -139,25 +139,26 @@ impl ElectionTracker {
         }
     }
 
-    /// This server leads `term` and committed its first entry, `no_writes` after a leader could last commit.
+    /// Reports that this server, as the leader of `term`, has committed its first entry. `no_writes` is the time since
+    /// any leader could last commit.
     pub(crate) fn report_first_commit(&self, term: u64, no_writes: Option<Duration>) {
         let mut inner = self.lock();
         let Some(mut record) = inner.won.take().filter(|record| record.term == term) else { return };
         record.no_writes_ms = no_writes.map(millis);
-        // Votes also arrive after the majority.
+        // The votes are copied again, since some arrive after the majority.
         if let Some(election) = inner.election.as_ref().filter(|election| election.term == term) {
             record.votes.clone_from(&election.votes);
         }
         self.notify(ElectionEvent::FirstCommit(record));
     }
 
-    /// This server no longer leads.
+    /// Reports that this server no longer leads.
     pub(crate) fn step_down(&self, term: u64, cause: String) {
         let leader = self.lock().own.name.clone();
         self.notify(ElectionEvent::SteppedDown { term, leader, cause });
     }
 
-    /// This server requests a vote. A repeated round of pre-votes is not reported again.
+    /// Reports that this server requests a vote. A repeated round of pre-votes is not reported again.
     pub(crate) fn request_vote(&self, request: &VoteRequest<Config>, voter: ServerId, is_pre_vote: bool) {
         let term = request.vote.leader_id.term;
         let voter = self.peers.name_of(voter);
@@ -236,7 +237,7 @@ impl ElectionTracker {
         self.lock().excluded_at.is_some_and(|at| now.since(at) < EXCLUDED_FOR)
     }
 
-    /// A vote request got no answer.
+    /// Logs that a vote request got no answer, at most once in an interval for each voter.
     pub(crate) fn report_unreachable(&self, voter: ServerId, error: &str) {
         let mut inner = self.lock();
         let now = clock::now();
@@ -270,7 +271,7 @@ impl ElectionTracker {
         }
     }
 
-    /// Returns whether the original has answered.
+    /// Waits until this server is known to be a copy. Returns whether the original has answered.
     pub(crate) async fn until_copy(&self) -> bool {
         self.copy.cancelled().await;
         self.lock().has_original_answered
@@ -280,7 +281,7 @@ impl ElectionTracker {
         self.lock().own.address.clone()
     }
 
-    /// `voter` answered this server's request.
+    /// Reports the answer of `voter` to this server's vote request.
     pub(crate) fn receive_vote(
         &self,
         request: &VoteRequest<Config>,
@@ -335,7 +336,7 @@ impl ElectionTracker {
         }
     }
 
-    /// This server answered another candidate's request.
+    /// Reports this server's answer to another candidate's vote request.
     pub(crate) fn cast_vote(&self, request: &VoteRequest<Config>, is_granted: bool, reason: &str, is_pre_vote: bool) {
         let term = request.vote.leader_id.term;
         let id = request.vote.leader_id.voted_for;
@@ -353,7 +354,7 @@ impl ElectionTracker {
         let pre_vote = is_pre_vote;
         if is_granted {
             tracing::debug!(target: "agent.server.raft", candidate = %id, term, pre_vote, "granted a vote");
-            // Only the candidate can count its votes.
+            // The tally is 0, since only the candidate can count its votes.
             self.notify(ElectionEvent::VoteGranted { term, candidate, voter, tally: 0, need: 0, pre_vote });
         } else {
             tracing::warn!(name: EXPLAINED, target: "agent.server.raft", candidate = %id, term, reason, pre_vote, "rejecting vote request");

@@ -19,7 +19,7 @@ pub(crate) enum Objection {
 }
 
 impl Objection {
-    /// For servers of earlier versions, which send only the text of an objection.
+    /// Recognises an objection by its text, which is all that servers of earlier versions send.
     pub(crate) fn from_text(text: &str) -> Option<Self> {
         match text {
             DUPLICATE_ID => Some(Self::DuplicateId),
@@ -41,8 +41,8 @@ impl VoteReason {
         Self { text: DUPLICATE_ID.to_owned(), objection: Some(Objection::DuplicateId) }
     }
 
-    /// The reason for openraft's answer, by openraft's rules in their order. openraft grants votes to candidates that
-    /// the configuration does not have; when such a candidate is refused, that comes first.
+    /// The reason for openraft's answer, found by applying openraft's rules in their order. A refused candidate that is
+    /// not in the configuration is told that first, although openraft would grant it a vote.
     pub(crate) fn of_response(
         request: &VoteRequest<Config>,
         response: &VoteResponse<Config>,

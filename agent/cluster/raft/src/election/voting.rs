@@ -18,7 +18,7 @@ pub(super) struct VoterState {
     pub(super) vote: Vote,
     pub(super) last_log: Option<LogId>,
     pub(super) is_leader: bool,
-    /// It is a voter, or its removal is not committed yet.
+    /// This server is a voter, or its removal is not committed yet.
     pub(super) may_campaign: bool,
     pub(super) membership: Arc<StoredMembership>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct GrantedPreVotes {
     pub(super) to_lower_id: Option<Moment>,
 }
 
-/// Clones are the same voter.
+/// Answers vote and pre-vote requests for this server. Clones are the same voter.
 #[derive(Clone)]
 pub(crate) struct Voter {
     pub(super) id: ServerId,
@@ -44,7 +44,8 @@ impl Voter {
         Self { id, core, observed, granted: Arc::default() }
     }
 
-    /// Waits while openraft stores a vote, so a server whose disk hangs takes no further part in elections.
+    /// Reads the state from openraft. This waits while openraft stores a vote, so a server whose disk hangs takes no
+    /// further part in elections.
     pub(super) async fn state(&self) -> Result<VoterState, Fatal<Config>> {
         let id = self.id;
         let state = self.core.with_raft_state(move |state| {
@@ -69,7 +70,7 @@ impl Voter {
     ) -> Result<VoteResponse<Config>, RaftError<Config>> {
         let state = self.state().await?;
         let candidate = request.vote.leader_id.voted_for;
-        // The leader has handed over, or has restarted and is the candidate itself.
+        // The lease does not bind if the leader has handed over, or has restarted and is the candidate itself.
         let is_released = request.leadership_transfer_from.is_some() || candidate == state.vote.leader_id.voted_for;
         if self.has_leader(&state) && !is_released {
             return Ok(VoteResponse::new(state.vote, state.last_log, false));
@@ -97,7 +98,8 @@ impl Voter {
         contact.is_recent(state.vote.leader_id.term, clock::now(), timing.current().lease())
     }
 
-    /// Has openraft vote regardless of its own lease, which it waives for a transfer from the leader that it follows.
+    /// Has openraft decide the vote regardless of its own lease. The request is passed on as a transfer from the
+    /// current leader, for which openraft waives the lease.
     pub(super) async fn vote(
         &self,
         mut request: VoteRequest<Config>,

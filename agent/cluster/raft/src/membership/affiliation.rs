@@ -19,18 +19,19 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request::{self, RequestError};
 use crate::types::{Config, ServerId, Vote};
 
-/// Enough for a dial with TLS on a slow link.
+/// The time limit for asking a server: enough for a dial with TLS on a slow link.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A server's account of its cluster. The names of the fields are on the wire.
+/// What a server reports about its cluster. The names of the fields are on the wire.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Affiliation {
     pub(crate) cluster: Option<Uuid>,
-    /// Empty on a server without state. Learners prove nothing: earlier versions add every server that they see.
+    /// The voters of the server's configuration; empty without state. Learners are left out because they prove nothing:
+    /// earlier versions add every server that they see.
     pub(crate) voters: Vec<ServerId>,
-    /// The leader that it is in contact with.
+    /// The leader that the server is in contact with.
     pub(crate) leader: Option<ServerId>,
-    /// The server that it last voted for or followed.
+    /// The server that this one last voted for or followed.
     pub(crate) voted_for: Option<ServerId>,
 }
 
@@ -85,7 +86,7 @@ impl Reconfiguration {
         })
     }
 
-    /// Returns none for a response that does not fit the request.
+    /// Asks a server for its affiliation. Returns `None` for a response that does not fit the request.
     pub(crate) async fn affiliation_of(
         &self,
         server: (ServerId, SocketAddr),
@@ -98,7 +99,8 @@ impl Reconfiguration {
         }
     }
 
-    /// A pre-vote for term 0 changes nothing. Its refusal has the server's vote, and says whether it knows the sender.
+    /// Derives the affiliation of a server of an earlier version from a pre-vote for term 0, which changes nothing. The
+    /// refusal has the server's vote, and says whether it knows the sender.
     async fn affiliation_of_earlier_version(
         &self,
         server: (ServerId, SocketAddr),
@@ -116,7 +118,8 @@ impl Reconfiguration {
         let voted_for = vote.leader_id.voted_for;
         let mut voters = vec![voted_for];
         let knows_sender = Objection::from_text(&response.reason) != Some(Objection::NotInConfiguration);
-        // A stranger that has a leader may know this server as a learner.
+        // Being known counts only if the other server has no leader: a server of another cluster that has one may know
+        // this server as a mere learner.
         if knows_sender && !vote.committed {
             voters.push(own);
         }

@@ -25,7 +25,8 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request;
 use crate::types::{Config, LogId, Peer, ServerId, consul_index};
 
-/// A change is two entries, each acknowledged by a majority. Slow links and disks add to this and the next limit.
+/// The time limit of a membership change, which is two entries, each acknowledged by a majority. Slow links and disks
+/// extend it, as they do [`TRANSFER_TIMEOUT`].
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Within this time a new leader is known: the target, or the winner of an election if the target fails to take over.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,13 +34,13 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Why the configuration or the leadership was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Nothing changed.
+    /// This server does not lead. Nothing changed.
     #[error("not the leader")]
     NotLeader,
     /// Another change or the first entry of a new leader is in the way. A retry is safe.
     #[error("another change of the Raft configuration is in progress")]
     Busy,
-    /// Nothing changed.
+    /// The change is refused for this reason. Nothing changed.
     #[error("{0}")]
     Refused(String),
     /// The change may still take effect.
@@ -51,17 +52,18 @@ pub enum ChangeError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Follower {
     pub id: Uuid,
-    /// Index of the last entry known to be on its disk, as Consul counts; 0 for none.
+    /// The index of the last entry known to be on the follower's disk, as Consul counts; 0 for none.
     pub matched: u64,
-    /// The term of the entry.
+    /// The term of the entry at `matched`.
     pub matched_term: u64,
-    /// Time since its last answer; none when it never answered this leader.
+    /// The time since the follower's last answer; `None` if it never answered this leader.
     pub last_contact: Option<Duration>,
-    /// It is a voter without its log, which must be removed and added again.
+    /// The follower is a voter that has lost its log, and must be removed and added again.
     pub has_lost_log: bool,
 }
 
-/// Changes the configuration and the leadership. Clones change the same ones.
+/// The handle by which the leader changes the Raft configuration and transfers its leadership. Clones act on the same
+/// server.
 #[derive(Clone)]
 pub struct Reconfiguration {
     pub(crate) core: OpenRaft,
@@ -72,7 +74,7 @@ pub struct Reconfiguration {
     pub(crate) strangers: StrangerLog,
     pub(crate) timing: Timing,
     pub(crate) contact: LeaderContact,
-    /// Ends the election timer.
+    /// Cancelling this token stops the election timer.
     pub(crate) campaigns: CancellationToken,
 }
 
@@ -92,7 +94,7 @@ impl Reconfiguration {
         metrics.replication.unwrap_or_default().into_iter().filter(|(id, _)| *id != own).map(follower).collect()
     }
 
-    /// Changes with each voter that is found without its log.
+    /// A channel that signals each time a voter is found without its log.
     pub fn lost_voters(&self) -> watch::Receiver<()> {
         self.lost_voters.changes()
     }
@@ -117,7 +119,8 @@ impl Reconfiguration {
         follower.last_contact.is_some_and(|age| age < self.timing.current().silence())
     }
 
-    /// Waits for `limit` and two rounds of replication, whose time is taken last: a disk may turn out slow meanwhile.
+    /// Runs `work` for at most `limit` plus two rounds of replication. The time of those is read only after `limit`,
+    /// since a disk may turn out slow meanwhile.
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Result<T, Duration> {
         let mut work = std::pin::pin!(work);
         if let Ok(done) = timeout(limit, &mut work).await {
@@ -139,7 +142,7 @@ impl Reconfiguration {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
-    /// Refuses a server of another cluster, and one that does not answer.
+    /// Adds a server as a learner. Refuses a server of another cluster, and one that does not answer.
     pub async fn add_learner(&self, id: Uuid, name: &str, address: &str) -> Result<(), ChangeError> {
         self.check_newcomer(id.into(), name, address).boxed().await?;
         self.change(ChangeMembers::AddNodes(node(id, name, address))).await
@@ -224,8 +227,8 @@ impl Reconfiguration {
         })
     }
 
-    /// `to`, or the one of `voters` with the longest log, if it answers and stores entries. A transfer to another server
-    /// would leave the cluster without a leader for an election timeout.
+    /// Chooses the target of a transfer: `to`, or else the one of `voters` with the longest log. It must answer and
+    /// store entries, or the cluster would be without a leader for an election timeout.
     async fn successor(&self, voters: &[ServerId], to: Option<ServerId>) -> Result<ServerId, ChangeError> {
         if let Some(id) = to.filter(|id| !voters.contains(id)) {
             return Err(ChangeError::Refused(format!("server {id} is no other voter")));
@@ -239,7 +242,8 @@ impl Reconfiguration {
         let mut fault = "does not answer";
         for follower in followers {
             match self.takes_entries(follower.id.into()).await {
-                // A disk that keeps up with the quorum is merely as slow as the others.
+                // A slow disk disqualifies a follower only if it is behind: one that keeps up with the quorum is merely
+                // as slow as the others.
                 Some(false) if follower.matched < commit => fault = "has a disk that is full or hangs",
                 Some(_) => return Ok(follower.id.into()),
                 None => {}

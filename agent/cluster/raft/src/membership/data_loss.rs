@@ -41,8 +41,8 @@ impl LostVoters {
         self.to_admit.lock()
     }
 
-    /// Returns whether the voter was not yet recorded in `term`. Only servers of the configuration get here, so the
-    /// record stays small.
+    /// Records that a voter has lost its log, and returns whether that is new in `term`. Only servers of the
+    /// configuration get here, so the record stays small.
     pub(crate) fn insert(&self, id: ServerId, term: u64) -> bool {
         let is_new = self.lock().insert(id, term) != Some(term);
         if is_new {
@@ -51,7 +51,7 @@ impl LostVoters {
         is_new
     }
 
-    /// The server has a log, or is a learner.
+    /// Forgets a server that has a log again, or is a learner.
     pub(crate) fn remove(&self, id: ServerId) {
         self.lock().remove(&id);
     }
@@ -60,12 +60,12 @@ impl LostVoters {
         self.lock().get(&id) == Some(&term)
     }
 
-    /// Changes with each voter that is found lost.
+    /// A channel that signals each time a voter is found without its log.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// The learner must be admitted before it is sent anything else.
+    /// Records that a learner must be admitted before it is sent anything else.
     pub(crate) fn request_admission(&self, id: ServerId) {
         self.lock_to_admit().insert(id);
     }
@@ -116,7 +116,7 @@ impl RequiredEntry {
         self.0.lock()
     }
 
-    /// `entry` is committed, or this server acknowledged it.
+    /// Requires at least `entry`, which is committed or which this server has acknowledged.
     pub(crate) fn raise_to(&self, entry: LogId) {
         let mut required = self.lock();
         *required = (*required).max(Some(entry));

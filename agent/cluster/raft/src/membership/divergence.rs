@@ -2,7 +2,8 @@
 //! restored from backups of different ages, or recovered with `peers.json`, use terms and indexes a second time.
 //! `transport::server` checks each message of a leader, and stops the follower.
 //!
-//! Entries that the follower has purged cannot be compared. It is found out when the leader reaches those that it has.
+//! Entries that the follower has purged cannot be compared. Its divergence is detected when the leader reaches those
+//! that it has.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ impl<F: Fn(u64) -> Option<Stamp>> History<F> {
         let committed = self.committed?;
         let own = self.vote.leader_id;
         let theirs = leader.vote.leader_id;
-        // A later term at an index that is committed here. A deposed leader may have such entries (Raft, figure 8).
+        // The leader has an entry of a later term at an index that is committed here. That is no contradiction for a
+        // deposed leader, which may have such entries (Raft, figure 8).
         let overwritten =
             leader.ids.find(|id| theirs.term >= own.term && *id > committed && id.index <= committed.index);
         let both_committed = leader.committed.filter(|theirs| self.excludes(committed, *theirs));
@@ -76,12 +78,12 @@ pub(crate) fn describe(server: &str, leader: &str, index: u64) -> String {
 pub(crate) struct DivergedServers(Arc<Mutex<BTreeSet<ServerId>>>);
 
 impl DivergedServers {
-    /// Returns true the first time, for the one log line about the server.
+    /// Records a diverged server. Returns true the first time, so that it is logged once.
     pub(crate) fn insert(&self, id: ServerId) -> bool {
         self.0.lock().insert(id)
     }
 
-    /// The server was emptied.
+    /// Forgets a server whose data directory was emptied.
     pub(crate) fn remove(&self, id: ServerId) {
         self.0.lock().remove(&id);
     }

@@ -18,7 +18,7 @@ use crate::storage::snapshot::Snapshots;
 use crate::storage::{OpenRaft, failed_disk_advice};
 use crate::types::{Metrics, Peer, ServerId};
 
-/// Pause after a refused correction of the address.
+/// The pause after a refused correction of this server's address.
 const PROPOSED_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
@@ -101,7 +101,8 @@ impl Maintenance {
         is_due.then(|| configured.address.clone())
     }
 
-    /// Raft has stopped. Unless that was on purpose the agent stops too: it would answer `No cluster leader` for ever.
+    /// Stops the agent after Raft has stopped, unless that was on purpose. The agent would otherwise answer
+    /// `No cluster leader` for ever.
     pub(crate) fn handle_stop(&self) {
         if self.stopping.is_cancelled() || self.tasks.token().is_cancelled() {
             return;

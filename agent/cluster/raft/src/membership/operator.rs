@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::changes::{ChangeError, Reconfiguration};
 
-/// The names of the variants are on the wire.
+/// A change that the leader is asked to make. The names of the variants are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Removes the server with this ID from the configuration.
@@ -17,7 +17,7 @@ pub enum Operation {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum OperationResult {
-    /// For a transfer, the name of the new leader.
+    /// The operation succeeded. For a transfer, the text is the name of the new leader.
     Done(String),
     NotLeader,
     Busy,

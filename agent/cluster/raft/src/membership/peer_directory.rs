@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::GossipServer;
 use crate::types::ServerId;
 
-/// Clones share one directory.
+/// The names, suffrage and current addresses of the servers. Clones share one directory.
 #[derive(Clone, Default)]
 pub(crate) struct PeerDirectory {
     servers: Arc<Mutex<Servers>>,
@@ -34,7 +34,7 @@ struct Servers {
 
 struct ConfiguredServer {
     name: String,
-    /// None when the configured text is no IP address and port.
+    /// The address in the configuration. `None` if that text is no IP address and port.
     address: Option<SocketAddr>,
     is_voter: bool,
 }
@@ -90,7 +90,7 @@ impl PeerDirectory {
         self.addresses.borrow().get(&id).copied()
     }
 
-    /// Changes with the address of any server.
+    /// The current address of each server, as a channel that signals every change.
     pub(crate) fn addresses(&self) -> watch::Receiver<BTreeMap<ServerId, SocketAddr>> {
         self.addresses.subscribe()
     }
@@ -105,7 +105,7 @@ impl PeerDirectory {
         self.lock().configured.get(&id).map_or_else(|| id.to_string(), |server| server.name.clone())
     }
 
-    /// None when the configuration does not have the server.
+    /// Whether a server is a voter or a learner. `None` if the configuration does not have it.
     pub(crate) fn suffrage_of(&self, id: ServerId) -> Option<Suffrage> {
         let servers = self.lock();
         let server = servers.configured.get(&id)?;
@@ -155,7 +155,7 @@ impl PeerDirectory {
 }
 
 impl Servers {
-    /// If two live servers have one ID, the address in the configuration wins.
+    /// The address at which to reach a server. If two live servers have its ID, the address in the configuration wins.
     fn address_of(&self, id: ServerId) -> Option<SocketAddr> {
         let configured = self.configured.get(&id).and_then(|server| server.address);
         match self.alive.get(&id) {

@@ -13,15 +13,16 @@ use shared_events::consul_server::STRANGER_MESSAGE;
 use shared_time::Moment;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Further servers are only counted.
+/// The most servers that are logged. Further ones are only counted.
 const SERVERS_MAX: usize = 64;
 
-/// Clones share one record.
+/// When each server of another cluster was last logged. Clones share one record.
 #[derive(Clone, Default)]
 pub(crate) struct StrangerLog(Arc<Mutex<BTreeMap<String, Moment>>>);
 
 impl StrangerLog {
-    /// `server` is a name or an IP address.
+    /// Counts the refusal of a server of another cluster, and logs it unless that was done lately. `server` is a name
+    /// or an IP address.
     pub(crate) fn report(&self, server: &str, reason: &dyn Display) {
         metrics::counter!("quorate.raft.strangers_refused").increment(1);
         conditions::hold(Kind::Stranger, server, INTERVAL, || reason.to_string());

@@ -36,13 +36,14 @@ use crate::types::{Entry, LogId, Membership, Payload, Peer, ServerId, StoredMemb
 const PEERS: &str = "peers.json";
 const EXPLANATION: &str = "peers.info";
 pub(crate) const CURRENT_PEERS: &str = "peers.info.json";
-/// The files for the operator have no secrets. A copy that root makes keeps this mode, and the agent must read it.
+/// The files for the operator are readable by everyone, since they have no secrets. A copy that root makes of one keeps
+/// this mode, so the agent can read it as `peers.json`.
 const READABLE: atomic_file::Options = atomic_file::Options { access: Access::Everyone, is_synced: true };
-/// Far more than any cluster's servers take.
+/// The size limit of `peers.json`: far more than any cluster's servers take.
 const BYTES_MAX: u64 = 1 << 20;
-/// Entries applied at once; each may be as large as a command is.
+/// The entries that are applied at once. They are few, since each may be as large as a command can be.
 pub(crate) const BATCH: u64 = 64;
-/// Between attempts to write a file.
+/// The pause between two attempts to write a file.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A `peers.json` that is to become the configuration.
@@ -112,12 +113,14 @@ impl Recovery {
     }
 }
 
-/// Such servers may be copies, whose originals still run. A server at its old address has replaced its original.
+/// Whether no listed server has an address of the old configuration. Such servers may be copies whose originals still
+/// run, whereas a server at an old address has replaced its original.
 fn has_only_new_addresses(listed: &[ListedServer], old: &[RaftPeer]) -> bool {
     listed.iter().all(|server| old.iter().all(|peer| peer.address != server.address))
 }
 
-/// The same on all servers whose files list the same servers, in any order. Other versions must compute it alike.
+/// Derives a new cluster ID from the old one and the listed addresses. It is equal on all servers whose files list the
+/// same servers in any order, so other versions must compute it alike.
 fn derived_cluster_id(old: Uuid, listed: &[ListedServer]) -> Uuid {
     let addresses: BTreeSet<&str> = listed.iter().map(|server| server.address.as_str()).collect();
     let mut hash = Sha256::new_with_prefix(old);
@@ -180,7 +183,8 @@ async fn read_batch(log: &mut LogStore, from: u64, end: u64) -> io::Result<Vec<E
     Err(io::Error::other(format!("an entry of the Raft log is missing between {from} and {end}")))
 }
 
-/// The file has no names: known servers keep theirs, and the leader learns the others.
+/// Converts the listed servers to a configuration. The file has no names, so known servers keep theirs, and the leader
+/// learns the others later.
 fn to_membership(
     listed: &[ListedServer],
     own: ServerId,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use shared_events::RaftPeer;
 use uuid::Uuid;
 
-/// One server in the file. Consul: Go reads names in any case; these are the ones in use.
+/// One server in the file. Consul reads field names in any letter case; the aliases are the spellings in use.
 #[derive(Debug, Serialize, Deserialize)]
 struct ServerRecord {
     #[serde(alias = "ID", alias = "Id")]

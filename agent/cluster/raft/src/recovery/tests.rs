@@ -110,7 +110,7 @@ async fn a_killed_recovery_is_repeated_or_complete() {
     copy(old.path(), new.path());
     let wanted = [(OWN, true), (OTHER, false)];
     write_peers_json(new.path(), &peers_json(&wanted));
-    // Without standing for election, so that no entry follows the recovery.
+    // Raft is opened without an election, so that no entry follows the recovery.
     let (notices, _notices) = mpsc::channel(64);
     let tasks = Tasks::new();
     let pool = agent_rpc::Pool::new(None, &tasks);

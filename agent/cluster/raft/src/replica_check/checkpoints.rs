@@ -20,10 +20,10 @@ use crate::types::{Stamp, consul_index, consul_index_of};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_secs(2);
-/// Sets the pause for a large state: a small share of what a core hashes. Unlike a measured time, it is
-/// equal on all servers.
+/// The hashing rate that sets the pause after a large state: a small share of what a core can hash. Unlike a measured
+/// time, the result is equal on all servers.
 const BYTES_PER_SECOND: u64 = 2 << 20;
-/// Pauses in a row that are cut short for a server that has just started. Each full pause earns one back.
+/// How many pauses in a row may be cut short for a server that has just started. Each full pause earns one back.
 const BURST_MAX: u32 = 4;
 /// Checkpoints kept for servers that lag.
 const KEPT_COUNT: usize = 12;
@@ -31,7 +31,7 @@ const KEPT_COUNT: usize = 12;
 /// The last entry in a state, as a [`Stamp`] identifies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
-    /// As Consul counts.
+    /// The entry's index as Consul counts.
     pub(super) index: u64,
     pub(super) term: u64,
     pub(super) at_micros: i64,
@@ -40,7 +40,8 @@ pub(crate) struct Position {
 /// The digest of one state. The names of the fields are on the wire.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
-    /// Counts from the server's start: an idle one hashes the same position again.
+    /// The number of this checkpoint since the server's start. It tells checkpoints apart when an idle server hashes
+    /// the same position again.
     pub(super) number: u64,
     pub(super) position: Position,
     pub(super) digest: Digest,
@@ -55,12 +56,12 @@ pub(crate) struct ViewRequest {
 impl ViewRequest {
     pub(crate) fn answer(self, Stamp { id, at }: Stamp, view: Store) {
         let position = Position { index: consul_index(id.index), term: id.leader_id.term, at_micros: at.micros() };
-        // Fails if the request has timed out.
+        // An error is ignored: it means that the request has timed out.
         let _ = self.reply.send((position, view));
     }
 }
 
-/// Returns when Raft has stopped.
+/// Makes checkpoints until Raft has stopped.
 pub(super) async fn run(check: &ReplicaCheck, raft: &Reconfiguration) {
     let core = &raft.core;
     let mut state = raft.state.clone();
@@ -88,7 +89,8 @@ pub(super) async fn run(check: &ReplicaCheck, raft: &Reconfiguration) {
             }
         };
         let Some((position, view)) = view else { return };
-        // All servers hash at the same moment, so a write would wait for the end of a time slice on each of them.
+        // Hashing yields the CPU now and then: all servers hash at the same moment, so a write would otherwise wait for
+        // the end of a time slice on each of them.
         let Ok(digest) = blocking(move || Ok(view.digest_in_steps(&std::thread::yield_now))).await else { return };
         pause = PAUSE_MIN.max(Duration::from_secs(digest.bytes / BYTES_PER_SECOND));
         check.checkpoints.send_modify(|kept| {
@@ -121,7 +123,8 @@ async fn view_at(core: &OpenRaft, index: u64) -> Option<(Position, Store)> {
 
 fn round_index(before: u64, applied: u64) -> u64 {
     let entries = applied.saturating_sub(before);
-    // Without the margin, a slightly busier pause would pass the index at which the others meet.
+    // The step has a margin of half the entries. Without it, a slightly busier pause would pass the index at which the
+    // other servers hash.
     applied.next_multiple_of((entries + entries / 2).next_power_of_two())
 }
 

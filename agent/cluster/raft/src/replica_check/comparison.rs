@@ -21,7 +21,7 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request::{self, RequestError};
 use crate::types::ServerId;
 
-/// Between rounds while this server has no new checkpoint.
+/// The time between two comparisons while this server has no new checkpoint.
 const INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -84,7 +84,7 @@ impl Comparison {
         Replica { peer, checkpoints: checkpoints.unwrap_or_default() }
     }
 
-    /// None if the server does not answer, or runs a release without digests.
+    /// Fetches another server's checkpoints. `None` if it does not answer, or runs a release without digests.
     async fn fetch(&self, peer: &RaftPeer) -> Option<Vec<Checkpoint>> {
         let id: Uuid = peer.id.parse().ok()?;
         let connection = self.raft.peers.connections().borrow().get(&id).copied();
@@ -147,7 +147,8 @@ impl Comparison {
 
     fn log(&self, index: u64, difference: &StateDifference) {
         let text = match difference {
-            // The line about the other side covers it.
+            // An undecided difference lists both servers. Only the other one is logged, and that line covers this
+            // server too.
             StateDifference { id, is_outvoted: false, .. } if *id == self.id => return,
             StateDifference { is_outvoted: false, .. } => {
                 "a server's state differs from this one's, and no majority says yet which is right: delete nothing, \
@@ -159,7 +160,7 @@ impl Comparison {
             }
             _ => "a server's state differs from that of the majority: run `console doctor` for the steps to rebuild it",
         };
-        // A verdict from before the start has no index.
+        // A verdict from before this server's start has the index 0, which is left out of the log line.
         let index = Some(index).filter(|index| *index > 0);
         let tables = difference.tables.join(",");
         tracing::error!(target: "agent.server.raft", { server = %difference.node, %tables, index }, "{text}");

@@ -23,19 +23,19 @@ use self::quarantine::Marker;
 use crate::membership::changes::Reconfiguration;
 use crate::types::ServerId;
 
-/// The results on this server. Clones share them.
+/// The results of the comparison of replicas on this server. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct ReplicaCheck {
-    /// The recent ones, oldest first.
+    /// This server's recent checkpoints, oldest first.
     checkpoints: watch::Sender<Vec<Checkpoint>>,
-    /// A server that answers has no checkpoint in common with a majority.
+    /// Set while a server that answers has no checkpoint in common with a majority.
     needs_checkpoint: watch::Sender<bool>,
     differences: watch::Sender<Vec<StateDifference>>,
     is_quarantined: Arc<AtomicBool>,
 }
 
 impl ReplicaCheck {
-    /// A quarantine that `dir` records is in force when this returns.
+    /// Starts the task that hashes and compares. A quarantine that `dir` records is in force when this returns.
     pub(crate) async fn start(&self, id: ServerId, dir: Option<PathBuf>, raft: Reconfiguration, tasks: &Tasks) {
         let comparison = Comparison::new(id, self.clone(), raft.clone(), Marker::open(dir).await);
         let this = self.clone();

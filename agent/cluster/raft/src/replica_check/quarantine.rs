@@ -18,9 +18,9 @@ use crate::storage::file::blocking;
 /// The file in `raft/`, with the name of a table that differs in each line.
 pub(crate) const NAME: &str = "quarantine";
 
-/// Between searches for a successor.
+/// The pause between two searches for a successor.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
-/// After a transfer that failed.
+/// The pause after a leadership transfer that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The record of the quarantine on disk.
@@ -40,12 +40,12 @@ impl Marker {
         Self { path, stored, is_failing: false }
     }
 
-    /// None without a quarantine.
+    /// The tables that differ from the majority's. `None` without a quarantine.
     pub(super) fn tables(&self) -> Option<&[String]> {
         self.stored.as_deref()
     }
 
-    /// After a failure, the next call tries again.
+    /// Records the quarantine on disk, or its end for `None`. After a failure, the next call tries again.
     pub(super) async fn store(&mut self, tables: Option<Vec<String>>) {
         if tables == self.stored {
             return;
@@ -66,7 +66,7 @@ impl Marker {
     }
 }
 
-/// A file that is empty or unreadable counts too.
+/// The tables in the marker file, or `None` without a file. A file that is empty or unreadable also means a quarantine.
 fn parse(read: io::Result<String>) -> Option<Vec<String>> {
     match read {
         Err(error) if error.kind() == ErrorKind::NotFound => None,

@@ -13,7 +13,7 @@ use super::checkpoints::{Checkpoint, Position};
 /// A server of the configuration.
 pub(super) struct Replica {
     pub(super) peer: RaftPeer,
-    /// Oldest first. Empty if it does not answer, or its digests cannot be compared.
+    /// The server's checkpoints, oldest first. Empty if it does not answer, or if its digests cannot be compared.
     pub(super) checkpoints: Vec<Checkpoint>,
 }
 
@@ -27,7 +27,7 @@ impl Replica {
         self.checkpoints.iter().rev().find_map(|own| Some((own, other.at(own.position)?)))
     }
 
-    /// Compares its latest checkpoint at whose position a majority agrees.
+    /// Compares this server with the majority, at its latest checkpoint for whose position a majority agrees.
     pub(super) fn verdict(&self, all: &[Self]) -> Option<Verdict> {
         self.checkpoints.iter().rev().find_map(|Checkpoint { position, digest, .. }| {
             let tables = digest.differing_tables(majority_digest(all, *position)?);
@@ -38,7 +38,7 @@ impl Replica {
 
 fn majority_digest(all: &[Replica], position: Position) -> Option<&Digest> {
     let voters = || all.iter().filter(|replica| replica.peer.voter);
-    // One voter does not outvote its learner.
+    // At least two equal digests are needed, so that a single voter does not outvote its learner.
     let needed = (voters().count() / 2 + 1).max(all.len().min(2));
     let digests = || voters().filter_map(|voter| Some(&voter.at(position)?.digest));
     digests().find(|digest| digests().filter(|other| other == digest).count() >= needed)
@@ -47,7 +47,7 @@ fn majority_digest(all: &[Replica], position: Position) -> Option<&Digest> {
 #[derive(Clone)]
 pub(super) struct Verdict {
     pub(super) index: u64,
-    /// Empty if the server agrees with the majority.
+    /// The tables that differ. Empty if the server agrees with the majority.
     pub(super) tables: Vec<String>,
 }
 

@@ -13,7 +13,7 @@ use super::world::{STEP, World};
 
 /// Time until a machine returns with a restored disk. By then the others have a leader.
 const RESTORED_AFTER: Duration = Duration::from_secs(3);
-/// Longer than any message takes.
+/// A time that is longer than any message takes to arrive.
 const ARRIVED_AFTER: Duration = Duration::from_millis(500);
 /// Time limit for the restored cluster to write beyond the newest backup.
 const OVERTAKEN_WITHIN: Duration = Duration::from_secs(30);
@@ -47,8 +47,9 @@ impl World {
         self.settle().await;
     }
 
-    /// Backs up all machines, restarts them, and later backs up `newest` again. Then restores the others, which use terms
-    /// and indexes of that backup a second time, and `newest` last. It must stop, or get the state of the others.
+    /// Backs up all machines, restarts them, and later backs up `newest` again. Then restores the others, which use
+    /// terms and indexes of that backup a second time, and `newest` last. That server must stop, or get the state of
+    /// the others.
     pub(super) async fn restores_all(&mut self, newest: usize) {
         self.heal();
         self.settle().await;
@@ -70,7 +71,7 @@ impl World {
         for &n in &voters {
             self.stop(n, false);
         }
-        // Until clients have their results, and messages have reached the judge.
+        // Waits until clients have their results, and messages have reached the judge.
         sleep(RESTORED_AFTER).await;
         let forgotten = held(&self.judge).rewind(backed_up);
         for &n in &voters {
@@ -116,7 +117,7 @@ impl World {
         self.settle().await;
     }
 
-    /// The voters, unless other machines run or some of them do not.
+    /// The voters, provided that exactly their machines are running.
     fn voters_if_all_run(&self) -> Option<Vec<usize>> {
         let peers = leader(&self.running)?.state().borrow().peers.clone();
         let is_voter = |n: &usize| peers.iter().any(|peer| peer.voter && peer.id == self.machines[*n].id.to_string());
@@ -125,7 +126,7 @@ impl World {
         (running == voters).then_some(voters)
     }
 
-    /// Wipes the disk, as a server whose log has diverged advises.
+    /// Wipes a machine's disk, as the error of a server with a diverged log advises.
     pub(super) fn empty(&mut self, n: usize) {
         self.log(format!("s{n} is emptied"));
         self.stop(n, false);

@@ -72,7 +72,7 @@ fn whatever_fails_nothing_is_lost_and_all_agree_in_the_end() {
         let schedule = Schedule::random(seed);
         let run_result = live(&schedule, None);
         if !run_result.violations.is_empty() {
-            // Printed first, since shortening takes time.
+            // The failure is printed before the schedule is shortened, which takes time.
             println!("seed {seed}: {:#?}\n{}", run_result.violations, run_result.log.join("\n"));
             panic!("{}", report(&schedule, None));
         }

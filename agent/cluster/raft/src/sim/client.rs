@@ -42,7 +42,7 @@ pub(crate) struct Client {
     pub(crate) judge: Arc<Mutex<Judge>>,
     pub(crate) bug: Option<Bug>,
     count: u64,
-    /// The session with which it locks keys.
+    /// The session with which this client locks keys.
     session: Option<Uuid>,
 }
 
@@ -91,7 +91,7 @@ impl Client {
             let fields = SessionFields { id, node: self.name.clone(), ..SessionFields::default() };
             let create = Command::Session(SessionCommand::Create(Box::new(fields)));
             for command in [register, create] {
-                // Without an answer the session may exist nevertheless.
+                // The session is remembered even without an answer, since it may exist nevertheless.
                 let _ = timeout(PATIENCE, raft.write(command)).await;
             }
             self.session = Some(id);

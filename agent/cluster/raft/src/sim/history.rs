@@ -31,13 +31,13 @@ pub(crate) struct Op {
     pub(crate) act: Act,
     /// Sequence number, shared by all beginnings and ends.
     pub(crate) start: u64,
-    /// The maximum while the outcome is unknown.
+    /// The sequence number of the operation's end; `u64::MAX` while its outcome is unknown.
     pub(crate) end: u64,
     pub(crate) result: OpResult,
 }
 
 impl Op {
-    /// Returns its position in the history: the index of a write, or the modify index that a read returned.
+    /// Returns the operation's position in the history: the index of a write, or the modify index that a read returned.
     pub(crate) fn place(&self) -> Option<u64> {
         match &self.result {
             OpResult::Wrote(index, _) | OpResult::Saw(index, _) => Some(*index),

@@ -52,7 +52,7 @@ pub(crate) struct Judge {
 
 impl Judge {
     pub(crate) fn violation(&mut self, text: String) {
-        // The first violations suffice; later ones follow from them.
+        // Only the first violations are kept; later ones follow from them.
         if self.violations.len() < 10 {
             self.violations.push(text);
         }

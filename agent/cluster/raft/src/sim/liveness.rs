@@ -40,14 +40,14 @@ pub(crate) struct Conditions {
     round_trips_ms: Vec<(usize, usize, u64)>,
     loss: f64,
     syncs_ms: Vec<u64>,
-    /// The faults below begin together with the slowness, before any server has measured that.
+    /// The faults begin together with the slowness, before any server has measured it.
     is_sudden: bool,
     cuts: Vec<(usize, usize)>,
     fates: Vec<(usize, Fate)>,
     /// These followers lose their connections to the leader for [`RESET_TIME`], seconds apart.
     resets: Vec<usize>,
     keeps_leader: bool,
-    /// Instead of the limit that follows from the faults.
+    /// The longest pause of writes that is allowed, if it is not the one that follows from the faults.
     pause_ms_max: Option<u64>,
 }
 
@@ -94,7 +94,8 @@ impl Conditions {
         }
     }
 
-    /// Allows for a leader that steps down, two elections and a write; with a faulty disk, for that twice.
+    /// The longest pause of writes that is allowed: time for a leader to step down, two elections and a write. A faulty
+    /// disk doubles it.
     fn pause_max(&self) -> Duration {
         let round_trip = self.round_trips_ms.iter().map(|(.., ms)| *ms).max().unwrap_or_default();
         let sync = self.syncs_ms.iter().copied().max().unwrap_or_default();
@@ -105,7 +106,7 @@ impl Conditions {
 }
 
 impl World {
-    /// The error says what the cluster failed to do.
+    /// Applies the faults and writes while they last. The error says what the cluster failed to do.
     pub(super) async fn endure(&mut self, conditions: &Conditions) -> Result<(), String> {
         let first = leader(&self.running).ok_or("no leader before the fault")?;
         let before = first.state().borrow().clone();
@@ -148,7 +149,7 @@ impl World {
         Ok(())
     }
 
-    /// Shows why nothing may be promised on the strength of the lease.
+    /// Makes the followers take a running leader for dead, to show why no guarantee may rest on the lease.
     pub(super) async fn feign_death(&mut self) -> Result<(), &'static str> {
         let deposed = leader(&self.running).ok_or("no leader")?;
         let machine = self.machines.iter().find(|machine| machine.id == deposed.id()).ok_or("an unknown leader")?;
@@ -178,7 +179,7 @@ impl World {
     }
 }
 
-/// Registrations and transactions in turn. The judge compares their outcomes on all servers.
+/// Returns registrations and transactions in turn. The judge compares their outcomes on all servers.
 fn command(number: u32) -> Command {
     let name = format!("writer-{}", clock::now().micros());
     if number.is_multiple_of(2) {

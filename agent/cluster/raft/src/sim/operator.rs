@@ -60,7 +60,7 @@ impl Operator {
         }
     }
 
-    /// Sends each request as soon as the one before has made a new leader.
+    /// Passes the leadership around, sending each transfer as soon as the one before has made a new leader.
     pub(crate) async fn relay(&self) -> Result<(), ChangeError> {
         let servers: Vec<Raft> = held(&self.running).iter().flatten().cloned().collect();
         let mut last = leader(&self.running).ok_or(ChangeError::NotLeader)?;

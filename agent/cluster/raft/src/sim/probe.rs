@@ -17,7 +17,7 @@ use crate::storage::log::SLOW_AFTER;
 
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
-/// `number` makes the names unique. The error has the step that failed.
+/// Runs the probe. `number` makes its names unique, and the error has the step that failed.
 pub(super) async fn run(running: &RunningServers, number: u64) -> Result<(), String> {
     let name = format!("probe/{number}");
     let raft = leader(running).ok_or("no leader")?;

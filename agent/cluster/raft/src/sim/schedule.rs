@@ -113,7 +113,7 @@ impl Schedule {
                 faults.push((at + rng.random_range(100..3_000), undone));
             }
         }
-        // Rare, since it has to last for seconds.
+        // This fault is drawn rarely, since it has to last for seconds.
         if rng.random_ratio(1, 4) {
             let who = rng.random_range(0..FOUNDERS);
             let at = rng.random_range(FIRST_MS..SPAN_MS / 2);

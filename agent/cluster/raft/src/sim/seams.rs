@@ -145,7 +145,8 @@ pub(crate) fn installed(place: &str, last: Option<LogId>, store: &Store) {
     }
 }
 
-/// No fault of a simulation changes a state, so each difference is a violation.
+/// Reports a comparison of replicas to the judge. No simulated fault changes a state, so each difference is a
+/// violation.
 pub(crate) fn compared(server: &str, other: &str, differing_tables: &[String]) {
     let Some(judge) = judge() else { return };
     let mut judge = held(&judge);

@@ -33,17 +33,17 @@ use crate::types::{Config, Entry, LogId, Payload, ServerId, Vote};
 
 const OUR_CLUSTER: Uuid = Uuid::from_u128(0xa);
 const OTHER_CLUSTER: Uuid = Uuid::from_u128(0xb);
-/// Messages to each server. They outlast a poll of the voters.
+/// The number of messages that a stranger sends to each server: enough to outlast a poll of the voters.
 const MESSAGES: u32 = 60;
 const INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     EarlierVersion,
-    /// Its cluster is in the middle of an upgrade.
+    /// The stranger's cluster has no ID yet, as in the middle of an upgrade.
     WithoutId,
     WithId,
-    /// It also has the node ID of one of our machines, as after a restore on new servers.
+    /// The stranger also has the node ID of one of our machines, as after a restore on new servers.
     Predecessor(usize),
 }
 
@@ -138,7 +138,7 @@ impl Scripted {
         Ok(payload::encode(&response))
     }
 
-    /// Returns what the server did wrong.
+    /// Has the stranger try to be added, followed and elected. The error says what our server did wrong.
     async fn approach(self, raft: &Raft, mut rng: SmallRng) -> Result<(), String> {
         if raft.reconfiguration().add_learner(self.id, "stranger", &self.at.to_string()).await.is_ok() {
             return Err("accepted the membership".to_owned());
@@ -170,7 +170,8 @@ impl Scripted {
         Ok(())
     }
 
-    /// Only a former cluster of the same machines has ours as voters, and its successor begins with an ID.
+    /// Draws a message of the stranger. Only a former cluster of the same machines has ours as voters, and its
+    /// successor begins with an ID.
     fn draw_message(self, to: ServerId, asks_for_votes: bool, rng: &mut SmallRng) -> Message {
         let vote = self.vote();
         let Stranger { term, last_index, .. } = self.stranger;

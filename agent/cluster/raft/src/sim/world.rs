@@ -52,11 +52,11 @@ pub(super) struct Machine {
     pub(super) old_disk: Option<Arc<CrashDisk>>,
     /// The data directory records that the server had a log.
     pub(super) noted: bool,
-    /// Its backup is newer than those of the others.
+    /// The machine's backup is newer than those of the others, so its log may diverge.
     pub(super) may_diverge: bool,
     pub(super) starts: u32,
     pub(super) up: Option<(Raft, Tasks)>,
-    /// The time of its next start; none if it is not in the configuration.
+    /// The time of the machine's next start; `None` if it is not in the configuration.
     pub(super) on_at: Option<Moment>,
 }
 

@@ -23,9 +23,9 @@ const THRESHOLD_FACTOR: u64 = 8;
 /// A snapshot is due at once when the log has this many bytes and more than the last snapshot: writing one costs as
 /// much as it holds.
 const LOG_BYTES_MAX: u64 = 256 << 20;
-/// The same for a server without a directory, whose log takes memory.
+/// Like [`LOG_BYTES_MAX`], for a server without a data directory, whose log is in memory.
 const LOG_BYTES_MAX_IN_MEMORY: u64 = 16 << 20;
-/// However short the configured interval is.
+/// The shortest interval between two checks for a snapshot, however short the configured one is.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// When a snapshot is due.
@@ -49,7 +49,7 @@ impl Policy {
         Self { threshold: threshold.max(1), log_bytes_max }
     }
 
-    /// At the end of an interval.
+    /// Whether a snapshot is due at the end of an interval.
     fn is_due(&self, growth: Growth) -> bool {
         growth.entries >= self.threshold
     }
@@ -92,7 +92,7 @@ impl Compaction {
         }
     }
 
-    /// Returns when Raft has stopped.
+    /// Triggers snapshots by these settings until Raft has stopped.
     async fn run_with(&self, retention: Retention) {
         let mut rng = SmallRng::seed_from_u64(self.seed);
         let policy = Policy::new(retention.snapshot_threshold, self.is_in_memory);
@@ -118,7 +118,7 @@ impl Compaction {
     }
 
     fn growth(&self, state: &RaftState) -> Growth {
-        // openraft's own index, too: the one in `state` may lag behind a snapshot that was just installed.
+        // openraft's own index is read too, since the one in `state` may lag behind a snapshot that was just installed.
         let latest = self.core.metrics().borrow_watched().snapshot.as_ref().map_or(0, |id| id.index + 1);
         let from = state.snapshot.max(latest);
         Growth {

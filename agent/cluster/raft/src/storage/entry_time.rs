@@ -17,7 +17,7 @@ const JITTER_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Applied {
     /// The time of the last entry.
     pub(crate) time: WallTime,
-    /// When that was applied here.
+    /// When the last entry was applied on this server.
     pub(crate) at: Moment,
     /// The latest deadline in the state.
     pub(crate) deadline: WallTime,
@@ -26,7 +26,7 @@ pub(crate) struct Applied {
 /// The clock of one leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EntryClock {
-    /// None before the first entry.
+    /// The term of the last entry; `None` before the first.
     term: Option<u64>,
     last: WallTime,
     last_at: Moment,
@@ -37,7 +37,8 @@ impl EntryClock {
     pub(crate) fn next(&mut self, term: u64, now: Moment, wall: WallTime, log: Applied) -> WallTime {
         let continued = later(self.last, now.since(self.last_at));
         let run = if self.term == Some(term) {
-            // The two clocks are read one after the other, and that jitter must not add up.
+            // The wall clock and the monotonic clock are read one after the other, and the jitter between them must not
+            // add up over many entries.
             if wall <= later(continued, JITTER_MAX) { wall.max(continued) } else { continued }
         } else {
             wall.max(later(log.time, now.since(log.at)).min(log.deadline))

@@ -13,7 +13,8 @@ use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, retry_on_intr};
 use shared_files::{Access, IfExists};
 
-/// The last close of a removed file frees its pages and blocks. For a larger file, the log's thread must not wait for it.
+/// The largest removed file that is closed on the calling thread. The last close frees a file's pages and blocks, which
+/// the log's thread must not wait for with a larger one.
 const FREED_IN_PLACE_BYTES_MAX: u64 = 8 << 20;
 
 /// A directory without subdirectories.
@@ -29,7 +30,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes creations, renames and removals durable.
     fn sync(&self) -> io::Result<()>;
-    /// Its path, for messages.
+    /// The directory's path, for messages.
     fn place(&self) -> String;
 }
 
@@ -106,7 +107,7 @@ impl Disk for RealDisk {
         let file = shared_files::create(&path, Access::Owner, IfExists::Fail)?;
         let file = RealFile { file };
         if let Err(error) = file.extend(size) {
-            // The first error is reported.
+            // An error of this cleanup is ignored, so that the first error is reported.
             let _ = fs::remove_file(&path);
             return Err(error);
         }
@@ -124,7 +125,7 @@ impl Disk for RealDisk {
         if let Ok(file) = file
             && file.metadata().is_ok_and(|metadata| metadata.len() > FREED_IN_PLACE_BYTES_MAX)
         {
-            // Without a thread, the file is closed here.
+            // If no thread can be started, the file is closed on this one.
             let _ = std::thread::Builder::new().name("free-file".to_owned()).spawn(move || drop(file));
         }
         Ok(())
@@ -176,7 +177,7 @@ impl File for RealFile {
             // The file system cannot allocate ahead. A sparse file is as correct, only slower to sync.
             Err(errno) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&errno) => self.file.set_len(size),
             Err(errno) => {
-                // Frees what was allocated of it: space is short.
+                // The part that was allocated is freed again, since space is short.
                 let _ = self.file.set_len(old);
                 Err(errno.into())
             }

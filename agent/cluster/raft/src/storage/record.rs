@@ -24,7 +24,7 @@ pub(crate) struct DecodeError {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Encoded<'a> {
     Tagged(&'a [u8]),
-    /// Written by an earlier version.
+    /// A record in the positional encoding of an earlier version.
     Positional(&'a [u8]),
 }
 

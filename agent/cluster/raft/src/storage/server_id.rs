@@ -9,7 +9,7 @@ use agent_runtime::atomic_file;
 use uuid::Uuid;
 
 pub const NAME: &str = "server-id";
-/// More than an ID takes, to bound what is read.
+/// The most bytes that are read of the file: more than an ID takes.
 const BYTES_MAX: u64 = 256;
 
 /// The server whose Raft data is, or was, in the data directory `data`; none when it never had any. A file that holds

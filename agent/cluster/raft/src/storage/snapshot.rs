@@ -28,7 +28,8 @@ const UNSUMMED_BYTES: u64 = 16;
 const META_BYTES_MAX: u32 = 1 << 20;
 const KEPT_COUNT: usize = 2;
 const BUFFER_BYTES: usize = 64 << 10;
-/// A file is synced after this many bytes: the log's sync would wait for the disk to take all of it at once.
+/// A snapshot file is synced after each this many bytes. Otherwise a sync of the log would have to wait until the disk
+/// has taken the whole snapshot.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// The name of a snapshot that is being written.
 const TEMPORARY_NAME: &str = "new.tmp";
@@ -108,12 +109,12 @@ pub(crate) enum SnapshotFileError {
     Newer(u32),
 }
 
-/// Nothing was changed.
+/// Why the snapshots could not be opened. Nothing on disk was changed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenSnapshotsError {
     #[error("read the Raft snapshots")]
     Io(#[from] io::Error),
-    /// The text tells an operator what to do.
+    /// No usable snapshot continues into the log. The text tells an operator what to do.
     #[error("{0}")]
     Refused(String),
 }
@@ -121,7 +122,8 @@ pub(crate) enum OpenSnapshotsError {
 /// The snapshots of one server.
 pub(crate) struct Snapshots {
     disk: Arc<dyn Disk>,
-    /// Held while a snapshot is written, which takes seconds. Readers of `newest` are tasks, and must not wait for it.
+    /// A lock that is held while a snapshot is written, which takes seconds. It is separate from `newest`, whose
+    /// readers are async tasks and must not wait that long.
     writing: Mutex<()>,
     newest: Mutex<Option<SnapshotFile>>,
     /// Index of the last entry in the older of the two kept snapshots, as Consul counts; 0 while there are not two.
@@ -168,7 +170,7 @@ impl Snapshots {
                 disk.place()
             )));
         }
-        // The older one was not checked; it is most likely valid.
+        // The older snapshot is counted without verifying it; it is most likely valid.
         let older = if newest.is_some() { names.last().map_or(0, |name| index_of(name)) } else { 0 };
         Ok(Self { disk, writing: Mutex::default(), newest: Mutex::new(newest), older: AtomicU64::new(older), damaged })
     }
@@ -177,7 +179,7 @@ impl Snapshots {
         self.newest.lock().clone()
     }
 
-    /// Their path, for messages.
+    /// The path of the snapshots' directory, for messages.
     pub(crate) fn place(&self) -> String {
         self.disk.place()
     }
@@ -197,13 +199,14 @@ impl Snapshots {
         let _writing = self.writing.lock();
         match self.disk.remove(TEMPORARY_NAME) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            // Removed if a previous write was interrupted.
+            // Any temporary file of an interrupted write is gone now.
             _ => {}
         }
         let file = match self.write_temporary(meta, fill) {
             Ok(file) => file,
             Err(error) => {
-                // The log may need the space. If this fails, the next write removes the file first.
+                // The temporary file is removed, since the log may need the space. If that fails, the next write
+                // removes it first.
                 let _ = self.disk.remove(TEMPORARY_NAME);
                 return Err(error);
             }
@@ -214,7 +217,7 @@ impl Snapshots {
         if self.newest().is_none_or(|old| old.meta.last <= meta.last) {
             *self.newest.lock() = Some(body.clone());
         }
-        // The new snapshot is valid anyway, and the next write removes the files that are left.
+        // An error is ignored: the new snapshot is valid anyway, and the next write removes the files that are left.
         let _ = self.remove_old(&name(meta.last.as_ref()));
         Ok(body)
     }
@@ -255,7 +258,7 @@ impl Snapshots {
     }
 }
 
-/// Names sort by the last entry.
+/// The file name of a snapshot. Such names sort by the snapshot's last entry.
 fn name(last: Option<&LogId>) -> String {
     format!("{:016x}-{:016x}.snap", consul_index_of(last), last.map_or(0, |id| id.leader_id.term))
 }

@@ -26,7 +26,7 @@ use crate::lag::LagMeter;
 use crate::replica_check::checkpoints::ViewRequest;
 use crate::types::{Config, LogId, SnapshotMeta, Stamp, StoredMembership, consul_index, consul_index_of};
 
-/// Between attempts to write to a full disk.
+/// The pause between two attempts to write to a full disk.
 const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state after the last applied batch, and the time of its last entry.
@@ -38,7 +38,7 @@ pub(crate) struct PublishedStore {
     applied_micros: AtomicU64,
     /// `store` is the seed of a cluster, and no result of the log.
     is_seed: AtomicBool,
-    /// The seed stays until this entry is applied, as Consul counts.
+    /// The index, as Consul counts, of the entry up to which the seed is served.
     seed_until: AtomicU64,
     pub(crate) lag: LagMeter,
 }
@@ -52,9 +52,10 @@ impl PublishedStore {
         self.is_seed.load(Ordering::Acquire)
     }
 
-    /// Hides the states before the first commit that a leader reports: the log of a formed cluster may begin empty.
+    /// Keeps serving the seed until the first commit that a leader reports is applied. The states before that are
+    /// hidden, since the log of a formed cluster may begin with an empty state.
     pub(crate) fn keep_seed_until(&self, committed: Option<&LogId>) {
-        // Fails from the second report on, which a server that catches up might never reach.
+        // Only the first report counts. A server that is catching up might never reach the later ones.
         let _ = self.seed_until.compare_exchange(0, consul_index_of(committed), Ordering::Relaxed, Ordering::Relaxed);
     }
 
@@ -64,7 +65,8 @@ impl PublishedStore {
 
     /// The times from which a leader continues.
     pub(crate) fn times(&self) -> Applied {
-        // In the reverse order of `publish`: a later moment than that of the time is safe, an earlier one is not.
+        // The values are read in the reverse order of `publish`. Pairing the entry's time with a later instant is safe;
+        // pairing it with an earlier one is not.
         let time = WallTime::from_micros(self.at_micros.load(Ordering::Acquire));
         let at = Moment::from_micros(self.applied_micros.load(Ordering::Relaxed));
         Applied { time, at, deadline: self.store.load().last_deadline() }
@@ -121,7 +123,7 @@ impl StateMachine {
         }
     }
 
-    /// Takes effect with the next snapshot.
+    /// Changes the cluster ID in the state. The change becomes durable with the next snapshot.
     pub(crate) fn replace_cluster_id(&mut self, derive: impl FnOnce(uuid::Uuid) -> uuid::Uuid) {
         self.store.replace_cluster_id(derive);
     }
@@ -156,7 +158,8 @@ impl StateMachine {
         }
     }
 
-    /// Replaces an earlier request. The published states would not do: batches end at other indexes on each server.
+    /// Asks for the state at an exact index, and replaces an earlier request. The published states would not do, since
+    /// batches end at different indexes on each server.
     pub(crate) fn request_view(&mut self, request: ViewRequest) {
         self.view_request = Some(request);
         self.answer_view_request();
@@ -184,7 +187,8 @@ impl RaftStateMachine<Config> for StateMachine {
         Ok((self.last_applied, self.membership.clone()))
     }
 
-    /// Answers the writers once the whole batch is published, so that they can read it.
+    /// Applies a batch of entries. The writers are answered only once the whole batch is published, so that they can
+    /// read their writes.
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Config>>> + Unpin + OptionalSend,
@@ -236,7 +240,7 @@ impl RaftStateMachine<Config> for StateMachine {
         Ok(())
     }
 
-    /// `compaction` triggers this.
+    /// Begins a snapshot of the current state. openraft calls this when `compaction` triggers one.
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
         Some(self.builder())
     }

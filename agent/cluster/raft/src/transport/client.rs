@@ -39,20 +39,22 @@ use crate::types::{Config, Entry, LogId, Payload, Peer, ServerId, Vote};
 
 /// Bytes of entries in one message; a single larger entry is sent alone.
 const APPEND_BYTES_MAX: u32 = 1 << 20;
-/// The other server has to sync the entries, on a disk whose slowness may not be known yet.
+/// The time limit for a message with entries. It is generous because the other server has to sync them, on a disk whose
+/// slowness may not be known yet.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// Added for each MiB of entries: a single value may have 63, and a slow network has to carry it.
+/// The time that is added to the limit for each MiB of entries: a single value may have 63 MiB, and a slow network has
+/// to carry it.
 const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
 // The longest value fits into a message with its key and everything else.
 const _: () = assert!(VALUE_BYTES_MAX + (1 << 20) <= FRAME_BYTES_MAX);
 /// Bytes of a snapshot in one message.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The last chunk is answered once the snapshot is installed.
+/// The time limit for the last chunk of a snapshot, which is answered only once the snapshot is installed.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// For votes and transfers, which wait for a disk. A late answer counts as long as its election lasts.
+/// The time limit for votes and transfers, which wait for a disk. A late answer counts as long as its election lasts.
 const VOTE_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_add(SYNC_MAX.saturating_mul(2));
-/// Between attempts to reach a server.
+/// The pause between two attempts to reach a server.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Makes openraft's clients, one for each peer and purpose.
@@ -92,7 +94,8 @@ pub(crate) struct PeerClient {
     target: ServerId,
     /// The address in the configuration when this client was made.
     configured_address: String,
-    /// Heartbeats have no entries; neither do some messages of a stream of entries.
+    /// openraft uses this client for heartbeats. A message does not show that, since some messages of a stream of
+    /// entries have no entries either.
     is_for_heartbeats: bool,
     /// False once the peer has turned out to run an earlier version.
     can_pipeline: AtomicBool,
@@ -129,7 +132,7 @@ impl PeerClient {
         self.can_pipeline.load(Ordering::Relaxed)
     }
 
-    /// `follows_batch`: the preceding entries are still in flight.
+    /// Sends one message of entries. `follows_batch` is set if the preceding entries are still in flight.
     pub(super) async fn append(&self, mut rpc: AppendEntriesRequest<Config>, follows_batch: bool) -> Acknowledgement {
         let total = rpc.entries.len();
         if total == 0 && !self.is_for_heartbeats {
@@ -151,7 +154,7 @@ impl PeerClient {
         let sent = self.send(priority, message(self.stamped(rpc)), timeout).await;
         match sent {
             Err(Failure::Unsupported(_)) => self.can_pipeline.store(false, Ordering::Relaxed),
-            // It may come back upgraded.
+            // An unreachable peer may come back upgraded, so pipelining is tried again.
             Err(Failure::Unreachable(_)) => self.can_pipeline.store(true, Ordering::Relaxed),
             _ => {}
         }
@@ -164,7 +167,8 @@ impl PeerClient {
         self.context.observed.lost_voters.remove(self.target);
         match response {
             AppendResponseRecord::Success => Ok(Ok(last_sent)),
-            // openraft takes nothing but the contact from the answer to a heartbeat.
+            // A partial answer to a heartbeat passes as a success, since openraft takes nothing but the contact from
+            // it.
             AppendResponseRecord::Partial(_) if self.is_for_heartbeats => Ok(Ok(prev)),
             AppendResponseRecord::Partial(_) => {
                 Err(error(Failure::Invalid("it is still installing a snapshot".to_owned())))
@@ -198,7 +202,7 @@ impl PeerClient {
         }
     }
 
-    /// The peer has no log: a learner has to be admitted, a voter is lost.
+    /// Handles a peer that reports that it has no log: a learner has to be admitted, and a voter is recorded as lost.
     fn handle_missing_log(&self, vote: &Vote) -> Failure {
         let Observations { peers, lost_voters, diverged, .. } = &self.context.observed;
         let id = self.target;
@@ -245,7 +249,7 @@ impl PeerClient {
         }
     }
 
-    /// Why this server must not become a candidate: its vote for itself would count.
+    /// Fails with the reason if this server must not become a candidate, because its vote for itself would count.
     fn check_candidacy(&self, request: &VoteRequest<Config>) -> Result<(), &'static str> {
         if self.context.observed.elections.is_copy() {
             return Err("this server's data directory is a copy of another server's");
@@ -279,7 +283,8 @@ impl PeerClient {
         }
     }
 
-    /// Falls back to the older messages if the voter runs an earlier version, which sends an objection only as text.
+    /// Sends a vote or pre-vote request. Falls back to the older messages if the voter runs an earlier version, which
+    /// sends an objection only as text.
     async fn send_vote_request(
         &self,
         request: &VoteRequest<Config>,
@@ -319,7 +324,7 @@ impl PeerClient {
         if !connection.is_legacy() {
             return Ok(body);
         }
-        // Reported as unreachable, so that openraft pauses before the next attempt.
+        // A failure is reported as an unreachable peer, so that openraft pauses before the next attempt.
         blocking(move || body.downgrade()).await.map_err(|error| {
             tracing::error!(
                 target: "agent.server.raft", peer = %self.target, %error,

@@ -15,7 +15,8 @@ use crate::types::ServerId;
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks at the configured address for as long as the configuration has it. The only voter has no votes to falsify.
+/// Starts a task that asks at this server's former address, for as long as the configuration has it. A sole voter does
+/// not ask, since its copy could falsify no votes.
 pub(crate) fn start(id: ServerId, pool: Pool, observed: Observations, tasks: &Tasks) {
     let own_address = observed.elections.own_address();
     let end = tasks.token();
@@ -26,7 +27,8 @@ pub(crate) fn start(id: ServerId, pool: Pool, observed: Observations, tasks: &Ta
         };
         while let Some(address) = former_address() {
             let response = request::send(&pool, Priority::Urgent, (id, address), Message::Address, TIMEOUT).await;
-            // On a host with both addresses, this server itself answers.
+            // An answer with this server's own address proves nothing: on a host with both addresses, this server
+            // itself answers.
             if matches!(response, Ok(Response::Address(address)) if address != own_address) {
                 return observed.elections.mark_as_copy();
             }

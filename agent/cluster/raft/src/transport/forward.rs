@@ -15,12 +15,13 @@ use crate::membership::changes::{ChangeError, Reconfiguration};
 use crate::membership::operator::Operation;
 use crate::types::ServerId;
 
-/// A change takes two entries, and a transfer another leader.
+/// The time limit of a forwarded operation. A membership change takes two entries, and a transfer the election of
+/// another leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Between attempts while there is no leader or another change is under way.
+/// The pause between two attempts while there is no leader or another change is under way.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits up to `hold` while there is no leader or another change is under way.
+/// Has the leader execute an operation. Waits up to `hold` while there is no leader or another change is under way.
 pub(crate) async fn operate(
     raft: &Reconfiguration,
     operation: Operation,

@@ -8,9 +8,9 @@ use super::message::SnapshotChunk;
 use crate::storage::file::{Disk, File};
 use crate::storage::snapshot::{SnapshotFile, SnapshotFileError, SnapshotFileId, append, open_snapshot};
 
-/// No name of a finished snapshot.
+/// The temporary file of a transfer. No finished snapshot can have this name.
 pub(crate) const NAME: &str = "incoming.tmp";
-/// Bounds what a sender can claim; no state is larger.
+/// The largest snapshot that a sender may announce; no real state is larger.
 const SIZE_MAX: u64 = 1 << 40;
 
 pub(crate) struct IncomingSnapshot {
@@ -38,7 +38,7 @@ impl IncomingSnapshot {
         Self { disk, current: None }
     }
 
-    /// Ignores a chunk that does not continue what was received. Blocks on the disk.
+    /// Appends a chunk to the file, or ignores it if it does not continue what was received. Blocks on the disk.
     pub(crate) fn add(&mut self, chunk: &SnapshotChunk) -> io::Result<TransferProgress> {
         if self.current.as_ref().is_none_or(|current| current.id != chunk.file) {
             self.begin(chunk.file)?;

@@ -178,7 +178,8 @@ impl AppendRequestRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AppendResponseRecord {
     Success,
-    /// Answers a request without entries while a snapshot is installed. It proves contact, and no match.
+    /// The answer to a request without entries while a snapshot is being installed. It proves contact, but not that the
+    /// logs match.
     Partial(Option<LogIdRecord>),
     Conflict,
     HigherVote(VoteRecord),
@@ -275,7 +276,7 @@ pub(crate) struct SnapshotChunk {
 pub(crate) enum SnapshotChunkResponse {
     /// Bytes received so far; the next chunk starts there.
     Received(u64),
-    /// The snapshot is complete and installed; with this server's vote.
+    /// The snapshot is complete and installed. The response carries the receiver's vote.
     Installed(VoteRecord),
     /// This server knows a later leader.
     HigherVote(VoteRecord),

@@ -1,6 +1,7 @@
 //! Replicates to one follower without waiting for the answer to each batch.
 //!
-//! A request without entries is a commit notice. It is held for a moment, since the next batch has its news too.
+//! A request without entries is a commit notice. It is held back for a moment, since the next batch carries the commit
+//! index too.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,9 +17,11 @@ use super::client::{PeerClient, RpcError, split_batch};
 use crate::storage::log::LogStore;
 use crate::types::{Config, LogId};
 
-/// With this many entries in flight, further ones wait and form a larger batch: each costs the follower a sync.
+/// With this many entries in flight, further ones wait and form a larger batch, since each batch costs the follower a
+/// sync.
 const ENTRIES_IN_FLIGHT_MAX: usize = 8;
-/// On a slow link, the wait behind more bytes would use up the timeout of the next batch.
+/// With this many bytes in flight, further batches wait. On a slow link, queueing behind more would use up their
+/// timeout.
 const BYTES_IN_FLIGHT_MAX: u32 = 64 << 10;
 /// How long a commit notice waits for a batch to replace it. Timers round it up to the next millisecond.
 const NOTICE_LINGER: Duration = Duration::from_micros(500);
@@ -31,8 +34,9 @@ struct InFlight {
     last: Option<LogId>,
     entries: usize,
     bytes: u32,
-    /// A later notice ends at the same entry. openraft would take a success for the answer to that too, and so for proof
-    /// of a later contact, on which consistent reads rely.
+    /// The success of this request is not reported, because a later commit notice ends at the same entry. openraft
+    /// would take it for the answer to that notice too, and so for proof of a later contact, on which consistent reads
+    /// rely.
     is_success_withheld: bool,
 }
 
@@ -41,14 +45,15 @@ struct Pipeline<'c> {
     log: &'c LogStore,
     requests: BoxStream<'static, Request>,
     takes_requests: bool,
-    /// With the time at which it is due.
+    /// The commit notice that is held back, with the time at which it is due.
     notice: Option<(Request, Moment)>,
     in_flight: VecDeque<InFlight>,
-    /// In the order of `in_flight`.
+    /// The awaited answers, in the order of `in_flight`.
     answers: FuturesOrdered<BoxFuture<'c, Acknowledgement>>,
 }
 
-/// Ends after the first answer that is no full success; openraft then starts another.
+/// Sends the requests and yields their answers. The stream ends after the first answer that is no full success;
+/// openraft then starts another.
 pub(super) fn run<'c>(
     client: &'c PeerClient,
     log: &'c LogStore,
@@ -72,7 +77,8 @@ impl Pipeline<'_> {
             let notice_in = self.send_due_notice();
             let has_room = self.takes_requests && !self.is_full();
             let next_request = async {
-                // Without further entries it would be a notice, which withholds a success.
+                // The next request is taken only once there are further entries. Otherwise it would be a commit notice,
+                // which withholds the success of the batch in flight.
                 if let Some(latest) = self.in_flight.back() {
                     self.log.until_after(latest.last).await;
                 }
@@ -115,9 +121,11 @@ impl Pipeline<'_> {
         self.notice = Some((notice, due));
     }
 
-    /// Returns the time left for a notice that waits for nothing else.
+    /// Sends the held commit notice if it is due. Otherwise returns the time left, if the notice waits for nothing
+    /// else.
     fn send_due_notice(&mut self) -> Option<Duration> {
-        // A follower that lacks the entry before a notice concludes that it has lost it.
+        // A commit notice waits for the batches in flight: a follower that lacks the entry before a notice concludes
+        // that it has lost it.
         if !self.in_flight.is_empty() {
             return None;
         }
@@ -134,7 +142,7 @@ impl Pipeline<'_> {
     fn send(&mut self, request: Request) {
         self.notice = None;
         let (entries, bytes) = split_batch(&request.entries);
-        // The next request would leave a gap.
+        // Only a part of the entries fits into this message, so openraft's next request would leave a hole.
         if entries < request.entries.len() {
             self.takes_requests = false;
         }

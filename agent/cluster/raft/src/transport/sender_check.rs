@@ -20,7 +20,7 @@ use crate::membership::changes::Reconfiguration;
 use crate::membership::peer_directory::Suffrage;
 use crate::types::{ServerId, Vote};
 
-/// The voters are not asked again for this long.
+/// How long the result of a poll of the voters is reused.
 const POLL_LIFETIME: Duration = Duration::from_secs(2);
 
 /// The latest poll of the voters. It runs in a task of its own, since a heartbeat cannot wait for it.
@@ -58,7 +58,8 @@ impl Server {
         }
     }
 
-    /// A server that joined after this one had learned the ID knows it too.
+    /// Refuses an unknown candidate that has no cluster ID, once this server has one. A server that joined after this
+    /// one had learned the ID would know it too.
     fn check_candidate_without_id(&self, vote: Vote) -> Result<(), Refusal> {
         let raft = &self.reconfiguration;
         if raft.pool.cluster_id().is_some() && raft.peers.is_unknown(vote.leader_id.voted_for) {

@@ -1,5 +1,5 @@
-//! Answers the messages of other Raft servers: checks them, passes them to openraft, and converts its answers. The root
-//! gives [`Server::handler`] to `rpc`.
+//! Answers the messages of other Raft servers: checks them, passes them to openraft, and converts its answers. The
+//! agent gives [`Server::handler`] to `rpc`.
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -40,7 +40,8 @@ use crate::types::{Config, LogId, ServerId, Stamp, Vote, consul_index, consul_in
 
 /// How long a leader's entries wait for space on a full disk. A refused leader sends them again at once.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same while writes wait here for the news that they are committed, which comes with a later message.
+/// The shorter wait for disk space while this server has uncommitted entries: their commit comes with a later message,
+/// which a long wait would hold up.
 const SPACE_TIMEOUT_IN_FLIGHT: Duration = Duration::from_millis(250);
 
 pub(crate) struct Server {
@@ -57,7 +58,7 @@ pub(crate) struct Server {
     pub(crate) voter_poll: Arc<parking_lot::Mutex<VoterPoll>>,
     /// A received snapshot is being installed.
     pub(crate) is_installing: AtomicBool,
-    /// The log says once that this server lost entries.
+    /// The loss of entries was logged, which is done only once.
     pub(crate) is_loss_logged: AtomicBool,
     /// Stops this server when its entries contradict its leader's.
     pub(crate) tasks: Tasks,
@@ -116,13 +117,15 @@ impl Server {
         let response = match request.message {
             Message::Append(record) => self.append(record, call.payload.len()).await?,
             Message::PipelinedAppend(record) => {
-                // Each call has a task of its own, so it can overtake the one before. The wait ends with its deadline.
+                // The message waits for its previous entry, since each call has a task of its own and can overtake the
+                // one before. The call's deadline ends the wait.
                 if let Some(prev) = record.prev {
                     self.log.until_contains(prev.into()).await;
                 }
                 self.append(record, call.payload.len()).await?
             }
-            // The log has a vote before the candidate learns of it; openraft's metrics may not.
+            // The term is read from the log, which has a vote before the candidate learns of it. openraft's metrics may
+            // not.
             Message::Term => self.log.vote().map_or(Response::NoLog, |vote| Response::Term(vote.leader_id.term)),
             Message::SyncTime => Response::SyncTime { ms: millis(self.log.sync_time()) },
             // Earlier versions send these two messages, and recognise an objection by its text.
@@ -143,7 +146,7 @@ impl Server {
                 Response::Admitted
             }
             Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none() && !self.log.is_slow()),
-            // A server without a log is nobody's original: the directory was moved away from it.
+            // A server without a log cannot be the original of a copy: its directory was moved away from it.
             Message::Address if self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none() => {
                 Response::NoLog
             }
@@ -152,13 +155,14 @@ impl Server {
         Ok::<Bytes, Refusal>(payload::encode(&response))
     }
 
-    /// Precedes each message that Raft may store. A failure stops this server.
+    /// Completes the takeover of the data directory, which must precede each message that Raft may store. A failure
+    /// stops this server.
     async fn take_over(&self) -> Result<(), Refusal> {
         let Some(takeover) = &self.takeover else { return Ok(()) };
         takeover.complete().await.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(failed)
     }
 
-    /// `bytes` is the length of the message.
+    /// Handles a leader's entries or heartbeat. `bytes` is the length of the message.
     async fn append(&self, mut record: AppendRequestRecord, bytes: usize) -> Result<Response, Refusal> {
         let stamps = std::mem::take(&mut record.stamps);
         let has_quorum = !record.has_stepped_down;
@@ -184,11 +188,13 @@ impl Server {
         {
             return Ok(Response::Append(response));
         }
-        // Recorded before openraft's metrics show the leader. An earlier leader is answered with a later term.
+        // The contact is recorded here, before openraft's metrics show the leader. A leader of an earlier term does not
+        // count; it is answered with the later term.
         if has_quorum && term >= self.reconfiguration.core.metrics().borrow_watched().current_term {
             self.observed.contact.record(term, request.vote.leader_id.voted_for, clock::now());
         }
-        // A heartbeat continues what this server acknowledged. Entries may also be sent to find where the logs diverge.
+        // Only the previous entry of a heartbeat is one that this server has acknowledged. A message with entries may
+        // be a mere probe for where the logs diverge.
         let acknowledged = if request.entries.is_empty() { request.prev_log_id } else { None };
         let committed = request.leader_commit;
         let response = self.pass_to_openraft(request).await?;
@@ -203,8 +209,9 @@ impl Server {
         Ok(Response::Append(response))
     }
 
-    /// Takes what the message says of earlier entries, and waits until there is space for its own. A leader that lost its
-    /// leadership because its disk is full learns in this way that its last writes are committed.
+    /// Applies what the message says about earlier entries, and then waits until there is disk space for the message's
+    /// own entries. A leader that lost its leadership because its disk is full learns in this way that its last writes
+    /// are committed.
     async fn wait_for_space(
         &self,
         request: &AppendEntriesRequest<Config>,
@@ -229,15 +236,16 @@ impl Server {
         space.map(|()| None).map_err(|full| Refusal::new(RefusalCode::Failed, &*full.reason))
     }
 
-    /// openraft answers entries and heartbeats only once an earlier snapshot is installed, however long that takes. A
-    /// heartbeat that it has received is answered here meanwhile: nothing more than before is known to match.
+    /// Passes entries or a heartbeat to openraft. That answers only once an earlier snapshot is installed, however long
+    /// it takes, so a heartbeat is answered here meanwhile, as contact without any new match.
     async fn pass_to_openraft(&self, request: AppendEntriesRequest<Config>) -> Result<AppendResponseRecord, Refusal> {
         let core = &self.reconfiguration.core;
         let vote = request.vote;
         let is_heartbeat = request.entries.is_empty();
         let mut response = pin!(core.append_entries(request));
         if is_heartbeat && self.is_installing.load(Ordering::Relaxed) {
-            // This is behind the heartbeat in openraft's queue: by then the leader's lease is renewed.
+            // This call queues behind the heartbeat in openraft, so the leader's lease is renewed by the time it
+            // returns.
             let current_vote = core.with_raft_state(|state| *state.vote_ref());
             tokio::select! {
                 biased;
@@ -296,7 +304,7 @@ impl Server {
         Err(text.into())
     }
 
-    /// The leader counts on an entry that this server acknowledged and no longer has.
+    /// Records and logs that the leader counts on an entry which this server acknowledged and no longer has.
     fn record_loss(&self, acknowledged: LogId) {
         self.observed.required_entry.raise_to(acknowledged);
         if !self.is_loss_logged.swap(true, Ordering::Relaxed) {
@@ -330,7 +338,8 @@ impl Server {
         needs_admission
     }
 
-    /// Stops this server if its log contradicts the leader's. openraft would miss that, or take it for a bug of its own.
+    /// Stops this server if its log contradicts the leader's. openraft would overlook that, or take it for a bug of its
+    /// own.
     fn check_history(
         &self,
         claims: Claims<impl Iterator<Item = LogId>, impl Iterator<Item = Stamp>>,
@@ -400,7 +409,8 @@ impl Server {
                 let installed = self.reconfiguration.core.install_full_snapshot(vote, snapshot).await;
                 drop(installing);
                 let installed = installed.map_err(|fatal| failed(AnyError::new(&fatal)))?;
-                // openraft skips a snapshot of entries that it knows as committed, though they may not be on disk yet.
+                // The log is flushed, since openraft skips a snapshot of entries that it knows as committed, although
+                // they may not be on disk yet.
                 self.log.flush().await.map_err(failed)?;
                 if let Err(error) = blocking(move || incoming.discard()).await {
                     tracing::warn!(target: "agent.server.raft", %error, "cannot remove the file of a received snapshot");

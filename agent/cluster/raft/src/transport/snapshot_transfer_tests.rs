@@ -304,7 +304,8 @@ fn gate(is_away: Arc<AtomicBool>, answered: watch::Sender<u64>) -> impl FnOnce(H
     }
 }
 
-/// openraft would take "still installing" for a request to repeat the last entries that it sent before the snapshot.
+/// Guards against openraft taking the answer "still installing" for a request to repeat the last entries that it sent
+/// before the snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_server_whose_next_entries_were_purged_catches_up_during_writes() {
     let near = tempfile::tempdir().expect("a directory");

@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use super::injected_bug::InjectedBug;
 use super::schedule::Schedule;
 
-/// Runs in each build. They take about 12 s of CPU time.
+/// The number of runs in each build. They take about 12 s of CPU time.
 const RUNS: u64 = 2_000;
 /// An injected bug has to be found within this many seeds.
 const SEEDS: u64 = 400;

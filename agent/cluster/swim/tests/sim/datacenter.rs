@@ -86,7 +86,7 @@ impl Datacenter {
         hosts.map(server).collect()
     }
 
-    /// The servers join each other.
+    /// Starts these servers, and has them join each other.
     pub(crate) fn start_servers(&mut self, servers: &[Server]) {
         for server in servers {
             self.world.start_agent(server.host, server_agent(server));
@@ -97,7 +97,7 @@ impl Datacenter {
         self.run(STEP * 2);
     }
 
-    /// `recorded` is the cluster in its data directory.
+    /// Starts a client. `recorded` is the cluster in its data directory.
     pub(crate) fn start_client(&mut self, host: NodeId, recorded: Option<&str>, retry_join: &[Server]) {
         let name = format!("c{host}");
         let tags = tags("role=node dc=fra impl=quorate");
@@ -107,7 +107,7 @@ impl Datacenter {
         retry_join.iter().for_each(|server| self.world.join(host, server.host));
     }
 
-    /// Returns its host.
+    /// Starts a Consul client on a new host, and returns that host.
     pub(crate) fn start_consul_client(&mut self, server: &Server) -> NodeId {
         let host = self.used_hosts;
         self.used_hosts += 1;

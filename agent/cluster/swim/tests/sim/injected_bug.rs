@@ -38,7 +38,7 @@ pub(crate) struct MemberView {
     pub(crate) incarnation: u32,
     pub(crate) status: MemberStatus,
     pub(crate) address: SocketAddr,
-    /// When it last became alive, suspect or dead.
+    /// When the member last became alive, suspect or dead.
     pub(crate) state_changed: Moment,
 }
 
@@ -100,7 +100,7 @@ impl Instance {
         self.alter_output(bug, out);
     }
 
-    /// False: drop the message.
+    /// Applies the bug to an incoming message. Returns false if the message is to be dropped.
     fn accepts(&mut self, bug: InjectedBug, message: &Message<'_>, out: &mut Output) -> bool {
         match (bug, message) {
             (InjectedBug::IgnoresRefutations, Message::Alive(alive)) => {

@@ -49,7 +49,7 @@ pub(crate) struct InvariantChecker {
     pub(crate) suspected: BTreeSet<String>,
     /// The first violation.
     pub(crate) violation: Option<String>,
-    /// Decode and count what is sent. Pools of thousands do without.
+    /// Whether the checker decodes and counts sent packets. Simulations of thousands of members switch that off.
     pub(crate) reads_packets: bool,
     /// Limit on transmissions of one broadcast by one node.
     transmissions_max: u32,
@@ -76,7 +76,7 @@ impl InputSummary {
         match input {
             Input::Wake => summary.is_wake = true,
             Input::Packet { bytes, .. } => {
-                // The node stops at the same error.
+                // A decoding error is ignored, since the node stops reading at the same place.
                 let _ = unpack(bytes, &mut |bare| summary.mention(bare));
             }
             Input::DialFailed { dial, .. } => summary.closed_dial = Some(*dial),

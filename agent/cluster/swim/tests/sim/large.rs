@@ -35,7 +35,7 @@ fn seen_by_all(world: &mut World, of: NodeId, status: MemberStatus, limit: Durat
     world.now.since(began)
 }
 
-/// The time includes that of the simulation and its checks.
+/// Prints the cost of an idle pool. The time includes that of the simulation and its checks.
 #[expect(clippy::disallowed_methods, clippy::print_stdout, reason = "the figure is real time, and is printed")]
 fn print_cost_at_rest(world: &mut World) {
     const SECONDS: u32 = 5;

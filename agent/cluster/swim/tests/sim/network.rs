@@ -10,7 +10,7 @@ use rand::rngs::SmallRng;
 /// Index of a node in the world.
 pub(crate) type NodeId = usize;
 
-/// Packets are reordered when a later one has a shorter delay.
+/// The delay, loss and duplication of the network. Packets are reordered when a later one has a shorter delay.
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkConditions {
     /// Fraction of packets that are lost.

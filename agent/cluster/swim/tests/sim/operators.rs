@@ -13,9 +13,11 @@ use super::network::NodeId;
 
 const RUNS: u64 = 50;
 const STEPS_MAX: usize = 6;
-/// For a move after the last old server has stopped: a probe that fails, gossip, and two liveness checks.
+/// The time limit for a client's move after the last old server has stopped: a probe that fails, gossip, and two
+/// liveness checks.
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
-/// A stranger tries once a second, and a client that has just started takes its time to answer.
+/// The time limit for noticing a stranger. A stranger tries once a second, and a client that has just started takes its
+/// time to answer.
 const NOTICED_WITHIN: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug)]
@@ -37,7 +39,7 @@ enum Step {
 #[derive(Clone, Debug)]
 struct Replacement {
     stop: Stop,
-    /// Between the stop of the old servers and the join.
+    /// The time between the stop of the old servers and the join.
     pause: Duration,
     /// The last old server stops after the join, and after the pause.
     is_joined_early: bool,
@@ -185,7 +187,7 @@ impl Run {
     }
 }
 
-/// Returns the failure with the last events.
+/// Runs the steps. The error describes the failure, with the last events.
 fn run(seed: u64, steps: &[Step]) -> Result<(), String> {
     let size = if seed.is_multiple_of(3) { 1 } else { 3 };
     let has_had_consul = seed.is_multiple_of(5);

@@ -117,7 +117,7 @@ enum Suspension {
 pub(crate) struct Agent {
     pub(crate) name: String,
     pub(crate) tags: BTreeMap<String, String>,
-    /// None for Consul, which admits the servers of any cluster.
+    /// The agent's admission policy. `None` for Consul, which admits the servers of any cluster.
     pub(crate) policy: Option<AdmissionPolicy>,
     pub(crate) cluster_id: Option<String>,
 }
@@ -133,7 +133,7 @@ struct OpenStream {
 struct Node {
     agent: Option<Agent>,
     open_streams: BTreeMap<StreamId, OpenStream>,
-    /// None after the process has ended.
+    /// The running process; `None` after it has ended.
     instance: Option<Instance>,
     /// Counts restarts, so that events for an earlier process do not reach a later one.
     generation: u32,
@@ -172,7 +172,7 @@ pub(crate) fn name(id: NodeId) -> String {
 }
 
 impl World {
-    /// No node runs.
+    /// A world in which no node runs.
     pub(crate) fn empty(members: usize, timing: Timing, seed: u64) -> Self {
         let node = |id| Node { name: name(id), ..Node::default() };
         Self {
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    /// All nodes run, and none has joined another.
+    /// A world in which all nodes run, and none has joined another.
     pub(crate) fn new(members: usize, timing: Timing, seed: u64) -> Self {
         Self::with_bug(members, timing, seed, None)
     }
@@ -243,7 +243,7 @@ impl World {
         }
     }
 
-    /// The first byte counts the address changes.
+    /// A node's current address. Its first byte counts the node's address changes.
     pub(crate) fn address(&self, id: NodeId) -> SocketAddr {
         let [_, high, middle, low] = u32::try_from(id).expect("few members").to_be_bytes();
         SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10 + self.nodes[id].moves, high, middle, low)), PORT)
@@ -314,7 +314,8 @@ impl World {
         self.process_output(id, InputSummary::default(), out);
     }
 
-    /// The invariants do not apply to an agent, which hides and replaces members.
+    /// Starts a node as a server or client. The invariants do not apply to it, since an agent hides and replaces
+    /// members.
     pub(crate) fn start_agent(&mut self, id: NodeId, agent: Agent) {
         self.nodes[id].name.clone_from(&agent.name);
         self.nodes[id].agent = Some(agent);
@@ -326,7 +327,7 @@ impl World {
         self.nodes[id].moves = (self.nodes[id].moves + 1) % 64;
     }
 
-    /// SIGKILL.
+    /// Ends a node's process, as SIGKILL does.
     pub(crate) fn kill(&mut self, id: NodeId) {
         let node = &mut self.nodes[id];
         node.instance = None;
@@ -358,7 +359,7 @@ impl World {
         self.handle(id, Input::Operation(Operation::Join { id: 0, to, is_by_operator: false }));
     }
 
-    /// Returns the key of its outcome in `joins`.
+    /// Starts an operator's join, and returns the key of its outcome in `joins`.
     pub(crate) fn join_by_operator(&mut self, id: NodeId, to: NodeId) -> OperationId {
         let operation = self.steps + 1;
         let to = self.address(to);
@@ -377,7 +378,7 @@ impl World {
         );
     }
 
-    /// Stops early at a violation.
+    /// Runs the events up to this time. Stops early at a violation.
     pub(crate) fn run_until(&mut self, until: Moment) {
         while self.events.peek().is_some_and(|scheduled| scheduled.at <= until) && self.checker.violation.is_none() {
             let Some(scheduled) = self.events.pop() else { break };

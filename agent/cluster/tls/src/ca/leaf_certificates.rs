@@ -18,7 +18,7 @@ use super::roots::identifier_of;
 use super::{CLOCK_SKEW, Error, Settings, hex};
 use crate::pki::{self, authority_key_identifier, draft, issue, key_pem, pem};
 
-/// Far above a request with hundreds of names.
+/// The size limit of a signing request: far above one with hundreds of names.
 const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 /// A SPIFFE ID: whose certificate it is.
@@ -60,7 +60,7 @@ impl Subject {
         }
     }
 
-    /// Only for people: it has 64 characters at most.
+    /// The certificate's common name. It is only for people to read, and is shortened to fit 64 characters.
     fn common_name(&self) -> String {
         let name: String = self.name.to_lowercase().chars().filter(char::is_ascii_alphanumeric).collect();
         if self.is_agent {
@@ -87,7 +87,7 @@ pub fn request(subject: &Subject, dns_names: &[String], addresses: &[IpAddr]) ->
     Ok((params.serialize_request(&key)?.pem()?, PrivateKey(key_pem(&key))))
 }
 
-/// A request whose signature is not verified yet: its token is asked first.
+/// A signing request whose signature is not verified yet, because the caller's token is checked first.
 #[derive(Debug)]
 pub struct Request {
     pub subject: Subject,
@@ -117,7 +117,8 @@ impl Request {
     }
 }
 
-/// HashiCorp's agents trust this CA for servers too, so no name may match `server.DATACENTER.DOMAIN` of any datacenter.
+/// Refuses a DNS name that would pass for a server's. Consul's agents trust this CA for servers too, so no name may
+/// match `server.DATACENTER.DOMAIN` of any datacenter.
 pub fn check_dns_name(name: &str, domain: &str) -> Result<(), Error> {
     if DnsName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_err() {
         return Err(Error::Name(name.to_owned()));
@@ -126,7 +127,7 @@ pub fn check_dns_name(name: &str, domain: &str) -> Result<(), Error> {
     let labels: Vec<&str> = lower.splitn(3, '.').collect();
     let is_domain = |rest: &str| rest == "consul" || rest.eq_ignore_ascii_case(domain.trim_matches('.'));
     match labels[..] {
-        // Consul's servers show the second kind to their cluster peers.
+        // Names with `peering.` are refused too, since Consul's servers present those to their cluster peers.
         ["server" | "*", _, rest] if is_domain(rest) || rest.starts_with("peering.") => {
             Err(Error::ServerName(name.to_owned()))
         }
@@ -138,7 +139,7 @@ pub fn check_dns_name(name: &str, domain: &str) -> Result<(), Error> {
 pub struct Signer {
     pub settings: Settings,
     pub(super) root: CertifiedKey,
-    /// In PEM.
+    /// The intermediate certificates in PEM.
     intermediates: String,
     trust_domain: String,
 }
@@ -158,7 +159,7 @@ impl Signer {
         })
     }
 
-    /// Nobody else would accept what a root signs outside its validity.
+    /// Fails if the root is not valid now, since nobody would accept what it signs then.
     pub(super) fn check_validity(&self, now: WallTime) -> Result<(), Error> {
         match self.certificate()?.validity() {
             [from, _] if now < from => Err(Error::RootNotYetValid(from)),
@@ -180,7 +181,7 @@ impl Signer {
         Ok(self.sign(&Request::parse(&text, "")?, NAME, now)?.cert_pem)
     }
 
-    /// The certificate has the names of the request, and no other part of it.
+    /// Signs a leaf certificate. It takes the key and the names from the request, and none of its other contents.
     pub fn sign(&self, request: &Request, datacenter: &str, now: WallTime) -> Result<IssuedCert, Error> {
         self.check_validity(now)?;
         let foreign = |what, found: &str, ours: &str| Error::Foreign { what, found: found.into(), ours: ours.into() };
@@ -188,7 +189,8 @@ impl Signer {
         if asked.datacenter != datacenter {
             return Err(foreign("datacenter", &asked.datacenter, datacenter));
         }
-        // An agent does not know the trust domain before its first certificate.
+        // The trust domain of an agent's request is not compared: an agent does not know it before its first
+        // certificate.
         if !asked.is_agent && asked.trust_domain != self.trust_domain {
             return Err(foreign("trust domain", &asked.trust_domain, &self.trust_domain));
         }
@@ -212,7 +214,7 @@ impl Signer {
             cert_pem: pem("CERTIFICATE", &self.issue(params, None, public_key)?) + &self.intermediates,
             ..IssuedCert::default()
         };
-        // Only these can be outside the root's name constraints.
+        // Only DNS names and addresses can violate the root's name constraints, so only such certificates are verified.
         if !request.dns_names.is_empty() || !request.addresses.is_empty() {
             pki::verify(&issued.cert_pem, &self.root, now)?;
         }
@@ -269,10 +271,10 @@ pub fn renewal_time(certificate: &IssuedCert, now: WallTime) -> WallTime {
     WallTime::from_micros(now.micros() + (left / 1_000 * per_mille).max(1_000_000))
 }
 
-/// The end of a certificate that is renewed automatically.
+/// The expiry of a certificate that is renewed automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetime {
-    /// After 75 % of it: well past the latest [`renewal_time`].
+    /// When the renewal counts as overdue: after 75 % of the lifetime, well past the latest [`renewal_time`].
     pub overdue_at: WallTime,
     pub until: WallTime,
 }

@@ -1,6 +1,7 @@
 //! The built-in CA, which signs the certificates of services and of `auto_encrypt`. Sends and stores nothing.
 //!
-//! `roots` makes and rotates roots, `leaves` has requests and their certificates, `settings` reads the configuration.
+//! `roots` makes and rotates roots, `leaf_certificates` has requests and their certificates, `settings` reads the
+//! configuration.
 
 mod leaf_certificates;
 mod roots;
@@ -21,10 +22,10 @@ pub use self::roots::{check_initial, configure, without_old_roots};
 pub use self::settings::{Settings, initial_configuration, normalize, option_name};
 use crate::pki;
 
-/// Certificates begin this long ago, for agents whose clocks are behind.
+/// Certificates are backdated by this time, for agents whose clocks are behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
-/// Nothing changed. No text has a part of a key.
+/// Why the CA refused an operation. Nothing changed, and no message contains a part of a key.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the CA provider {0:?} is not supported: change to \"consul\" with `connect ca set-config`")]
@@ -92,7 +93,7 @@ pub enum Error {
     Encode(#[from] rcgen::Error),
 }
 
-/// `0a:1b`
+/// Formats bytes as `0a:1b`.
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }

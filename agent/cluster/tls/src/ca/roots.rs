@@ -21,7 +21,7 @@ use super::settings::{Settings, Source, normalize};
 use super::{Error, hex};
 use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, key_pem, pem};
 
-/// Each rotation adds one for twice the lifetime of a certificate.
+/// The most roots of a CA. Each rotation adds one, which stays for twice the lifetime of a leaf certificate.
 const ROOTS_MAX: usize = 64;
 const CROSS_SIGNED_MIN: Duration = Duration::from_secs(7 * 86_400);
 
@@ -33,7 +33,8 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     {
         return Err(Error::State);
     }
-    // The configuration was read, changed and sent back.
+    // A key that reads as the placeholder comes from a configuration that was read, changed and sent back, so the old
+    // key is kept.
     if let Some(key) = old.and_then(|old| old.config.config.get(PRIVATE_KEY))
         && config.config.get(PRIVATE_KEY).is_some_and(|given| given == HIDDEN)
     {
@@ -45,7 +46,7 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
         id if id.is_empty() => Uuid::new_v4().to_string(),
         id => id.clone(),
     };
-    // The store sets the indexes. Those of the request would make an equal configuration look changed.
+    // The stored indexes are kept, since those of the request would make an equal configuration appear changed.
     if let Some(old) = old {
         config.create_index = old.config.create_index;
         config.modify_index = old.config.modify_index;
@@ -53,7 +54,8 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     let config = Configuration { cluster_id, state: None, force_without_cross_signing: false, ..config };
     let mut authority = Authority { config, ..old.cloned().unwrap_or_default() };
     let signer = old.and_then(|old| Signer::new(old).ok());
-    // A root that cannot sign is replaced even from the same source, and its signature would convince nobody.
+    // An expired root is replaced even if its source is unchanged, and does not cross-sign the new one: nobody would
+    // accept that signature.
     let is_out_of_date = signer.as_ref().is_some_and(|signer| signer.check_validity(now).is_err());
     let signer = if is_out_of_date { None } else { signer };
     if signer.as_ref().is_some_and(|signer| signer.settings.source == settings.source) {
@@ -95,7 +97,7 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     Ok(authority)
 }
 
-/// The CA without the roots whose certificates have long ended. None if there are no such roots.
+/// The CA without the roots whose certificates have long expired. None if there are no such roots.
 pub fn without_old_roots(authority: &Authority, now: WallTime) -> Option<Authority> {
     let kept_for = 2 * Settings::read(&authority.config).ok()?.leaf_ttl;
     let is_old = |root: &Root| {
@@ -146,7 +148,7 @@ fn ca_params(
     let serial = Uuid::new_v4().as_u64_pair().0 >> 1;
     let name = format!("pri-{:08x}.consul.ca.{domain:.8}.consul", serial >> 32);
     let mut params = draft(&name, public_key, backdated(now), lifetime);
-    // Consul shows it as a number.
+    // The root's serial number is a plain integer, since Consul shows it as a number.
     params.serial_number = Some(serial.into());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -162,7 +164,8 @@ fn self_signed(authority: &Authority, key: &PrivateKey, settings: &Settings, now
     Ok(pem("CERTIFICATE", &issue(&params, None, &public_key, None, &*key)?))
 }
 
-/// `sample` is a certificate of the new root, which must then verify under the old one.
+/// Signs the new root with the old one. `sample` is a certificate of the new root, which must then verify under the old
+/// one.
 fn cross_sign(
     old: &Signer,
     root: &Certificate<'_>,
@@ -183,7 +186,7 @@ pub(super) fn identifier_of(root: &Certificate<'_>) -> Vec<u8> {
 
 fn describe(der: &[u8], root: &Certificate<'_>, text: String, cluster_id: &str) -> Result<Root, Error> {
     let [from, until] = root.validity();
-    // Consul's agents know no other types.
+    // The key must be RSA or EC, since Consul's agents know no other types.
     let (kind, bits) = match KeyType::of(root.public_key()) {
         Some(KeyType::Rsa(bits)) => ("rsa", bits),
         Some(KeyType::Ec(bits)) => ("ec", bits),

@@ -18,7 +18,7 @@ const YEAR: Duration = HOUR.saturating_mul(365 * 24);
 
 #[derive(Debug)]
 pub struct Settings {
-    /// The time between two signatures. 0: no limit.
+    /// The least time between two signatures; zero for no limit.
     pub pause: Duration,
     pub(super) leaf_ttl: Duration,
     pub(super) root_ttl: Duration,
@@ -63,7 +63,7 @@ impl Settings {
         };
         let rate = options.number("CSRMaxPerSecond")?.unwrap_or(50.0);
         let pause = if rate > 0.0 { Duration::from_secs_f64(rate.recip().min(3_600.0)) } else { Duration::ZERO };
-        // Limited instead of refused: earlier releases stored any value.
+        // The value is clamped instead of refused, since earlier releases stored any value.
         let intermediate_ttl = options.duration("IntermediateCertTTL").ok().flatten().map_or(YEAR, from_nanos);
         let intermediate_ttl = intermediate_ttl.clamp(3 * leaf_ttl, 100 * YEAR);
         Ok(Self {

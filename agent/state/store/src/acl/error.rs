@@ -69,7 +69,7 @@ pub(super) enum AclError {
     LinkToUnknownId { kind: Kind, id: Uuid },
     #[error("No such ACL {} with name {name:?}", .kind.name())]
     LinkToUnknownName { kind: Kind, name: String },
-    /// Consul: the text differs from that of a token.
+    /// A role links to a policy that does not exist. Consul has another text for this than for a token.
     #[error("No such policy with ID: {0}")]
     RoleLinksToUnknownPolicy(Uuid),
 
@@ -141,7 +141,7 @@ pub(super) enum AclError {
     )]
     LifetimeTooShort(Duration),
 
-    /// Consul 1.8.7: for a moment, until the new leader has created the management policy.
+    /// A bootstrap before the new leader has created the management policy. The text is that of Consul 1.8.7.
     #[error("The ACL system is currently in legacy mode.")]
     BootstrapTooEarly,
     #[error("the ID of the new token is in use: repeat the request")]

@@ -31,7 +31,8 @@ use super::name::{Name, fold};
 use super::record::{AclLink, AclPolicy, AclRole, AclToken, Secret};
 use super::snapshot::Record;
 
-/// The SHA-256 of a secret. The time of a look-up says nothing about the secrets that exist.
+/// The SHA-256 of a secret. Tokens are found by it, so that the duration of a lookup reveals nothing about the secrets
+/// that exist.
 type SecretHash = [u8; 32];
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -42,21 +43,21 @@ pub(super) struct Acl {
     policy_names: OrdMap<Name, Uuid>,
     role_names: OrdMap<Name, Uuid>,
     by_secret: OrdMap<SecretHash, Uuid>,
-    /// By policy.
+    /// Pairs of a policy and a role that links to it, ordered by policy.
     policy_roles: OrdSet<(Uuid, Uuid)>,
-    /// By policy.
+    /// Pairs of a policy and a token that links to it, ordered by policy.
     policy_tokens: OrdSet<(Uuid, Uuid)>,
-    /// By role.
+    /// Pairs of a role and a token that links to it, ordered by role.
     role_tokens: OrdSet<(Uuid, Uuid)>,
     methods: OrdMap<Name, Arc<AuthMethod>>,
     rules: OrdMap<Uuid, Arc<BindingRule>>,
-    /// By auth method.
+    /// The tokens of the logins by each auth method.
     method_tokens: OrdMap<Name, OrdSet<Uuid>>,
-    /// By expiration time.
+    /// The tokens that expire, ordered by their expiration time.
     expiring: OrdSet<(i64, Uuid)>,
-    /// The last command that changed a table.
+    /// The index of the last command that changed an ACL table.
     index: u64,
-    /// The last command that created a first token. 0: there is none yet.
+    /// The index of the last ACL bootstrap; 0 if there was none.
     bootstrap_index: u64,
 }
 
@@ -162,12 +163,12 @@ impl Store {
         self.acl.apply(at, command, changes)
     }
 
-    /// The last command that created a first token. 0: there was none.
+    /// The index of the last ACL bootstrap; 0 if there was none.
     pub fn acl_bootstrap_index(&self) -> u64 {
         self.acl.bootstrap_index
     }
 
-    /// The last restore of an archive.
+    /// The ID of the last restore of an archive.
     pub fn restore_id(&self) -> Uuid {
         self.restored.id
     }

@@ -14,7 +14,7 @@ use crate::record::{AclPolicy, AclPolicyFields};
 pub(super) const MANAGEMENT_NAME: &str = "global-management";
 pub(super) const READ_ONLY_NAME: &str = "builtin/global-read-only";
 
-/// The first name of a built-in policy.
+/// The initial name of the built-in policy with this ID.
 fn builtin_name(id: Uuid) -> Option<&'static str> {
     match id {
         MANAGEMENT_POLICY => Some(MANAGEMENT_NAME),

@@ -24,7 +24,7 @@ impl Store {
         self.acl.with_secret(secret).map(|token| self.acl.token_row(token))
     }
 
-    /// The tokens with this policy and this role. None: with any.
+    /// The tokens that link to this policy and this role. `None` matches any.
     pub fn acl_tokens(&self, policy: Option<Uuid>, role: Option<Uuid>) -> Vec<AclTokenRow> {
         let acl = &self.acl;
         match (policy, role) {
@@ -55,7 +55,7 @@ impl Store {
         self.acl.rules.get(&id).cloned()
     }
 
-    /// The rules of an auth method. Empty: of all.
+    /// The binding rules of an auth method, or of all methods if its name is empty.
     pub fn binding_rules(&self, method: &str) -> Vec<Arc<BindingRule>> {
         self.acl
             .rules
@@ -91,7 +91,7 @@ impl Store {
         self.acl_role(*self.acl.role_names.get(&*fold(name))?)
     }
 
-    /// The roles with this policy. None: all.
+    /// The roles that link to this policy, or all roles for `None`.
     pub fn acl_roles(&self, policy: Option<Uuid>) -> Vec<AclRoleRow> {
         match policy {
             None => self.acl.roles.values().map(|role| self.acl.role_row(role)).collect(),

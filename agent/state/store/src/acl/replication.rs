@@ -1,4 +1,5 @@
-//! Takes over the rows of the primary datacenter. Their indexes are this one's.
+//! Applies the ACL rows that were replicated from the primary datacenter. They get the indexes of this datacenter's
+//! log.
 
 use std::sync::Arc;
 
@@ -8,8 +9,9 @@ use crate::name::fold;
 use crate::record::{AclPolicy, AclRole, AclToken};
 
 impl Acl {
-    /// Replaces the policies, roles and global tokens of these restored tables by those of before the restore. Does
-    /// nothing if there was no copy yet, or one of another primary: the anonymous token is created once with a cluster.
+    /// Replaces the policies, roles and global tokens of these restored tables by those from before the restore. Does
+    /// nothing if there was no replicated copy yet, or if the archive is from another primary, which shows in the
+    /// creation time of the anonymous token.
     pub(crate) fn keep_replicated(&mut self, before: &Self) {
         let origin = |acl: &Self| acl.tokens.get(&ANONYMOUS_TOKEN).map(|token| token.fields.create_time);
         let Some(copied) = origin(before) else { return };
@@ -31,7 +33,8 @@ impl Acl {
         }
     }
 
-    /// A row that has the name or the secret of a new one is removed: the primary has changed or deleted it too.
+    /// Applies rows from the primary datacenter. An old row that has the name or the secret of a new one is removed,
+    /// since the primary must have changed or deleted it too.
     pub(super) fn replicate(&mut self, index: u64, rows: Replicated) -> Change {
         let mut is_changed = false;
         match rows {
@@ -69,7 +72,8 @@ impl Acl {
                             self.remove_token(&id);
                         }
                         let create_index = old.map_or(index, |old| old.create_index);
-                        // Otherwise anybody could bootstrap this datacenter once it becomes the primary.
+                        // A replicated token counts as a bootstrap. Otherwise anybody could bootstrap this datacenter
+                        // once it becomes the primary.
                         self.bootstrap_index = if self.bootstrap_index == 0 { index } else { self.bootstrap_index };
                         self.insert_token(Arc::new(AclToken { fields, create_index, modify_index: index }));
                         is_changed = true;

@@ -51,7 +51,7 @@ session_prefix "" {
 }"#;
 
 impl Acl {
-    /// `auth_method` is empty unless a login creates it.
+    /// Creates a token. `auth_method` is empty unless a login creates it.
     pub(super) fn create_token(
         &mut self,
         at: LogPosition,
@@ -82,7 +82,7 @@ impl Acl {
         } else if draft.secret != old.fields.secret {
             return Err(AclError::ChangeSecret);
         }
-        // Callers that know no names must not remove one.
+        // An empty name keeps the old one, so that callers that do not know token names cannot remove one.
         if draft.name.is_empty() {
             draft.name.clone_from(&old.fields.name);
         }

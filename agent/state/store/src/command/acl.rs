@@ -22,7 +22,7 @@ pub const ANONYMOUS_TOKEN: Uuid = Uuid::from_u128(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclCommand {
-    /// Refused if the accessor or the secret is in use.
+    /// Creates a token. Refused if the accessor or the secret is in use.
     CreateToken(AclTokenDraft),
     /// Replaces the token with this accessor. Refused if there is none.
     UpdateToken(AclTokenDraft),
@@ -33,7 +33,7 @@ pub enum AclCommand {
     ExpireTokens {
         accessors: Vec<Uuid>,
     },
-    /// Refused if another policy has the name. The sender has parsed the rules.
+    /// Creates a policy. Refused if another policy has the name. The sender has already parsed the rules.
     CreatePolicy(AclPolicyFields),
     UpdatePolicy(AclPolicyFields),
     DeletePolicy {
@@ -44,7 +44,8 @@ pub enum AclCommand {
     DeleteRole {
         id: Uuid,
     },
-    /// Creates the first token, with all permissions. Works once, and again for the index that the last one had.
+    /// Creates the first token, with all permissions. This works once, and again only if `reset_index` is the index of
+    /// the last bootstrap.
     Bootstrap {
         accessor: Uuid,
         secret: Secret,
@@ -52,18 +53,18 @@ pub enum AclCommand {
     },
     /// Adds a missing entry that every cluster has. Proposed by a new leader.
     AddBuiltin(AclBuiltin),
-    /// Proposed by a new leader, once.
+    /// Puts to use the ACL records that an earlier version restored. A new leader proposes it once.
     Adopt(AdoptedAcl),
     Login(LoginCommand),
-    /// Proposed by the leader of a secondary datacenter.
+    /// Applies rows of the primary datacenter. The leader of a secondary datacenter proposes it.
     Replicate(Replicated),
-    /// The leader wraps a command that [`Self::exceeds_earlier_limits`]. A bare one stays refused, since it comes from
-    /// the log of a release that has refused it.
+    /// The leader's wrapper for a command that [`Self::exceeds_earlier_limits`]. Without the wrapper such a command
+    /// stays refused, since it then comes from the log of a release that has refused it.
     BeyondEarlierLimits(Box<Self>),
 }
 
 impl AclCommand {
-    /// Whether it has the name of a token, or the template for one.
+    /// Whether the command has the name of a token, or the template for one.
     pub(super) fn has_token_name(&self) -> bool {
         match self {
             Self::CreateToken(draft)
@@ -79,7 +80,7 @@ impl AclCommand {
         }
     }
 
-    /// Whether only servers from format 5 on accept it. `now` is in microseconds.
+    /// Whether the command exceeds limits that only servers from format 5 on have lifted. `now` is in microseconds.
     pub fn exceeds_earlier_limits(&self, now: i64) -> bool {
         const DAY_MICROS: i64 = 24 * 3_600 * 1_000_000;
         const ROLE_NAME_BYTES_MAX: usize = 128;
@@ -122,7 +123,7 @@ pub enum Replicated {
 pub enum LoginCommand {
     /// Creates or replaces the method with this name.
     SetMethod(AuthMethod),
-    /// Deletes its rules and tokens too.
+    /// Deletes an auth method with its binding rules and tokens.
     DeleteMethod {
         name: String,
     },
@@ -131,7 +132,8 @@ pub enum LoginCommand {
     DeleteRule {
         id: Uuid,
     },
-    /// Proposed by the leader. Refused if the method was changed after this index, at which it verified the login.
+    /// Creates the token of a login; the leader proposes it. Refused if the method has changed after `index`, at which
+    /// the leader verified the login.
     CreateToken {
         method: String,
         index: u64,
@@ -156,7 +158,7 @@ impl From<LoginCommand> for super::Command {
 /// The access control of an archive, which an earlier version restored without using it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdoptedAcl {
-    /// The restore of the archive. Another one since then makes the command obsolete.
+    /// The ID of the archive's restore. Another restore since then makes the command obsolete.
     pub restore: Uuid,
     /// The number of unused records at that time, and the positions of the adopted ones.
     pub unused: u32,
@@ -207,14 +209,14 @@ pub struct AclTokenDraft {
     /// The accessor as it was given, if that had upper case.
     #[serde(default, skip_serializing_if = "is_default")]
     pub spelling: String,
-    /// Empty in an update: unchanged.
+    /// The token's secret. Empty in an update that leaves it unchanged.
     pub secret: Secret,
     pub grants: AclDraft,
     pub roles: Vec<AclReference>,
     pub is_local: bool,
     /// Nanoseconds until the token expires; 0: not given.
     pub ttl: i64,
-    /// In microseconds.
+    /// When the token expires, in microseconds.
     pub expires_at: Option<i64>,
     /// The leader's wall clock in microseconds, if the log's time is ahead of it.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -242,7 +244,7 @@ pub enum AclOutcome {
     Token(AclTokenRow),
     Policy(Arc<AclPolicy>),
     Role(AclRoleRow),
-    /// The cluster has its first token already. The index permits another one.
+    /// The cluster has its first token already. A bootstrap that names this index may create another one.
     Bootstrapped {
         reset_index: u64,
     },

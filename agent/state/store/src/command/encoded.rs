@@ -25,7 +25,8 @@ impl EncodedCommand {
         Arc::try_unwrap(self.0).map_or_else(|shared| shared.command.clone(), |inner| inner.command)
     }
 
-    /// Fails if servers could not decode it. Options and unknown fields have the depth that a user gave them.
+    /// Fails if the command is nested so deeply that servers could not decode it. Options and unknown fields have
+    /// whatever depth a user gave them.
     pub fn check_depth(&self) -> Result<(), DecodeError> {
         agent_codec::check_depth(self.bytes())
     }

@@ -32,18 +32,19 @@ pub const VALUE_BYTES_MAX: usize = 63 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Boxed: it is several times the size of the others, and the log holds thousands of commands in memory.
+    /// A registration in the catalog. It is boxed because it is several times the size of the other commands, and the
+    /// log holds thousands of them in memory.
     Register(Box<Registration>),
     Deregister(Deregistration),
     Kv(KvCommand),
-    /// Boxed: it is larger than the others, and rare.
+    /// A change of the autopilot configuration. It is boxed because it is larger than the other commands, and rare.
     Autopilot(Box<AutopilotCommand>),
     Session(SessionCommand),
     /// Operations that take effect together or not at all.
     Txn(Vec<TxnOp>),
     PreparedQuery(PreparedQueryCommand),
     Restore(RestoreCommand),
-    /// Boxed: it is larger than the others, and rare.
+    /// A change of ACLs. It is boxed because it is larger than the other commands, and rare.
     Acl(Box<AclCommand>),
     Ca(CaCommand),
     History(Box<HistoryCommand>),
@@ -171,7 +172,7 @@ fn of_check(check: &CheckFields) -> u32 {
 }
 
 fn of_service(service: &ServiceFields) -> u32 {
-    // Without `..`, so that a new option does not compile until it has its format here.
+    // The pattern has no `..`, so that a new option does not compile until it has its format here.
     let ServiceOptions { enable_tag_override: _, ports, socket_path, locality, unknown } = &service.options;
     if ports.is_empty() && socket_path.is_empty() && locality.is_none() && unknown.is_empty() { 1 } else { 4 }
 }
@@ -250,7 +251,7 @@ pub enum KvCommand {
         value: Bytes,
         flags: u64,
     },
-    /// Sets the key if its modify index is `index`. 0: if it does not exist.
+    /// Sets the key if its modify index is `index`. With 0, only if it does not exist.
     Cas {
         key: String,
         value: Bytes,
@@ -284,7 +285,7 @@ pub struct LockFields {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionCommand {
-    /// Refused if the node or a check does not exist, or a check is critical.
+    /// Creates a session. Refused if the node or a check does not exist, or if a check is critical.
     Create(Box<SessionFields>),
     /// Ends the session if it exists.
     Destroy { id: Uuid },
@@ -294,11 +295,12 @@ pub enum SessionCommand {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PreparedQueryCommand {
-    /// Refused if another query has the name, or if the session does not exist.
+    /// Creates a query. Refused if another query has the name, or if the session does not exist.
     Create(Box<PreparedQueryFields>),
-    /// Replaces the query with this ID. Refused for the same reasons, and if there is none.
+    /// Replaces the query with this ID. Refused if there is none, if another query has the name, or if the session does
+    /// not exist.
     Update(Box<PreparedQueryFields>),
-    /// Refused if there is none.
+    /// Deletes the query with this ID. Refused if there is none.
     Delete { id: Uuid },
 }
 
@@ -339,7 +341,7 @@ pub enum AutopilotCommand {
     Set {
         fields: AutopilotFields,
     },
-    /// Sets the configuration if its modify index is `index`. 0: if there is none yet.
+    /// Sets the configuration if its modify index is `index`. With 0, only if there is none yet.
     Cas {
         fields: AutopilotFields,
         index: u64,
@@ -352,7 +354,7 @@ impl From<AutopilotCommand> for Command {
     }
 }
 
-/// Proposed by the leader.
+/// A command of the built-in CA. Only the leader proposes these.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CaCommand {
     /// Replaces the CA. Refused if `Store::authority` has another index by now.
@@ -361,7 +363,7 @@ pub enum CaCommand {
     Issue,
 }
 
-/// Proposed by the leader. Changes nothing if the cluster has an ID.
+/// Gives the cluster its ID; the leader proposes it. Changes nothing if the cluster has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignClusterId(pub Uuid);
 
@@ -371,7 +373,7 @@ pub enum Outcome {
     Done,
     /// Whether the condition of a check-and-set was met, or the key was locked or unlocked.
     Cas(bool),
-    /// The command was refused and changed nothing. Has Consul's text.
+    /// The command was refused, with Consul's error text, and changed nothing.
     Refused(String),
     /// The key was not locked, because its last holder ended too recently. Cannot be locked before this time, in
     /// microseconds. `backend` logs it and returns `Cas(false)`.

@@ -13,7 +13,8 @@ pub enum TxnOp {
     Read(TxnRead),
     /// Fails if the condition of a check-and-set, a lock or an unlock is not met.
     Kv(KvCommand),
-    /// Registers the node. `index`: only if this is its modify index, or 0 and it does not exist.
+    /// Registers the node. With an `index`, only if that is its modify index, or if it is 0 and the node does not
+    /// exist.
     Node {
         node: Box<NodeFields>,
         index: Option<u64>,
@@ -49,7 +50,7 @@ pub enum TxnRead {
         key: String,
         index: u64,
     },
-    /// Compares the session as text. Empty: the key must not be locked.
+    /// Fails unless this session holds the key, compared as text. An empty session demands that the key is not locked.
     CheckSession {
         key: String,
         session: String,
@@ -57,7 +58,7 @@ pub enum TxnRead {
     CheckNotExists {
         key: String,
     },
-    /// By ID if that is not empty, otherwise by name.
+    /// Reads a node by its ID, or by its name if the ID is empty.
     Node {
         id: String,
         name: String,
@@ -70,7 +71,7 @@ pub enum TxnRead {
         node: String,
         id: String,
     },
-    /// A missing key is a result without a value.
+    /// Reads a key. A missing key is no error, but a result without a value.
     GetOrEmpty {
         key: String,
     },
@@ -82,7 +83,7 @@ pub type TxnOutcome = Result<Vec<TxnResult>, Vec<TxnError>>;
 /// Deletions and [`TxnRead::CheckNotExists`] have no result, [`TxnRead::GetTree`] has one for each key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnResult {
-    /// Only the results of reads have the value.
+    /// A key. Only the results of reads have its value.
     Kv(Arc<KvEntry>),
     Node(Arc<Node>),
     Service(Arc<Service>),
@@ -93,7 +94,7 @@ pub enum TxnResult {
 pub struct TxnError {
     /// The position of the operation in the transaction.
     pub op: u32,
-    /// Consul's text.
+    /// The error, in Consul's words.
     pub what: String,
 }
 

@@ -11,7 +11,7 @@ use super::undo_log::{Replaced, Undo};
 use super::{Histories, Selection};
 use crate::Store;
 
-/// A page ends before the version that would make its keys and values longer, unless that is its first.
+/// The most bytes of keys and values in a page. The first version of a page may exceed it.
 const PAGE_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,9 +24,9 @@ pub struct HistoryQuery {
 
 struct Row<'a> {
     key: &'a str,
-    /// None: the write is older than the history.
+    /// The write that made this version. `None` if it is older than the history.
     write: Option<&'a Undo>,
-    /// None: the table has the result.
+    /// The entry that the write left. `None` if that is still the current entry in the table.
     result: Option<&'a Replaced>,
     keys: usize,
 }
@@ -36,7 +36,8 @@ impl Store {
     pub fn kv_history(&self, query: &HistoryQuery, is_readable: &dyn Fn(&str) -> bool) -> History {
         let history = &self.kv.history;
         let logs = history.logs.iter().filter(|log| log.overlaps(&query.keys));
-        // The caller has named a prefix above its keys itself.
+        // A history's prefix is listed if the caller may read it, or if it covers the name that the caller has given
+        // anyway.
         let logs = logs.filter(|log| log.covers(query.keys.name()) || is_readable(&log.head.prefix));
         let rows = self.history_rows(query, is_readable);
         let mut versions = Vec::new();
@@ -98,7 +99,8 @@ impl Store {
 }
 
 impl Histories {
-    /// The newest first. A key that several logs have is taken from the one that reaches furthest back.
+    /// The changes of the selected keys, newest first. A key that several logs record is taken from the one that
+    /// reaches furthest back.
     fn changes(&self, keys: &Selection) -> Vec<&Undo> {
         let mut changes = Vec::new();
         for log in self.logs.iter().filter(|log| log.overlaps(keys)) {

@@ -25,22 +25,23 @@ use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 use crate::{Changes, Damage, Store, Topic};
 
-/// Each write is compared with all of them.
+/// The most prefixes with a history. Each write is compared with all of them.
 const PREFIXES_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryCommand {
-    /// Also changes the limits of an enabled prefix.
+    /// Starts the history of a prefix, or changes the limits of one that is enabled.
     Enable { prefix: String, limits: Limits },
     /// Drops the history of the prefix.
     Disable { prefix: String },
     /// Erases the former values of these keys. Who changed them and when stays.
     Purge(Selection),
-    /// Refused if a selected key has changed after `preview_index`.
+    /// Restores keys from their history. Refused if a selected key has changed after `preview_index`.
     Restore { target: RestoreTarget, preview_index: Option<u64> },
-    /// Advances the time of an idle log, by which old versions go. Proposed by the leader while there are no timelines.
+    /// Advances the log's time while there are no writes, so that old versions expire. The leader proposes it as long
+    /// as the cluster keeps no timelines.
     Expire,
-    /// Proposed by the leader.
+    /// The leader's report on its clocks, by which versions age.
     Tick(Tick),
 }
 
@@ -71,7 +72,7 @@ impl Selection {
     }
 }
 
-/// Nothing changed.
+/// Why a history command or read was refused. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum HistoryError {
     #[error("the history is not enabled for {0:?}: `kv history -status` lists the prefixes that have one")]
@@ -104,11 +105,11 @@ pub enum HistoryError {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Histories {
-    /// Ordered by prefix.
+    /// The undo log of each enabled prefix, ordered by prefix.
     logs: Vec<Arc<UndoLog>>,
-    /// The last change of any of them.
+    /// The index of the last change of any undo log.
     pub(crate) index: u64,
-    /// Set only while a command is applied.
+    /// The author of the command that is being applied. `None` at all other times.
     pub(crate) author: Option<Arc<Author>>,
 }
 
@@ -152,7 +153,8 @@ impl Histories {
         for log in &mut self.logs {
             let covered = keys.positions(&log.head.prefix);
             let end = deleted.end.min(covered.end);
-            // One more than the limit pushes out all earlier versions, and marks the deletion as incomplete.
+            // One more version than the limit is recorded. That pushes out all earlier versions, and marks the deletion
+            // as incomplete.
             let kept_max = usize::try_from(log.head.limits.versions).unwrap_or(usize::MAX).saturating_add(1);
             let start = deleted.start.max(covered.start).max(end.saturating_sub(kept_max));
             if start >= end {
@@ -266,7 +268,8 @@ impl Store {
         }
     }
 
-    /// Follows the restore of a snapshot that ends at `last_index`. Its clock may have proved wrong since it was saved.
+    /// Records in each history the gap after the restore of a snapshot that ends at `last_index`. Times up to
+    /// `untimed_through` are distrusted, since the snapshot's clock may have proved wrong after it was saved.
     pub(crate) fn add_history_gap(&mut self, last_index: u64, untimed_through: i64) {
         if self.has_timelines() {
             let restore = LogPosition { index: self.restored.index, time: self.time };
@@ -277,7 +280,7 @@ impl Store {
         }
     }
 
-    /// For snapshots and archives. Nothing if no history was ever enabled.
+    /// The records of the history, for snapshots and archives. There are none if no history was ever enabled.
     pub fn history_records(&self) -> impl Iterator<Item = HistoryRecord> {
         let history = &self.kv.history;
         let index = (history.index > 0).then_some(HistoryRecord::Index(history.index));

@@ -18,7 +18,7 @@ use crate::{Changes, Store, Topic};
 const LISTED_BYTES_MAX: usize = 8 << 20;
 /// Counted for each row of that list, beside its key.
 const ROW_BYTES: usize = 32;
-/// A restore of more keys is one change of their prefix.
+/// A restore of more keys than this is reported as one change of their prefix.
 const KEY_CHANGES_MAX: usize = 2_048;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct RestoreTarget {
     pub point: Point,
 }
 
-/// The state after all writes up to and including this one.
+/// A point in the history, by index or by time: the state after all writes up to and including it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Point {
     Index(u64),
@@ -129,7 +129,7 @@ impl Store {
         Ok(steps)
     }
 
-    /// One history must have room for all the values that a restore replaces.
+    /// Refuses a restore unless some history has room for all the values that it replaces, so that it can be undone.
     fn check_reversible(&self, keys: &Selection, steps: &[Step]) -> Result<(), HistoryError> {
         let history = &self.kv.history;
         let size = |(_, entry): &Step| version_bytes(&entry.key, self.kv.entry(&entry.key), history.author.as_deref());

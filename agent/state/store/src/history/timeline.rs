@@ -8,18 +8,19 @@ use shared_time::WallTime;
 use super::{HistoryError, Point};
 use crate::log_position::LogPosition;
 
-/// The two oldest gaps are joined beyond this.
+/// The most gaps that are kept. Beyond this, the two oldest are merged.
 const GAPS_MAX: usize = 64;
-/// The time in which no server ran cannot be told from a clock that is ahead. Versions make up for it at this speed.
+/// How much faster than real time versions age until they have caught up with the wall clock. They do not jump, since a
+/// period in which no server ran cannot be told from a clock that is ahead.
 const CATCH_UP_FACTOR: i64 = 2;
 
 /// The leader's report on its clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tick {
     pub wall: WallTime,
-    /// The monotonic time for which it has led since its last tick, in microseconds.
+    /// The monotonic time for which the leader has led since its last tick, in microseconds.
     pub elapsed: i64,
-    /// The log's time was not that of the wall clock. Nobody knows since when, nor which was right.
+    /// The log's time differed from the wall clock. It is unknown since when, and which of them was right.
     pub has_time_jumped: bool,
 }
 
@@ -27,12 +28,12 @@ pub struct Tick {
 pub(super) struct Timeline {
     /// Versions expire as if this were the time.
     pub(super) aged_to: i64,
-    /// Moments up to this one cannot be found by their time.
+    /// Points up to this time cannot be looked up by time, since the clock may have been wrong.
     pub(super) untimed_through: i64,
     gaps: Vec<Gap>,
 }
 
-/// The state is unknown between these two.
+/// A period that the history has not observed: the state between these two positions is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Gap {
     pub(super) after: LogPosition,
@@ -44,7 +45,7 @@ impl Timeline {
         Self { aged_to: time, ..Self::default() }
     }
 
-    /// `oldest` is the time of the oldest version.
+    /// The value of `aged_to` after this tick. `oldest` is the time of the oldest version.
     pub(super) fn aged_by(&self, tick: Tick, oldest: Option<i64>) -> i64 {
         let known = self.aged_to.max(oldest.unwrap_or(0));
         known.saturating_add(tick.elapsed.saturating_mul(CATCH_UP_FACTOR)).min(tick.wall.micros())

@@ -28,15 +28,15 @@ pub enum HistoryRecord {
 pub struct Head {
     pub(super) prefix: String,
     pub(super) limits: Limits,
-    /// The log has every later change.
+    /// The position after which the log has every change.
     pub(super) since: LogPosition,
-    /// None until all servers read [`crate::command::TIMELINE_FORMAT`].
+    /// The periods that the history can answer for. `None` until all servers read [`crate::command::TIMELINE_FORMAT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) timeline: Option<Timeline>,
 }
 
 impl HistoryRecord {
-    /// The form for servers that read no timelines. None if it is the same.
+    /// This record as servers that read no timelines need it. `None` if it needs no change.
     pub fn without_timeline(&self) -> Option<Self> {
         let Self::Head(head @ Head { timeline: Some(_), .. }) = self else { return None };
         Some(Self::Head(Head { timeline: None, ..head.clone() }))
@@ -64,7 +64,7 @@ pub(super) enum Replaced {
         key: Box<str>,
     },
     Entry(Arc<KvEntry>),
-    /// Has no value.
+    /// The replaced entry, whose value was erased by a purge.
     Purged(Arc<KvEntry>),
 }
 
@@ -178,7 +178,7 @@ impl UndoLog {
         is_too_large || self.expiry().is_some_and(|expiry| expiry <= now)
     }
 
-    /// In microseconds.
+    /// When the oldest change expires, in microseconds.
     pub(super) fn expiry(&self) -> Option<i64> {
         Some(self.changes.front()?.at.time.saturating_add(self.head.limits.age / 1_000))
     }

@@ -96,7 +96,7 @@ impl Instance<'_> {
 /// The prefix of fields that name metadata: `meta.rack`.
 const META: &str = "meta.";
 
-/// Filters have field names in lower case.
+/// The value of a metadata key in any letter case, since filters have their field names in lower case.
 fn meta<'a>(meta: &'a std::collections::BTreeMap<String, String>, key: &str) -> Option<&'a str> {
     let exact = meta.get(key);
     exact.or_else(|| meta.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, value)| value)).map(|v| &**v)

@@ -49,9 +49,9 @@ pub struct AclPolicyFields {
     pub id: Uuid,
     pub name: String,
     pub description: String,
-    /// As given, in HCL or JSON.
+    /// The policy's rules as they were given, in HCL or JSON.
     pub rules: String,
-    /// Empty: valid in all.
+    /// The datacenters in which the policy is valid. Empty means all.
     pub datacenters: Vec<String>,
 }
 
@@ -107,11 +107,11 @@ pub struct AclTokenFields {
     pub grants: AclGrants,
     pub roles: Vec<Uuid>,
     pub is_local: bool,
-    /// In microseconds.
+    /// When the token was created, in microseconds.
     pub create_time: i64,
-    /// In microseconds.
+    /// When the token expires, in microseconds.
     pub expires_at: Option<i64>,
-    /// The auth method of the login that created it.
+    /// The auth method of the login that created the token; empty for other tokens.
     #[serde(default, skip_serializing_if = "is_default")]
     pub auth_method: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -131,7 +131,7 @@ pub fn upper_case_spelling(text: &str) -> String {
     if is_hyphenated && text.bytes().any(|byte| byte.is_ascii_uppercase()) { text.to_owned() } else { String::new() }
 }
 
-/// Ignores a spelling of another UUID.
+/// The text of a UUID: `spelling` if that is this UUID in any letter case, and otherwise its lower-case form.
 pub(crate) fn spell(id: Uuid, spelling: &str) -> String {
     let text = id.to_string();
     if text.eq_ignore_ascii_case(spelling) { spelling.to_owned() } else { text }
@@ -170,15 +170,16 @@ pub struct AclRoleRow {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclIdentity {
     pub accessor: Uuid,
-    /// In microseconds. The reader that remembers the identity compares it with its clock.
+    /// When the token expires, in microseconds. An agent that caches the identity compares this with its own clock.
     pub expires_at: Option<i64>,
-    /// The rules of its policies, templated ones too, and those of its roles, without the ones for other datacenters.
+    /// The rules of the token's policies, including templated ones and those of its roles, but not those for other
+    /// datacenters.
     pub rules: Vec<String>,
     pub service_identities: Vec<String>,
     pub node_identities: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub description: String,
-    /// In microseconds.
+    /// When the token was created, in microseconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub create_time: i64,
 }

@@ -39,17 +39,19 @@ pub struct CheckFields {
     pub status: CheckStatus,
     pub notes: String,
     pub output: String,
-    /// Empty for a check of the node.
+    /// The ID of the check's service. Empty for a check of the node.
     pub service_id: String,
-    /// Holds no NUL.
+    /// The check's type, such as `http` or `ttl`. It never contains NUL.
     pub kind: String,
     /// The JSON of Consul's `Definition`, for clients that run the check. Empty when none was given.
     #[serde(default, skip_serializing_if = "is_default")]
     pub definition: String,
-    /// Only shown, so a registration goes without it while a server of 0.1.0 is in the cluster.
+    /// The check's interval and timeout. They are only displayed, so a registration drops them while a server of 0.1.0
+    /// is in the cluster.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timing: Option<Box<CheckTiming>>,
-    /// Sessions set its status. Not derived from `kind`: before format 5, such checks had no effect.
+    /// Sessions set this check's status. The flag is not derived from `kind`, because before format 5 checks of that
+    /// kind had no effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_session: bool,
 }
@@ -89,7 +91,8 @@ pub struct Check {
 }
 
 impl Check {
-    /// Consul's form. The check does not tell absent from empty tags of its service, but the service does.
+    /// The check in Consul's form. `services` are needed because the check cannot tell absent from empty tags of its
+    /// service.
     pub fn to_consul_with(&self, services: &[Arc<Service>]) -> HealthCheck {
         let mut check = HealthCheck::from(self);
         if services.iter().any(|service| service.fields.id == check.service_id && service.fields.has_empty_tags) {

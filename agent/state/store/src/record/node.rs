@@ -18,7 +18,8 @@ pub struct NodeFields {
     pub datacenter: String,
     pub tagged_addresses: BTreeMap<String, String>,
     pub meta: BTreeMap<String, String>,
-    /// Only shown, so a registration goes without it while a server reads less than format 5.
+    /// The node's region and zone. They are only displayed, so a registration drops them while a server reads less than
+    /// format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<Box<Locality>>,
 }
@@ -31,7 +32,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// None when the address is a name.
+    /// The node's IP address. `None` if its address is a host name.
     pub fn ip(&self) -> Option<IpAddr> {
         ip(&self.fields.address)
     }

@@ -8,7 +8,7 @@ use super::invalid::{InvalidRecord, uuid};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedQueryFields {
-    /// Made by the server or agent that proposes the query.
+    /// The query's ID, made by the server or agent that proposes it.
     pub id: Uuid,
     pub name: String,
     /// The query is deleted with this session.
@@ -16,7 +16,7 @@ pub struct PreparedQueryFields {
     pub token: String,
     pub template: QueryTemplate,
     pub service: ServiceQuery,
-    /// As given, such as `10s`.
+    /// The TTL of DNS answers as it was given, such as `10s`.
     pub dns_ttl: String,
 }
 
@@ -31,14 +31,16 @@ impl PreparedQueryFields {
         !self.template.kind.is_empty()
     }
 
-    /// The part of `service` between the texts around the expressions of a template's service. None: they do not match.
+    /// The part of `service` that the expressions in this template's service name stand for. `None` if the fixed texts
+    /// around them do not match.
     pub fn variable_part<'a>(&self, service: &'a str) -> Option<&'a str> {
         let (before, rest) = self.service.service.split_once('$')?;
         service.strip_prefix(before)?.strip_suffix(rest.rsplit('}').next()?)
     }
 
-    /// The name to which rules for queries apply. None: the query is known only by its ID, which is enough. A template
-    /// without a name answers for every name, so it needs the permissions for the empty one.
+    /// The name to which ACL rules for queries apply. `None` for a query that is known only by its ID, since knowing
+    /// that ID is permission enough. A template without a name answers for every name, so it needs the permissions for
+    /// the empty one.
     pub fn acl_name(&self) -> Option<&str> {
         (!self.name.is_empty() || self.is_template()).then_some(self.name.as_str())
     }

@@ -17,7 +17,7 @@ pub struct ServiceFields {
     pub id: String,
     pub name: String,
     pub tags: Vec<String>,
-    /// Empty: the node's address.
+    /// The service's address. Empty means the address of its node.
     pub address: String,
     pub tagged_addresses: BTreeMap<String, (String, u16)>,
     pub meta: BTreeMap<String, String>,
@@ -44,7 +44,7 @@ pub struct ServiceFields {
 }
 
 impl ServiceFields {
-    /// Its port, or the default one of its named ports.
+    /// The service's port, or the default one of its named ports.
     pub fn default_port(&self) -> u16 {
         self.options.default_port().unwrap_or(self.port)
     }

@@ -14,14 +14,14 @@ pub const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionFields {
-    /// Made by the server or agent that proposes the session.
+    /// The session's ID, made by the server or agent that proposes it.
     pub id: Uuid,
     pub name: String,
     pub node: String,
-    /// As given. [`LOCK_DELAY_MAX`] limits its effect.
+    /// The lock-delay as it was given. [`LOCK_DELAY_MAX`] limits its effect.
     pub lock_delay: Duration,
     pub behavior: SessionBehavior,
-    /// As given, such as `3600s`. Empty: the session does not expire.
+    /// The TTL as it was given, such as `3600s`. Empty if the session does not expire.
     pub ttl: String,
     /// The checks by ID with which the session ends. `None` and an empty list have the same effect and are shown as
     /// `null` and `[]`. This holds for the next two fields, too.
@@ -32,13 +32,13 @@ pub struct SessionFields {
 }
 
 impl SessionFields {
-    /// The IDs of all its checks.
+    /// The IDs of all checks that the session depends on.
     pub fn check_ids(&self) -> impl Iterator<Item = &str> {
         let of_node = self.checks.iter().chain(&self.node_checks).flatten().map(String::as_str);
         of_node.chain(self.service_checks.iter().flatten().map(|check| &*check.id))
     }
 
-    /// `None` when the session does not expire.
+    /// The session's TTL. `None` if it does not expire.
     pub fn ttl(&self) -> Option<Duration> {
         duration::parse(&self.ttl).ok().filter(|ttl| !ttl.is_zero())
     }

@@ -51,7 +51,7 @@ fn role(number: u128, name: &str, policies: &[&str]) -> AclRoleDraft {
     AclRoleDraft { id: id(number), name: name.to_owned(), grants }
 }
 
-/// Has the policies `one` and `two`, a role `ops` with `two`, and a token with `one` and `ops`.
+/// A store with the policies `one` and `two`, a role `ops` with `two`, and a token with `one` and `ops`.
 fn cluster() -> Replica {
     let mut replica = Replica::at(2);
     let token = AclTokenDraft { ttl: HOUR, ..token(1, &["one"], &["ops"]) };

@@ -19,7 +19,7 @@ enum Event {
     /// The clock is wrong by this many seconds from now on.
     SetClock(i64),
     Save,
-    /// One of the saved snapshots.
+    /// Restores one of the saved snapshots.
     Restore(prop::sample::Index),
 }
 
@@ -112,7 +112,7 @@ proptest! {
         let (early, late) = events.split_at(events.len() * 2 / 3);
         let late = late.iter().filter(|event| !matches!(event, Event::SetClock(_)));
         early.iter().chain([&Event::SetClock(0)]).chain(late).for_each(|event| model.take(event.clone()));
-        // However troubled the past was, a calm moment can be restored.
+        // Whatever happened before, a point in a period without clock jumps or restores can be restored.
         model.now += 10 * SECOND;
         model.take(Event::Save);
         let calm = Point::Time(WallTime::from_micros(model.now + SECOND / 2));

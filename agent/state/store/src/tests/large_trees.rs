@@ -12,7 +12,7 @@ use crate::kv::TREE_TOMBSTONES_MAX;
 const KEYS: usize = TREE_TOMBSTONES_MAX + 1;
 const WATCHED: [&str; 7] = ["", "a", "b", "b/", "b/1/", "b/gone", "c"];
 
-/// Has the tree `b/` with tombstones and a lock, and keys on both sides of it.
+/// A store with the tree `b/`, which has tombstones and a lock, and with keys on both sides of it.
 fn replica(deletes_ranges: bool, histories: &[(&str, Limits)]) -> Replica {
     let id = Uuid::from_u128(1);
     let session = SessionFields { id, node: "n".to_owned(), node_checks: Some(Vec::new()), ..SessionFields::default() };

@@ -87,7 +87,7 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// The commands above, with registrations that let sessions begin and end.
+/// A random log of this file's commands, with registrations that let sessions begin and end.
 fn log() -> impl Strategy<Value = Vec<Command>> {
     let status = prop::sample::select(vec![CheckStatus::Passing, CheckStatus::Passing, CheckStatus::Critical]);
     let health = (prop::sample::select(vec!["a", "b"]), status).prop_map(|(name, status)| {

@@ -12,7 +12,7 @@ const NAMES: [&str; 4] = ["a", "A", "b", "c"];
 const SERVICES: [&str; 3] = ["web", "Web", "db"];
 const IDS: [&str; 3] = ["s1", "S1", "s2"];
 const NODE_IDS: [&str; 3] = ["", "40e4a748-2192-161a-0510-9bf59fe950b5", "50e4a748-2192-161a-0510-9bf59fe950b5"];
-/// The first two are the same address.
+/// Addresses for random commands. The first two are one address in two notations.
 const ADDRESSES: [&str; 4] = ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "name"];
 const AT: [[u8; 4]; 2] = [[10, 0, 0, 1], [10, 0, 0, 2]];
 const CHECKS: [&str; 3] = ["serfHealth", "c1", "c2"];
@@ -89,7 +89,7 @@ fn log() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(command, 0..40)
 }
 
-/// Every read over the names above.
+/// Every read over the names that the random commands use.
 fn reads() -> Vec<Read> {
     let mut reads = vec![nodes(), services(), Read::new(Topic::Catalog, Store::node_dump), autopilot()];
     reads.extend(
@@ -117,7 +117,8 @@ fn reads() -> Vec<Read> {
     let resolve = |name| Read::new(Topic::PreparedQueries, move |store| store.resolve_prepared_query(name));
     reads.extend(["", "a", "ab"].map(resolve));
     reads.extend(AT.map(|address| Read::new(Topic::Catalog, move |store| store.at_address(address.into()))));
-    // The topic of these when metadata restricts them. Without any, so that every node is included.
+    // A read that is restricted by metadata has the topic `Catalog`. The metadata is empty here, so that every node is
+    // included.
     reads.push(Read::new(Topic::Catalog, |store| store.service_names(ANY_NODE)));
     reads.push(Read::new(Topic::Catalog, |store| store.checks_in_state(None, ANY_NODE)));
     reads.extend(acl::reads());

@@ -20,7 +20,7 @@ fn only_tcp(peer: &str) -> String {
     format!("memberlist: Was able to connect to {peer} but other probes failed, network may be misconfigured")
 }
 
-/// srv-1 has just logged these lines, three seconds apart.
+/// Checks the findings after srv-1 has logged these lines, three seconds apart.
 #[track_caller]
 fn check_log(lines: &[&str], expected: &str) {
     let mut cluster = healthy();

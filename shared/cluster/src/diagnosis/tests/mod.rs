@@ -162,7 +162,7 @@ impl Cluster {
         &mut self.survey.agents[at]
     }
 
-    /// srv-1 has logged this line.
+    /// Adds a line to the log of srv-1.
     fn log_at(&mut self, at: WallTime, level: Level, line: &str) {
         self.agent(0).log.read(&LogEntry { at, level, text: line.to_owned(), times: 1 }, true);
     }
@@ -219,7 +219,7 @@ impl Cluster {
     }
 }
 
-/// The rule finds exactly this, with these words in subject, evidence or fix.
+/// Plants a fault, and asserts that the rule has exactly these findings, with these words in subject, evidence or fix.
 #[track_caller]
 fn check(id: &str, plant: impl FnOnce(&mut Cluster), expected: &[(Severity, &str)]) {
     let mut cluster = healthy();

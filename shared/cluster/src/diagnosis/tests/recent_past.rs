@@ -10,7 +10,7 @@ use super::*;
 const INTERRUPTION: &str = "recent-interruption";
 const DELETION: &str = "recent-deletion";
 
-/// Each event of web-1 has its age in minutes, and its body as the stream has it.
+/// Gives web-1 these events, each with its age in minutes and its body as the stream has it.
 fn happened(events: Vec<(i64, Value)>) -> impl FnOnce(&mut Cluster) {
     let event = |((minutes, body), seq): ((i64, Value), u64)| Event {
         id: "a-1".parse().expect("an ID"),
@@ -24,7 +24,7 @@ fn happened(events: Vec<(i64, Value)>) -> impl FnOnce(&mut Cluster) {
     move |it| it.survey.interruptions = interruptions(&[events.clone(), events].concat())
 }
 
-/// A snapshot has replaced the state a minute ago.
+/// Plants a fault, and then a restore of a snapshot one minute ago.
 fn restored_after(plant: impl FnOnce(&mut Cluster)) -> impl FnOnce(&mut Cluster) {
     move |it| {
         plant(it);
@@ -132,7 +132,7 @@ fn a_lost_leader_is_an_interruption_and_a_transfer_is_none() {
     check(INTERRUPTION, elected(TRANSFER), &[]);
 }
 
-/// Three minutes ago, in this order. The catalog has the service `db`.
+/// Plants these changes three minutes ago, in this order, in a catalog with the service `db`.
 fn changed(changes: Vec<(Object, Action, u64)>) -> impl FnOnce(&mut Cluster) {
     let change = |(object, action, index)| Change::new(object, action, index, at(-3 * MINUTE_US));
     move |it| {

@@ -147,7 +147,7 @@ async fn acknowledged_entries_survive_every_crash() {
             for _ in 0..rng.random_range(0..30) {
                 model.step(&mut log, term, &mut rng).await;
             }
-            // Before the crash: later answers do not count.
+            // The answers are collected before the crash: later ones do not count as acknowledged.
             model.collect();
             let after = disk.crash(&mut rng);
             log.close().await;

@@ -19,10 +19,11 @@ pub(crate) const ALIGN: u64 = 8;
 const MAGIC: [u8; 8] = *b"quorate\x01";
 /// The format that is written, and the newest that is read.
 pub(crate) const FORMAT: u32 = 1;
-/// Far above any command; bounds what a damaged length can claim.
+/// The largest payload of a frame: far above any command. It bounds what a damaged length field can claim.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 30;
 
-/// Added to the number of a kind: the payload is tagged. Earlier versions refuse a log with such a frame by its kind.
+/// A flag in a frame's kind: the payload is MessagePack with named fields. Earlier versions refuse a log with such a
+/// frame, since they do not know the kind.
 const TAGGED: u8 = 0x40;
 
 /// The kind of a frame. Numbers are never reused for another kind.
@@ -124,7 +125,7 @@ pub(crate) fn write(chain: &mut Cursor, frame: &Frame, payload: &[u8], out: &mut
     chain.position += size;
 }
 
-/// Includes salt and position, so that bytes from another place are not valid here.
+/// The checksum of a frame. It includes the salt and the position, so that bytes from another place are not valid here.
 fn checksum(salt: u32, position: u64, bytes: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&salt.to_le_bytes());
@@ -195,12 +196,12 @@ pub(crate) fn payload(length: usize) -> Range<usize> {
 /// The head of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// Random, so that no user can write a value that looks like a frame.
+    /// A random part of each checksum, so that no user can write a value that passes for a frame.
     pub(crate) salt: u32,
     /// Checksum of the last frame before this segment.
     pub(crate) prev: u32,
     pub(crate) number: u64,
-    /// Position of the segment's first byte.
+    /// The position of the segment's first byte in the whole log.
     pub(crate) base: u64,
 }
 

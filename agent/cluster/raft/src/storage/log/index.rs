@@ -16,7 +16,7 @@ const SPARE_SLOTS: usize = 4_096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub(crate) position: u64,
-    /// Bytes of its payload.
+    /// The length of the entry's payload in bytes.
     pub(crate) length: u32,
     pub(crate) term: u64,
     /// The time of a command; 0 for other entries.
@@ -111,7 +111,8 @@ impl EntryIndex {
         self.committed = committed;
     }
 
-    /// An empty log that was never purged may begin at any index, as in openraft's test suite.
+    /// Appends an entry, which must continue the log. Only an empty log that was never purged may begin at any index,
+    /// as in openraft's test suite.
     pub(crate) fn push(&mut self, index: u64, slot: Slot) -> Result<(), OutOfOrder> {
         if self.slots.is_empty() && self.purged.is_none() && self.origin == 0 {
             self.first = index;
@@ -146,7 +147,7 @@ impl EntryIndex {
             self.slots.drain(..usize::try_from(gone).unwrap_or(usize::MAX).min(self.slots.len()));
             self.first += gone;
         }
-        // Otherwise a ring that was once long keeps all its pages in use.
+        // The ring is shrunk, since one that was once long would keep all its pages in use.
         if self.slots.capacity() > SPARE_SLOTS + 2 * self.slots.len() {
             self.slots.shrink_to(SPARE_SLOTS + self.slots.len());
         }

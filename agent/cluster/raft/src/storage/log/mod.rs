@@ -43,15 +43,15 @@ use super::record;
 use crate::latency::Latency;
 use crate::types::{Config, Entry, LogId, Payload, Stamp, Vote};
 
-/// A segment on a real disk.
+/// The size of a segment on a real disk.
 pub(crate) const SEGMENT_BYTES: u64 = 64 << 20;
-/// A segment in memory: small ones are freed sooner.
+/// The size of a segment in memory, where small ones are freed sooner.
 pub(crate) const SEGMENT_BYTES_IN_MEMORY: u64 = 1 << 20;
 /// Bytes of frames that wait for the disk; further appends wait.
 const PENDING_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of entries that are read for a peer at once.
 const READ_BYTES_MAX: u64 = 4 << 20;
-/// Entries that are searched for the last command.
+/// The most entries that are searched backwards for the last command.
 const STAMP_SEARCH_MAX: usize = 64;
 
 /// Called once when the log fails, from the sync thread, with the reason.
@@ -146,7 +146,7 @@ impl OfflineLog {
     }
 }
 
-/// Clones share one log.
+/// The Raft log of a running server. Clones share one log.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
@@ -177,7 +177,8 @@ impl LogStore {
             #[cfg(test)]
             simulated: sync_task::Wakeup::default(),
         });
-        // Reports a directory that cannot be written now, with its path, and not later from the thread.
+        // The first write happens here, so that a directory that cannot be written fails the start with its path, and
+        // not the thread later.
         sync::write_first(&shared)?;
         Arc::clone(&shared).start()?;
         Ok((Self { shared }, cut_bytes))
@@ -210,7 +211,7 @@ impl LogStore {
         let until = clock::now() + within;
         loop {
             let mut changed = std::pin::pin!(self.shared.progress.notified());
-            // As in `wait_for_room`.
+            // The notification is enabled before the check, so that none in between is missed.
             changed.as_mut().enable();
             let no_space = {
                 let mut state = self.shared.lock();
@@ -238,7 +239,7 @@ impl LogStore {
         }
     }
 
-    /// This server is stopping: frames that wait for space on a full disk fail instead.
+    /// Makes frames that wait for space on a full disk fail instead, since this server is stopping.
     pub(crate) fn stop_waiting(&self) {
         self.shared.lock().is_stopping = true;
         self.shared.wake();
@@ -263,7 +264,7 @@ impl LogStore {
 
     async fn until(&self, is_met: impl Fn(&index::EntryIndex) -> bool) {
         loop {
-            // Receives `notify_waiters` from here on.
+            // The future is created before the check, so that it receives every `notify_waiters` from here on.
             let appended = self.shared.appended.notified();
             if is_met(&self.shared.lock().index) {
                 return;
@@ -414,7 +415,7 @@ impl RaftLogReader<Config> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let end = {
             let state = self.shared.lock();
-            // The entry was purged meanwhile. Later entries would leave a gap, and an error would stop openraft.
+            // The entry was purged meanwhile. Later entries would leave a hole, and an error would stop openraft.
             // Without entries it sends an empty message, for which `transport::client` ends the stream.
             if state.index.slot(start).is_none() {
                 return Ok(Vec::new());
@@ -431,7 +432,8 @@ impl RaftLogReader<Config> for LogStore {
         self.entries(start..end)
     }
 
-    /// openraft's documentation asks for the first log ID of each leader, its test suite and its engine for the last.
+    /// Returns the last log ID of each leader. openraft's documentation asks for the first, but its test suite and its
+    /// engine expect the last.
     async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
         let range = range.start().index..range.end().index.saturating_add(1);
         Ok(self.shared.lock().index.term_ends(range))
@@ -450,8 +452,8 @@ impl RaftLogStorage<Config> for LogStore {
         self.clone()
     }
 
-    /// Term and candidate are durable on return, which is all that Raft needs. The news that this candidate has won is
-    /// written with its first entries: that spares an election two syncs in a row.
+    /// Term and candidate are durable on return, which is all that Raft needs. The fact that this candidate has won is
+    /// written only with its first entries, which spares an election two syncs in a row.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         {
             let mut state = self.shared.lock();
@@ -464,7 +466,7 @@ impl RaftLogStorage<Config> for LogStore {
         self.write_now("the vote was saved", |state| state.vote(vote)).await
     }
 
-    /// Written with the next batch: see `sync`.
+    /// Records the commit index without waiting for the disk: the sync thread writes it with the next batch.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let is_asleep = {
             let mut state = self.shared.lock();
@@ -499,8 +501,8 @@ impl RaftLogStorage<Config> for LogStore {
         Ok(())
     }
 
-    /// Durable when this returns: otherwise, after a power loss, the log could contradict the snapshot that openraft
-    /// installs next.
+    /// Removes the entries after `last`, durably. Otherwise, after a power loss, the log could contradict the snapshot
+    /// that openraft installs next.
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.write_now("entries were truncated", |state| state.truncate(last.map_or(0, |id| id.index + 1))).await
     }

@@ -33,7 +33,7 @@ pub(crate) struct Recovered {
 pub(crate) enum RecoverError {
     #[error("read the Raft log")]
     Io(#[from] io::Error),
-    /// Nothing was changed. The text tells an operator what to do.
+    /// The log is damaged, and was left unchanged. The text tells an operator what to do.
     #[error("{0}")]
     Damaged(String),
 }
@@ -105,9 +105,9 @@ pub(crate) fn describe_missing(place: &str) -> String {
 /// How a segment ends.
 enum End {
     Complete,
-    /// In an unsynced tail, which can be cut off.
+    /// The segment ends in an unsynced tail, which can be cut off.
     Torn,
-    /// After its head: its creation was interrupted.
+    /// The segment ends after its head, because its creation was interrupted.
     Empty,
 }
 
@@ -150,7 +150,8 @@ impl Scan<'_> {
         ))
     }
 
-    /// A segment has its full size before the first frame, so something else truncated the file.
+    /// The error for a segment that is too short. A segment has its full size before its first frame is written, so
+    /// something else has truncated the file.
     fn cut_short(&self, number: u64, offset: u64, size: u64, whole: u64) -> RecoverError {
         let name = frame::segment_name(number);
         let place = self.disk.place();
@@ -171,7 +172,8 @@ impl Scan<'_> {
         ))
     }
 
-    /// A segment is created only when the previous one is complete and synced.
+    /// Checks that a segment begins where the previous one ends. It must, since a segment is created only when the
+    /// previous one is complete and synced.
     fn check_continues(&self, head: &Head) -> Result<(), RecoverError> {
         let (Some(chain), Some(before)) = (self.chain, self.segments.back()) else { return Ok(()) };
         if head.base == chain.position && head.prev == chain.prev {
@@ -241,7 +243,7 @@ impl Scan<'_> {
             Kind::Committed => index.set_committed(Some(LogId::new_term_index(header.term, header.index))),
             Kind::Truncate => index.truncate(header.index),
             Kind::Purge => index.purge(LogId::new_term_index(header.term, header.index)),
-            // Later segments carry what is known from the earlier ones.
+            // The checkpoint of a later segment only repeats what the earlier segments have said.
             Kind::Checkpoint => {}
         }
         Ok(())
@@ -250,7 +252,7 @@ impl Scan<'_> {
     /// Decides why no valid frame follows `chain`.
     fn end(&self, head: &Head, window: &mut Window, chain: Cursor, is_last: bool) -> Result<End, RecoverError> {
         if !is_last {
-            // The next head decides: see `check_continues`.
+            // Whether an earlier segment is complete shows in the head of the next one: see `check_continues`.
             return Ok(End::Complete);
         }
         let offset = chain.position - head.base;
@@ -293,7 +295,8 @@ impl Scan<'_> {
         let file = segment.file.as_ref().expect(known);
         let offset = chain.position - segment.base;
         let end = data_end(&**file, offset, segment.size)?;
-        // Overwritten in place: truncating and allocating the file again could fail on a full disk.
+        // The tail is overwritten with zeros in place, since truncating and allocating the file again could fail on a
+        // full disk.
         let zeros = vec![0; WINDOW_BYTES];
         let mut at = offset;
         while at < end {

@@ -7,12 +7,12 @@ use crate::storage::file::File;
 /// One file of the log.
 pub(crate) struct Segment {
     pub(crate) number: u64,
-    /// Position of its first byte.
+    /// The position of the segment's first byte in the whole log.
     pub(crate) base: u64,
     pub(crate) size: u64,
-    /// The highest index of the entries in it.
+    /// The highest index of the entries in the segment.
     pub(crate) last: Option<u64>,
-    /// None until the sync thread has created it.
+    /// The segment's file; `None` until the sync thread has created it.
     pub(crate) file: Option<Arc<dyn File>>,
 }
 

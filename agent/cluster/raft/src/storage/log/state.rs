@@ -46,7 +46,7 @@ impl Waiter {
         let result = || failed.map_or(Ok(()), |text| Err(io::Error::other(text.to_owned())));
         match self {
             Self::Openraft(callback) => callback.io_completed(result()),
-            // An error says that the caller no longer waits.
+            // An error is ignored: it means that the caller no longer waits.
             Self::Call(call) => drop(call.send(result())),
         }
     }
@@ -84,7 +84,7 @@ pub(super) struct State {
     pub(super) is_stopping: bool,
     /// The sync thread sleeps without a timeout.
     pub(super) is_asleep: bool,
-    /// Reused for encoding.
+    /// A buffer that is reused for encoding entries.
     buffer: Vec<u8>,
 }
 
@@ -153,7 +153,8 @@ impl State {
     /// The possible sizes of the next segment, the best first, if it is time to allocate it.
     pub(super) fn next_segment_sizes(&self) -> Option<Vec<u64>> {
         let ahead = if self.next_bytes == 0 { self.segment_bytes / 4 } else { 0 };
-        // While the last segment has no file, it may still take the allocated one.
+        // No further file is allocated while the last segment has none, since that segment may still take the one
+        // allocated ahead.
         let is_last_there = self.segments.back().is_some_and(|segment| segment.file.is_some());
         if !is_last_there || self.fits(self.requested_bytes.max(ahead)) {
             return None;
@@ -249,7 +250,7 @@ impl State {
         while self.cache_bytes > CACHE_BYTES_MAX {
             let Some((entry, size)) = self.cache.front() else { break };
             let slot = self.index.slot(entry.log_id.index);
-            // An entry that is not in a file yet can only be read from here.
+            // An entry that is not in a file yet must stay in the cache, the only place where it can be read.
             if slot.is_some_and(|slot| slot.position >= self.written) {
                 break;
             }

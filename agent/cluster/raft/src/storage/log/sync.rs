@@ -25,11 +25,12 @@ use crate::storage::file::{File, is_no_space};
 /// shortens the next start.
 pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 
-/// Between attempts to write to a full disk.
+/// The pause between two attempts to write to a full disk.
 pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation that takes this long is logged.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
-/// A longer write is synced in pieces, each an operation of its own.
+/// The most bytes that are written and synced at once. A longer write is split, and each piece counts as a disk
+/// operation of its own.
 const PIECE_BYTES: usize = 8 << 20;
 /// Zeros are written ahead of the frames, up to a multiple of this. The first write of an allocated block changes the
 /// file's metadata, which doubles the time of its sync.
@@ -49,7 +50,7 @@ pub(super) fn run(shared: &Shared) {
                     BatchResult::Failed => return,
                     BatchResult::NoSpace => {
                         let waits_for_space = |state: &mut State| !state.is_stopping && !state.is_closing;
-                        // The next attempt finds out whether there is space now.
+                        // The wait has a limit, since only the next attempt can find out whether there is space again.
                         shared.wakeup.wait_while_for(&mut lock(shared), waits_for_space, SPACE_RETRY_INTERVAL);
                     }
                 }
@@ -68,7 +69,8 @@ impl<'a> Busy<'a> {
         Self(shared)
     }
 
-    /// Ends one operation and begins the next: a disk that makes progress does not hang.
+    /// Marks the end of one disk operation and the start of the next, so that a disk that makes progress does not count
+    /// as hanging.
     fn renew(&self) {
         self.end(Some(clock::now()));
     }
@@ -136,7 +138,7 @@ pub(super) fn write_batch(shared: &Shared, writer: &mut Writer<'_>, batch: &mut 
     let mut waiters = std::mem::take(&mut batch.waiters);
     waiters.append(&mut state.waiters);
     drop(state);
-    // Before the callers are answered: openraft stops then too, with a less exact reason.
+    // The failure is reported before the callers are answered, since openraft then stops too, with a less exact reason.
     (shared.on_failure)(&text);
     shared.progress.notify_waiters();
     for waiter in waiters {
@@ -174,7 +176,7 @@ pub(super) struct Batch {
     /// The number of steps that are done.
     done: usize,
     waiters: Vec<Waiter>,
-    /// Position after its last frame.
+    /// The log position after the batch's last frame.
     end: u64,
     pub(super) sync: bool,
 }
@@ -183,7 +185,8 @@ fn lock(shared: &Shared) -> MutexGuard<'_, State> {
     shared.state.lock()
 }
 
-/// Waits for the next batch; also returns whether it is the last one. None: it is time to check for space.
+/// Waits for the next batch, and also returns whether it is the last one. `None` means that it is time to check for
+/// disk space.
 fn wait_for_batch(shared: &Shared) -> Option<(Batch, bool)> {
     let mut state = lock(shared);
     let mut lingered = false;
@@ -242,7 +245,8 @@ impl From<io::Error> for BatchError {
     }
 }
 
-/// Classifies an error of an allocation or a write. After a sync that failed for lack of space, data may be lost.
+/// Classifies the error of an allocation or a write. It is not for syncs: after a sync that failed for lack of space,
+/// data may be lost.
 fn write_error(error: io::Error) -> BatchError {
     if is_no_space(&error) { BatchError::NoSpace(error) } else { BatchError::Broken(error) }
 }
@@ -291,14 +295,15 @@ impl<'a> Writer<'a> {
             if let DiskStep::Remove { number } = step {
                 busy.renew();
                 self.shared.disk.remove(&frame::segment_name(*number))?;
-                // Synced one by one, so that the remaining ones are always consecutive.
+                // Each removal is synced before the next, so that the remaining segments are consecutive after any
+                // crash.
                 self.shared.disk.sync()?;
             }
         }
         Ok(())
     }
 
-    /// Follows frames that have crossed a multiple of [`ZEROED_BYTES`] with zeros up to the next one.
+    /// Writes zeros behind frames that have crossed a multiple of [`ZEROED_BYTES`], up to the next multiple.
     fn zero_ahead(&mut self, number: u64, frames: Range<u64>) -> io::Result<()> {
         let end = frames.end.next_multiple_of(ZEROED_BYTES);
         if frames.start.next_multiple_of(ZEROED_BYTES) == end {
@@ -307,14 +312,15 @@ impl<'a> Writer<'a> {
         let file = self.segment(number)?;
         let length = end.min(file.size()?).saturating_sub(frames.end);
         match file.write_at(frames.end, &vec![0; usize::try_from(length).unwrap_or(0)]) {
-            // These bytes read as zero anyway.
+            // A full disk is no error here: the bytes read as zero anyway.
             Err(error) if is_no_space(&error) => Ok(()),
             result => result,
         }
     }
 
-    /// A head claims that everything before it is on disk, so that is synced first. The head itself is synced before
-    /// anything follows it: an invalid head with data after it is damage, never an interrupted creation.
+    /// Creates a segment. Its head claims that everything before it is on disk, so that is synced first. The head
+    /// itself is synced before anything follows it: an invalid head with data after it is damage, never an interrupted
+    /// creation.
     fn create(&mut self, number: u64, size: u64, head: &[u8], busy: &Busy<'_>) -> Result<(), BatchError> {
         self.sync()?;
         busy.renew();

@@ -16,7 +16,7 @@ use crate::storage::snapshot::Snapshots;
 use crate::storage::state_machine::{PublishedStore, StateMachine};
 use crate::types::{Membership, Peer, Proposal, ServerId};
 
-/// So small that tests fill several segments.
+/// A segment size that is small enough for tests to fill several segments.
 pub(super) const SMALL_SEGMENT_BYTES: u64 = 4 << 10;
 
 pub(super) fn open(disk: &Arc<dyn Disk>) -> Result<(LogStore, u64), RecoverError> {
