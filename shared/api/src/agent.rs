@@ -29,7 +29,7 @@ pub struct AgentMember {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentService {
-    /// Such as `connect-proxy`; empty for an ordinary service.
+    /// The kind of the service, such as `connect-proxy`; empty for an ordinary one.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub kind: String,
     #[serde(rename = "ID")]

@@ -51,7 +51,7 @@ pub struct ServiceAddress {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeService {
-    /// Such as `connect-proxy`; empty for an ordinary service.
+    /// The kind of the service, such as `connect-proxy`; empty for an ordinary one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub kind: String,
     #[serde(rename = "ID")]

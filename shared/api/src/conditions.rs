@@ -51,7 +51,7 @@ pub struct Condition {
     pub count: u64,
 }
 
-/// Ordered from worst to mildest.
+/// The severity of a condition. The variants are ordered from worst to mildest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {

@@ -103,7 +103,7 @@ pub struct QueryDns {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BodyMeta {
-    /// Always 0.
+    /// The index in the body, which is always 0.
     pub index: u64,
     pub last_contact: u64,
     pub known_leader: bool,

@@ -13,7 +13,7 @@ pub struct Session {
     pub node: String,
     /// The lock-delay in nanoseconds.
     pub lock_delay: i64,
-    /// `release` or `delete`.
+    /// What happens to the session's locked keys when it ends: `release` or `delete`.
     pub behavior: String,
     /// The TTL in the notation of the request; empty for a session without one.
     #[serde(rename = "TTL")]

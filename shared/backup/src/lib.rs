@@ -56,9 +56,9 @@ pub struct Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Writer {
     Servers,
-    /// `console backup --interval`
+    /// The schedule of `console backup --interval`.
     Schedule,
-    /// `console backup`
+    /// A single run of `console backup`.
     Single,
 }
 

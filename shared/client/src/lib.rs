@@ -430,12 +430,12 @@ impl Answer {
         self.response.remote_addr()
     }
 
-    /// `X-Consul-Index`.
+    /// The response's `X-Consul-Index`.
     pub fn index(&self) -> Option<u64> {
         self.header(query::INDEX)?.parse().ok()
     }
 
-    /// `X-Consul-KnownLeader`.
+    /// The response's `X-Consul-KnownLeader`.
     pub fn knows_leader(&self) -> Option<bool> {
         self.header(query::KNOWN_LEADER)?.parse().ok()
     }

@@ -23,7 +23,7 @@ pub enum AclObject {
     AuthMethod(String),
 }
 
-/// The lists of one datacenter.
+/// The ACL records of one datacenter.
 #[derive(Clone, Debug, Default)]
 pub struct AclRecords {
     pub tokens: Vec<Token>,

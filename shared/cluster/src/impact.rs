@@ -29,7 +29,7 @@ pub enum CrashResult {
 pub enum Lost {
     /// One server, by its name.
     Server(String),
-    /// Any voters, this many.
+    /// This many voters, whichever they are.
     Voters(usize),
 }
 

@@ -108,11 +108,11 @@ impl OperationKind {
 /// The input that unlocks an operation, weakest first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Confirmation {
-    /// Enter on the action button
+    /// The operator presses Enter on the action's button.
     Enter,
-    /// The key `y`
+    /// The operator presses the key `y`.
     Yes,
-    /// These words, typed in full
+    /// The operator must type these words in full.
     Words(String),
 }
 

@@ -220,7 +220,7 @@ mod tests {
         check("Lfx", Verdict::NoSpare, (2, 2, 0));
         check("Lf", Verdict::NoSpare, (2, 2, 0));
         check("Lffx", Verdict::NoSpare, (3, 3, 0));
-        // The leader is about to notice.
+        // The verdict is unclear, since the leader has not noticed the loss of its quorum yet.
         check("Lxx", Verdict::Unclear, (1, 2, 0));
         check("fxx", |quorum| Verdict::NoQuorum { quorum, since: None }, (1, 2, 0));
         check("Lffl", Verdict::Ok, (3, 2, 1));

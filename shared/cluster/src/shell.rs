@@ -12,7 +12,7 @@ const AGENT_COMMANDS: [&str; 8] =
 /// The recipient of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct Shell<'a> {
-    /// `agent` or `consul`.
+    /// The name of the program that has Consul's commands: `agent` or `consul`.
     pub program: &'a str,
     /// The agent's address in the console's syntax, which may name another datacenter.
     pub address: &'a str,

@@ -356,7 +356,7 @@ pub struct ElectionRecord {
     /// The candidate's node name.
     pub candidate: String,
     pub cause: String,
-    /// Keyed by the voter's node name.
+    /// The answer of each voter, by its node name.
     pub votes: BTreeMap<String, VoteAnswer>,
     pub tally: u32,
     pub need: u32,

@@ -45,7 +45,7 @@ pub struct CheckState {
     pub status: CheckStatus,
     pub output: String,
     pub notes: String,
-    /// `http`, `ttl`, `maintenance`, …
+    /// The type of the check, such as `http`, `ttl` or `maintenance`.
     pub check_type: String,
     /// The ID of the check's service. For a check of the node, this and `service` are empty.
     #[serde(rename = "ServiceID")]

@@ -38,7 +38,7 @@ const VERSION: i64 = 1;
 #[serde(rename_all = "PascalCase", default)]
 pub struct Metadata {
     pub version: i64,
-    /// `TERM-INDEX-MILLISECONDS`.
+    /// The snapshot's ID, of the form `TERM-INDEX-MILLISECONDS`.
     #[serde(rename = "ID")]
     pub id: String,
     pub index: u64,

@@ -5,7 +5,7 @@ const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Why a file is not UTF-8. The message is written to follow the name of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// `UTF-16` or `UTF-32`.
+    /// The file is in this wide encoding: `UTF-16` or `UTF-32`.
     #[error("it is {0} text: save it as UTF-8")]
     Wide(&'static str),
     #[error("it is Latin-1 or another encoding (byte 0x{byte:02X} in line {line}): save it as UTF-8")]

@@ -49,7 +49,7 @@ pub fn count(n: u64) -> String {
     out
 }
 
-/// `1 voter`, `3 voters`
+/// A number with its noun: `1 voter`, `3 voters`.
 pub fn counted(n: usize, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
@@ -113,6 +113,9 @@ pub fn clean(text: &str) -> Cow<'_, str> {
 ///
 /// The escapes are those of JSON, which has these characters only within strings. So JSON decodes to the same value.
 pub fn clean_document(text: &str) -> String {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return text.to_owned();
+    }
     let mut out = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
         let is_layout = matches!(c, '\n' | '\t') || text[at..].starts_with("\r\n");

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub struct RowFilter {
     /// The text as typed.
     pub text: String,
-    /// Disjunction of conjunctions.
+    /// The parsed filter. A row passes if it matches all terms of any one alternative.
     alternatives: Vec<Vec<Term>>,
     /// Why a part of the text is ignored, such as an error in a regular expression.
     pub error: Option<String>,

@@ -26,7 +26,7 @@ pub mod kind {
     pub const LABEL: u8 = 244;
 }
 
-/// memberlist's limits.
+/// memberlist's limit on the length of a node name.
 pub const NAME_BYTES_MAX: usize = 255;
 pub const META_BYTES_MAX: usize = 512;
 

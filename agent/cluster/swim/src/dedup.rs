@@ -38,7 +38,7 @@ impl<T: Ord> DedupBuffer<T> {
         Self { slots: BTreeMap::new(), min_time: 0, cost: 0, cost_max, cost_of }
     }
 
-    /// `now` is the Lamport clock after it witnessed `ltime`.
+    /// Adds an item unless it is known or too old. `now` is the Lamport clock after it has seen `ltime`.
     pub(super) fn insert(&mut self, now: u64, ltime: u64, item: T) -> DedupOutcome {
         const SLOTS: u64 = EVENT_SLOTS as u64;
         if ltime < self.min_time || (now > SLOTS && ltime < now - SLOTS) {

@@ -22,7 +22,7 @@ struct PendingPing {
     wants_nack: bool,
 }
 
-/// Keyed by our own sequence number.
+/// The pings that we have sent for other members, by our own sequence number.
 #[derive(Debug, Default)]
 pub(super) struct IndirectPings(BTreeMap<u32, PendingPing>);
 

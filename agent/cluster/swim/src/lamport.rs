@@ -4,7 +4,7 @@
 pub(super) struct Lamport(u64);
 
 impl Lamport {
-    /// Serf starts at 1.
+    /// A clock that starts at 1, as serf's does.
     pub(super) fn new() -> Self {
         Self(1)
     }
@@ -18,7 +18,7 @@ impl Lamport {
         self.0
     }
 
-    /// Moves the clock above `seen`.
+    /// Moves the clock above `seen`. The name is that of serf's `LamportClock.Witness`.
     pub(super) fn witness(&mut self, seen: u64) {
         if seen >= self.0 {
             self.0 = seen.saturating_add(1);

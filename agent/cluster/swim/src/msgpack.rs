@@ -7,7 +7,7 @@
 pub enum DecodeError {
     /// The input ends too early. A stream reads on and tries again.
     Incomplete,
-    /// Invalid, whatever follows.
+    /// The input is invalid, whatever bytes may follow.
     Malformed,
 }
 

@@ -30,8 +30,8 @@ const NACK_PROTOCOL: u8 = 4;
 /// Indirect probes start after this fraction of memberlist's probe timeout. On a working network an ack takes a
 /// hundredth of the timeout, so waiting longer gains nothing.
 const INDIRECT_AFTER_PART: u32 = 4;
-/// The smallest pool in which the successor is probed in every other cycle. Smaller pools probe every member often
-/// enough in turn.
+/// The successor is probed in every other cycle only in pools with more members than this. Smaller pools probe every
+/// member often enough in turn.
 const SUCCESSOR_MEMBERS_MIN: usize = 3;
 /// Pause between two TCP pings after the first was refused. A restart that takes longer is reported as a failure.
 const STREAM_PING_RETRY_AFTER: Duration = Duration::from_millis(200);

@@ -116,7 +116,7 @@ pub(super) struct SerfState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct EventsAtTime {
     pub(super) ltime: u64,
-    /// Name and payload.
+    /// The name and the payload of each event.
     pub(super) events: Vec<(Arc<str>, Arc<[u8]>)>,
 }
 

@@ -206,7 +206,7 @@ pub struct RpcClient {
 }
 
 impl RpcClient {
-    /// This client for the servers of another datacenter, whose certificates have that datacenter's name.
+    /// Adapts the client to the servers of another datacenter, whose certificates have that datacenter's name.
     pub fn for_datacenter(self, datacenter: &str) -> Self {
         let domain = self.name.to_str().splitn(3, '.').nth(2).unwrap_or_default().to_owned();
         Self { name: format!("server.{datacenter}.{domain}").try_into().unwrap_or(self.name), ..self }

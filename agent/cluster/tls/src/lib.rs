@@ -75,11 +75,11 @@ impl Purpose {
 #[derive(Clone, Default)]
 pub struct Certificates {
     current: Arc<ArcSwap<Set>>,
-    /// Held while the set is replaced.
+    /// A lock that is held while the set of certificates is replaced.
     changing: Arc<parking_lot::Mutex<()>>,
 }
 
-/// The inputs of a set.
+/// The settings and the loaded files from which a set of TLS configurations is made.
 #[derive(Clone)]
 struct Sources {
     settings: Tls,

@@ -17,7 +17,7 @@ pub(crate) enum Token<'de> {
     Unsigned(u64),
     Signed(i64),
     Float(f64),
-    /// Go's strings need not be UTF-8.
+    /// A string as bytes, since Go's strings need not be UTF-8.
     String(&'de [u8]),
     Binary(&'de [u8]),
     List(u32),

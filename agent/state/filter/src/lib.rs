@@ -51,16 +51,16 @@ impl Error {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Expression {
     Not(Box<Self>),
-    /// At least two operands.
+    /// The conjunction of at least two operands.
     And(Vec<Self>),
-    /// At least two operands.
+    /// The disjunction of at least two operands.
     Or(Vec<Self>),
     Comparison(Comparison),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Comparison {
-    /// At least one name.
+    /// The path of the field, with at least one name.
     selector: Vec<String>,
     operator: Operator,
     /// Empty if the operator takes no value.

@@ -70,7 +70,7 @@ const PROXY: Schema = Fields(&[
     ("Expose", Fields(&[("Checks", Bool), ("Paths", List(&EXPOSED))])),
 ]);
 
-/// A member of a gossip pool.
+/// The selectors of a member of a gossip pool.
 pub static MEMBER: Schema = Fields(&[
     ("Name", Text),
     ("Addr", Text),
@@ -85,7 +85,7 @@ pub static MEMBER: Schema = Fields(&[
     ("DelegateCur", Number),
 ]);
 
-/// A node.
+/// The selectors of a node.
 pub static NODE: Schema = Fields(NODE_FIELDS);
 const NODE_FIELDS: &[(&str, Schema)] = &[
     ("ID", Text),
@@ -98,7 +98,7 @@ const NODE_FIELDS: &[(&str, Schema)] = &[
     ("PeerName", Text),
 ];
 
-/// A service of a node.
+/// The selectors of a service of a node.
 pub static SERVICE: Schema = Fields(SERVICE_FIELDS);
 const SERVICE_FIELDS: &[(&str, Schema)] = &[
     ("Kind", Text),
@@ -145,7 +145,7 @@ pub static SERVICE_NODE: Schema = Fields(&[
     ("PeerName", Text),
 ]);
 
-/// A check.
+/// The selectors of a check.
 pub static CHECK: Schema = Fields(CHECK_FIELDS);
 const CHECK_FIELDS: &[(&str, Schema)] = &[
     ("Node", Text),

@@ -12,13 +12,13 @@ use super::command::CheckStatus;
 pub(super) struct TableIndexes {
     pub(super) nodes: u64,
     pub(super) services: u64,
-    /// Any change of the catalog.
+    /// The index of the last change of anything in the catalog.
     pub(super) catalog: u64,
-    /// Any change of a check.
+    /// The index of the last change of any check.
     pub(super) checks: u64,
     /// The last change of the checks in each state: passing, warning, critical.
     pub(super) states: [u64; 3],
-    /// The last removal of a node.
+    /// The index of the last removal of a node.
     pub(super) node_removed: u64,
     /// The last removal of a service's last instance.
     pub(super) service_removed: u64,
@@ -27,7 +27,7 @@ pub(super) struct TableIndexes {
 /// Indexes of the topics of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeIndexes {
-    /// The node with its services.
+    /// The index of the last change of the node or its services.
     pub(super) node: u64,
     pub(super) checks: u64,
     pub(super) health: u64,
@@ -36,7 +36,7 @@ pub(super) struct NodeIndexes {
 /// Indexes of the topics of one service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ServiceIndexes {
-    /// The instances with their nodes.
+    /// The index of the last change of the service's instances or their nodes.
     pub(super) nodes: u64,
     pub(super) checks: u64,
     pub(super) health: u64,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-/// A folded name.
+/// A name in lower case, as the key of a table.
 pub(super) type Name = Arc<str>;
 
 /// The lower-case form of a name, by which tables and topics know it.

@@ -30,7 +30,7 @@ enum Link {
     Server,
     /// The cause is about a server.
     Cluster,
-    /// Both are about members with one node ID.
+    /// Cause and effect are about members with the same node ID.
     NodeId,
     /// The effect is about the subject of the cause, or has its name or address.
     Mention,

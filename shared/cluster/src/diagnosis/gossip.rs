@@ -172,7 +172,8 @@ fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
 /// coordinate while it is alone.
 fn unanswered<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
     let members = || facts.members.iter().map(|member| member.state);
-    // Quorate's agents take coordinates from the answers to their probes, where the first one is at the origin too.
+    // The coordinates are no evidence if they come from a Quorate agent: it takes them from the answers to its probes,
+    // and the first answer of a healthy member is at the origin too.
     let is_from_probes =
         members().any(|state| is_quorate(&state.tags) && (is_server(state) || state.name == facts.here));
     let is_evidence = facts.is_view_current() && !is_from_probes;

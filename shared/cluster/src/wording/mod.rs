@@ -22,12 +22,12 @@ use crate::mark::Mark;
 use crate::member::{is_up, status_word};
 use crate::server::{Evidence, ServerRole, ServerRow};
 
-/// `1 voter`, `3 voters`
+/// Counts voters in words: `1 voter`, `3 voters`.
 pub fn voters(count: usize) -> String {
     if count == 1 { t!("{count} voter", count) } else { t!("{count} voters", count) }
 }
 
-/// `1 server`, `3 servers`
+/// Counts servers in words: `1 server`, `3 servers`.
 pub fn servers(count: usize) -> String {
     if count == 1 { t!("{count} server", count) } else { t!("{count} servers", count) }
 }
@@ -42,7 +42,7 @@ pub fn instances(counts: HealthCounts) -> String {
     }
 }
 
-/// `a, b and 7 more`
+/// Lists the first names and counts the rest: `a, b and 7 more`.
 pub fn first_names<'a>(names: impl IntoIterator<Item = &'a str>, named_max: usize) -> String {
     let mut names = names.into_iter();
     let listed = names.by_ref().take(named_max).collect::<Vec<_>>().join(", ");
@@ -52,7 +52,7 @@ pub fn first_names<'a>(names: impl IntoIterator<Item = &'a str>, named_max: usiz
     }
 }
 
-/// `in maintenance: kernel update`
+/// The text for maintenance mode with its reason: `in maintenance: kernel update`.
 pub fn maintenance(reason: &str) -> String {
     // Consul: a long text stands in for a missing reason.
     let is_missing = reason.is_empty() || reason.contains("but no reason was provided");

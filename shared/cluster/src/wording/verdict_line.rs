@@ -158,7 +158,7 @@ fn arithmetic(form: Form, quorum: Quorum) -> Vec<Phrase> {
     vec![up, phrase(Join::Dot, t!("needs {need}", need = quorum.need()))]
 }
 
-/// `can lose 0`
+/// The phrase that says how many voters may still fail: `can lose 0`.
 fn spare(quorum: Quorum) -> Phrase {
     let words = match quorum.unseen {
         0 => t!("can lose {count}", count = quorum.spare()),

@@ -55,7 +55,7 @@ impl Agreement {
         Ok(())
     }
 
-    /// The file, for messages.
+    /// The path of the agreement's file, for messages.
     pub(crate) fn place(&self) -> String {
         self.dir.as_ref().map_or_else(|| "memory".to_owned(), |dir| dir.join(NAME).display().to_string())
     }

@@ -11,7 +11,7 @@ use shared_time::{Moment, millis};
 
 use super::timing::{SYNC_MAX, Timeouts};
 
-/// The check of one leadership.
+/// Decides for one leadership whether the leader still has a quorum.
 pub(super) struct QuorumCheck {
     elected_at: Moment,
     commit: u64,

@@ -41,8 +41,9 @@ impl VoteReason {
         Self { text: DUPLICATE_ID.to_owned(), objection: Some(Objection::DuplicateId) }
     }
 
-    /// The reason for openraft's answer, found by applying openraft's rules in their order. A refused candidate that is
-    /// not in the configuration is told that first, although openraft would grant it a vote.
+    /// The reason for openraft's answer, found by applying openraft's rules in their order. Being absent from the
+    /// configuration is no ground for openraft to refuse a vote, but if such a candidate is refused, the reason says
+    /// that first.
     pub(crate) fn of_response(
         request: &VoteRequest<Config>,
         response: &VoteResponse<Config>,

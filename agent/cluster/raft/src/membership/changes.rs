@@ -43,7 +43,7 @@ pub enum ChangeError {
     /// The change is refused for this reason. Nothing changed.
     #[error("{0}")]
     Refused(String),
-    /// The change may still take effect.
+    /// The outcome is unknown: the change may still take effect.
     #[error("the outcome of the change is unknown: {0}")]
     Unknown(String),
 }

@@ -123,8 +123,8 @@ async fn view_at(core: &OpenRaft, index: u64) -> Option<(Position, Store)> {
 
 fn round_index(before: u64, applied: u64) -> u64 {
     let entries = applied.saturating_sub(before);
-    // The step has a margin of half the entries. Without it, a slightly busier pause would pass the index at which the
-    // other servers hash.
+    // The step is widened by half of the entries. Without that margin, a slightly busier pause would pass the index at
+    // which the other servers hash.
     applied.next_multiple_of((entries + entries / 2).next_power_of_two())
 }
 

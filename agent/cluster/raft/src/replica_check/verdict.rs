@@ -81,7 +81,7 @@ impl Verdicts {
         let against = self.against(&id);
         let Verdict { index, tables } = match against {
             Some(verdict) => verdict.clone(),
-            // Both sides are named, since either may be wrong.
+            // A server also lists itself in an undecided difference, since either side may be wrong.
             None if id == own.peer.id => all.iter().find_map(|other| self.undecided(own, other))?,
             None => self.undecided(own, replica)?,
         };

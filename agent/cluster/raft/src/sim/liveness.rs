@@ -94,8 +94,8 @@ impl Conditions {
         }
     }
 
-    /// The longest pause of writes that is allowed: time for a leader to step down, two elections and a write. A faulty
-    /// disk doubles it.
+    /// The longest pause of writes that is allowed: time for a leader to step down, two elections and a write. With a
+    /// faulty disk, twice that and 5 s more.
     fn pause_max(&self) -> Duration {
         let round_trip = self.round_trips_ms.iter().map(|(.., ms)| *ms).max().unwrap_or_default();
         let sync = self.syncs_ms.iter().copied().max().unwrap_or_default();

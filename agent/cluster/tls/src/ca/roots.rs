@@ -25,7 +25,7 @@ use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, k
 const ROOTS_MAX: usize = 64;
 const CROSS_SIGNED_MIN: Duration = Duration::from_secs(7 * 86_400);
 
-/// The CA with this configuration.
+/// Returns the CA with this configuration, with a new root if there is none or the configuration names another.
 pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) -> Result<Authority, Error> {
     let mut config = normalize(config)?;
     if config.state.as_ref().is_some_and(|state| !state.is_empty())
@@ -148,7 +148,7 @@ fn ca_params(
     let serial = Uuid::new_v4().as_u64_pair().0 >> 1;
     let name = format!("pri-{:08x}.consul.ca.{domain:.8}.consul", serial >> 32);
     let mut params = draft(&name, public_key, backdated(now), lifetime);
-    // The root's serial number is a plain integer, since Consul shows it as a number.
+    // The root's serial number has only 63 bits, since Consul shows it as a number.
     params.serial_number = Some(serial.into());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -11,7 +11,7 @@ use super::tokens::{LIFETIME_MIN, RESERVED};
 const NAME_RULE: &str = "Only alphanumeric characters, '-' and '_' are allowed";
 const IDENTITY_RULE: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
 
-/// A kind of entry.
+/// The kind of ACL entry that an error is about.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     Policy,

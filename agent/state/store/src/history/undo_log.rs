@@ -36,7 +36,7 @@ pub struct Head {
 }
 
 impl HistoryRecord {
-    /// This record as servers that read no timelines need it. `None` if it needs no change.
+    /// The record without its timeline, for servers that read none. `None` if it needs no change.
     pub fn without_timeline(&self) -> Option<Self> {
         let Self::Head(head @ Head { timeline: Some(_), .. }) = self else { return None };
         Some(Self::Head(Head { timeline: None, ..head.clone() }))

@@ -1,4 +1,4 @@
-//! Health checks.
+//! The record of a health check, and its conversion to and from Consul's form.
 
 use std::sync::Arc;
 

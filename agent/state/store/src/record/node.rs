@@ -1,4 +1,4 @@
-//! Nodes.
+//! The record of a node in the catalog, and its conversion to and from Consul's form.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Prepared queries.
+//! The record of a prepared query, and its conversion to and from Consul's form.
 
 use serde::{Deserialize, Serialize};
 use shared_api::prepared_query::{self as api, QueryDns, QueryTemplate, ServiceQuery};

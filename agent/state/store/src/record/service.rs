@@ -1,4 +1,4 @@
-//! Services of nodes.
+//! The record of a service on a node, and its conversion to and from Consul's form.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

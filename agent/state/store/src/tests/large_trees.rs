@@ -19,7 +19,7 @@ fn replica(deletes_ranges: bool, histories: &[(&str, Limits)]) -> Replica {
     let lock = |key: &str| {
         Command::Kv(KvCommand::Lock(Box::new(LockFields { key: key.into(), value: "v".into(), flags: 0, session: id })))
     };
-    // Both replicas count the same indexes.
+    // The other replica gets a command without effect, so that both count the same indexes.
     let format = if deletes_ranges { Command::AssignClusterId(AssignClusterId(id)) } else { delete("none") };
     let mut commands = vec![format, node("n", "10.0.0.1").into()];
     commands.extend([
