@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import platform
+import re
 import resource
 import signal
 import statistics
@@ -20,6 +21,7 @@ from bench import (
     etcd,
     history,
     identity,
+    production,
     record,
     replication,
     scale,
@@ -35,14 +37,6 @@ from lab import programs
 from lab.isolation import isolate
 
 
-def headline(run: Run) -> Samples:
-    """The headline figures: failover, writes, health, DNS and idle memory."""
-    yield from timing.elect_kill(run)
-    with run.servers(3) as servers:
-        yield from throughput.measure(run, "key writes on 3 servers", servers, servers[0], "key", [64])
-    yield from single(run)
-
-
 def single(run: Run) -> Samples:
     """DNS and health on one server."""
     with run.servers(1) as (server,):
@@ -55,7 +49,7 @@ def single(run: Run) -> Samples:
 BENCHES = {
     bench.__name__: bench
     for bench in (
-        *(headline, single, replication.replicated, replication.zones, counts.counts),
+        *(production.production, single, replication.replicated, replication.zones, counts.counts),
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
         *(workloads.locks, workloads.snapshots, workloads.security),
@@ -69,9 +63,11 @@ BENCHES = {
 }
 # `cost` takes all programs at once.
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
-SINGLE_REPETITION = {"conditions", "counts", "training", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
-TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
-TOOLS["single"] = TOOLS["headline"]
+# The benchmarks that obey `--case` and `--profile`.
+WITH_CASES = {"production", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
+SINGLE_REPETITION = {"conditions", "counts", "training", *WITH_CASES}
+TOOLS = {"single": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
+TOOLS["production"] = ["wrk", "dnsperf", "openssl"]
 TOOLS["zones"] = ["wrk", "cc"]
 TOOLS["counts"] = ["perf", "valgrind", "vgdb", "readelf"]
 TOOLS["history"] = ["wrk"]
@@ -84,13 +80,20 @@ def named_program(text: str) -> tuple[str, str]:
     return name, programs.executable(path)
 
 
+def pattern(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text)
+    except re.error as error:
+        raise argparse.ArgumentTypeError(f"invalid regular expression: {error}") from error
+
+
 def parse() -> argparse.Namespace:
     epilog = "benchmarks:\n" + "\n".join(f"  {name:<15} {text}" for name, text in DESCRIPTIONS.items())
     parser = argparse.ArgumentParser(
         "assets/bench/run", description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
-    add("benches", nargs="*", metavar="BENCH", default=["headline"], help="default: headline; `all` runs every one")
+    add("benches", nargs="*", metavar="BENCH", default=["production"], help="default: production; `all` runs every one")
     about = "repeatable; the first is the base of the ratios (default: Consul and the release build)"
     add("--program", action="append", type=named_program, metavar="NAME=PATH", help=about)
     about = "for big_catalog; repeatable: the console for the --program of this name (default: the release build)"
@@ -98,7 +101,11 @@ def parse() -> argparse.Namespace:
     add("--etcd", type=programs.executable, help="for replicated and zones: this etcd takes turns too")
     add("--load", type=programs.executable, help="for record and watchers (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
-    add("--reps", type=int, help="repetitions (default: 5, or 1 for conditions, counts, training and bulk…)")
+    about = "for production and bulk…: measure only the cases whose name contains a match"
+    add("--case", type=pattern, default="", metavar="REGEX", help=about)
+    about = "for production and bulk…: run `perf record` on the agents, and write a file for each case here"
+    add("--profile", type=Path, metavar="DIR", help=about)
+    add("--reps", type=int, help="repetitions (default: 5, or 1 for production, conditions, counts, training, bulk…)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
     add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
     add("--quick", action="store_true", help="one short, small repetition, to see that a benchmark works")
@@ -108,6 +115,10 @@ def parse() -> argparse.Namespace:
         options.benches = list(DESCRIPTIONS)
     if unknown := set(options.benches) - set(DESCRIPTIONS):
         parser.error(f"no such benchmarks: {', '.join(sorted(unknown))}")
+    if (options.case.pattern or options.profile) and not set(options.benches) <= WITH_CASES:
+        parser.error(f"--case and --profile apply only to: {', '.join(sorted(WITH_CASES))}")
+    if "production" in options.benches and not any(map(options.case.search, production.CASES)):
+        parser.error("--case matches none of the cases of production:\n  " + "\n  ".join(production.CASES))
     if options.reps is None:
         options.reps = 1 if set(options.benches) <= SINGLE_REPETITION else 5
     if options.quick:
@@ -187,6 +198,8 @@ def run_cost(paths: dict[str, str], options: argparse.Namespace, out: TextIO) ->
 def main() -> int:
     options = parse()
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
+    if options.profile:
+        programs.require("perf")
     if options.etcd:
         programs.require("h2load")
     if {"record", "watchers"} & set(options.benches):

@@ -2,24 +2,24 @@
 
 import contextlib
 import http.client
-import json
 import os
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, settled
+from bench import secured
+from bench.cluster import Agent, BenchError, Run, Samples, settled
 from bench.probes import READ_KEY, beside
+from bench.profiler import profiled
 from bench.throughput import term
-from bench.training import secured_config
-from bench.workloads import OPERATIONS
-from lab.launcher import Settings, wait_for
+from bench.workloads import transact
+from drills.credentials import TOKEN
+from lab.http_client import Client
+from lab.launcher import wait_for
 
 KEYS = 300_000
 KEYS_LARGE = 1_500_000
@@ -33,6 +33,7 @@ SLOW_BYTES_PER_S = 2 << 20
 SLOW_READ_S = 3
 READ_BYTES = 256 << 10
 REQUEST_LIMIT_S = 180
+TREE = "/v1/kv/tree/?recurse"
 NEW_TERMS = "new terms"
 # A follower stays in the configuration while it is down.
 CONFIG = {"autopilot": {"cleanup_dead_servers": False}}
@@ -56,37 +57,26 @@ CASES = (
 
 def bulk(run: Run) -> Samples:
     """The longest small request beside large reads, deletions and restores, with 300,000 keys."""
-    yield from measure(run, KEYS, ROUNDS)
+    with run.servers(3, CONFIG) as servers:
+        yield from Bench(run, servers, KEYS).measure(ROUNDS)
 
 
 def bulk_large(run: Run) -> Samples:
-    """The same with 1,500,000 keys."""
-    yield from measure(run, KEYS_LARGE, ROUNDS)
+    """The longest small request beside bulk work, with 1,500,000 keys."""
+    with run.servers(3, CONFIG) as servers:
+        yield from Bench(run, servers, KEYS_LARGE).measure(ROUNDS)
 
 
 def bulk_busy(run: Run) -> Samples:
-    """One round with 300,000 keys, while other processes keep all cores busy."""
-    yield from measure(run, KEYS, 1, spinners=os.cpu_count() or 1)
+    """One round of `bulk`, while other processes keep all cores busy."""
+    with run.servers(3, CONFIG) as servers, spinning(os.cpu_count() or 1):
+        yield from Bench(run, servers, KEYS).measure(1)
 
 
 def bulk_production(run: Run) -> Samples:
-    """One round with 300,000 keys through a client, with ACLs, TLS and a gossip key."""
-    with tempfile.TemporaryDirectory(prefix="bench-") as directory:
-        yield from measure(run, KEYS, 1, config=CONFIG | secured_config(run, Path(directory), "east"), has_client=True)
-
-
-def measure(
-    run: Run, keys: int, rounds: int, spinners: int = 0, config: Settings = CONFIG, has_client: bool = False
-) -> Samples:
-    divisor = 50 if run.options.quick else 1
-    with run.servers(3, config) as servers, contextlib.ExitStack() as stack:
-        client = stack.enter_context(run.agent(4, config=config, servers=[servers[0].address])) if has_client else None
-        bench = Bench(servers, keys // divisor, divisor, has_history=run.name != "Consul", client=client)
-        wait_for("the first write", lambda: bench.entry.http.writes(READ_KEY))
-        with spinning(spinners):
-            yield from bench.fill()
-            for _ in range(1 if run.options.quick else rounds):
-                yield from bench.round()
+    """One round of `bulk` through a client, in the set-up of `production`."""
+    with secured.cluster(run, CONFIG) as cluster:
+        yield from Bench(run, cluster.servers, KEYS, cluster.client).measure(1)
 
 
 @contextlib.contextmanager
@@ -97,16 +87,14 @@ def spinning(count: int) -> Iterator[None]:
         yield
 
 
-@dataclass
 class Bench:
-    """Each round leaves the state as it has found it."""
-
-    servers: list[Agent]
-    keys: int
-    # Scales the other sizes down, for `--quick`.
-    divisor: int
-    has_history: bool
-    client: Agent | None = None
+    def __init__(self, run: Run, servers: list[Agent], keys: int, client: Agent | None = None) -> None:
+        self.run = run
+        self.servers = servers
+        self.client = client
+        # Scales all sizes down, for `--quick`.
+        self.divisor = 50 if run.options.quick else 1
+        self.keys = keys // self.divisor
 
     @property
     def leader(self) -> Agent:
@@ -121,19 +109,36 @@ class Bench:
     def archive(self) -> Path:
         return self.leader.launcher.directory / "state.snap"
 
+    def measure(self, rounds: int) -> Samples:
+        wait_for("the first write", lambda: self.entry.http.writes(READ_KEY))
+        yield from self.fill()
+        for _ in range(1 if self.run.options.quick else rounds):
+            yield from self.round()
+
     def round(self) -> Samples:
-        tree = "/v1/kv/tree/?recurse"
+        """Leaves the state as it has found it, so that rounds can follow each other."""
         tree_bytes = self.keys * len(BASE64_VALUE)
-        yield from self.case(NOTHING, lambda: time.sleep(2))
-        yield from self.case(ONE_READ, lambda: self.read_at_once(1, tree, tree_bytes))
-        yield from self.case(FOUR_READS, lambda: self.read_at_once(4, tree, tree_bytes))
-        yield from self.case(FOUR_LISTS, lambda: self.read_at_once(4, "/v1/kv/tree/?keys", self.keys, "gzip"))
-        yield from self.case(SLOW_READ, lambda: self.read_slowly(tree))
+        reads: dict[str, Callable[[], None]] = {
+            NOTHING: lambda: time.sleep(2),
+            ONE_READ: lambda: self.read_at_once(1, TREE, tree_bytes),
+            FOUR_READS: lambda: self.read_at_once(4, TREE, tree_bytes),
+            FOUR_LISTS: lambda: self.read_at_once(4, "/v1/kv/tree/?keys", self.keys, "gzip"),
+            SLOW_READ: lambda: self.read_slowly(TREE),
+        }
+        for name, work in reads.items():
+            if self.run.chooses(name):
+                yield from self.case(name, work)
+        # These cases run together, because the restore of the snapshot undoes the others.
+        if self.run.chooses(SNAPSHOT, HISTORY_RESTORE, NODE_DELETION, DELETION, RESTORE):
+            yield from self.change_and_restore()
+
+    def change_and_restore(self) -> Samples:
         yield from self.case(SNAPSHOT, self.save)
-        if self.has_history:
+        # Consul has no history of keys.
+        if self.run.name != "Consul":
             yield from self.restore_from_history()
         yield from self.case(NODE_DELETION, lambda: self.send("PUT", "/v1/catalog/deregister", {"Node": "large"}))
-        yield from self.case(DELETION, lambda: self.send("DELETE", tree))
+        yield from self.case(DELETION, lambda: self.send("DELETE", TREE))
         if self.leader.http.probe("/v1/kv/tree/0") or self.leader.http.get("/v1/catalog/node/large"):
             raise BenchError("the deletions have left the key or the node")
         yield from self.case(RESTORE, self.restore)
@@ -141,7 +146,8 @@ class Bench:
 
     def case(self, name: str, work: Callable[[], object]) -> Samples:
         first_term = term(self.leader)
-        yield from beside(name, self.entry, work)
+        with profiled(self.run, name, self.servers, self.client):
+            yield from beside(name, self.entry, work)
         self.servers = settled(self.servers)
         yield name, NEW_TERMS, term(self.leader) - first_term
 
@@ -154,6 +160,8 @@ class Bench:
         self.register_node()
         marker = "/v1/kv/filled"
         self.send("PUT", marker, "x")
+        # A Consul client fails a request before it gives up the follower that was killed.
+        wait_for("a read without the follower", lambda: self.entry.http.probe(f"/v1/kv/{READ_KEY}"))
 
         def start() -> None:
             follower.start()
@@ -176,7 +184,10 @@ class Bench:
         self.leader.http.send(method, path, body, REQUEST_LIMIT_S)
 
     def write_keys(self, folder: str, count: int) -> None:
-        self.transact(count, lambda it: [{"KV": {"Verb": "set", "Key": f"{folder}/{it}", "Value": BASE64_VALUE}}])
+        def operations(number: int) -> Sequence[object]:
+            return [{"KV": {"Verb": "set", "Key": f"{folder}/{number}", "Value": BASE64_VALUE}}]
+
+        transact(self.leader, count, operations)
 
     def register_node(self) -> None:
         def service_with_check(number: int) -> Sequence[object]:
@@ -188,33 +199,16 @@ class Bench:
             ]
 
         self.send("PUT", "/v1/catalog/register", {"Node": "large", "Address": "192.0.2.1"})
-        self.transact(SERVICES // self.divisor, service_with_check)
+        transact(self.leader, SERVICES // self.divisor, service_with_check)
 
-    def transact(self, count: int, operations_of: Callable[[int], Sequence[object]]) -> None:
-        """Sends the operations of each number, in full transactions on four connections."""
-        step = OPERATIONS // len(operations_of(0))
-
-        def send(firsts: range) -> None:
-            client = Http(self.leader.address)
-            for first in firsts:
-                numbers = range(first, min(first + step, count))
-                client.send("PUT", "/v1/txn", json.dumps([it for number in numbers for it in operations_of(number)]))
-
-        with ThreadPoolExecutor(4) as pool:
-            list(pool.map(send, (range(lane * step, count, 4 * step) for lane in range(4))))
-
-    @contextlib.contextmanager
     def response(
         self, method: str, path: str, body: BinaryIO | None = None, encoding: str = "identity"
-    ) -> Iterator[http.client.HTTPResponse]:
+    ) -> contextlib.AbstractContextManager[http.client.HTTPResponse]:
         agent = self.entry if method == "GET" else self.leader
-        connection = http.client.HTTPConnection(agent.address, 8500, REQUEST_LIMIT_S, blocksize=READ_BYTES)
-        with contextlib.closing(connection):
-            connection.request(method, path, body, {"Accept-Encoding": encoding})
-            response = connection.getresponse()
-            if response.status != 200:
-                raise BenchError(f"{method} {path}: {response.status} {response.read(200)!r}")
-            yield response
+        # The client's default token may read neither the tree nor a snapshot.
+        token = TOKEN if self.client else None
+        connection = Client(agent.address, timeout_s=REQUEST_LIMIT_S)
+        return connection.stream(method, path, body, token=token, headers={"Accept-Encoding": encoding})
 
     def read_at_once(self, readers: int, path: str, bytes_min: int, encoding: str = "identity") -> None:
         def read(_: int) -> None:

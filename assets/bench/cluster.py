@@ -2,7 +2,6 @@
 
 import argparse
 import contextlib
-import http.client
 import json
 import os
 import re
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from lab.http_client import HTTP_ERRORS, Client
 from lab.launcher import ExitedError, Launcher, Process, merged, wait_for
 
 now = time.perf_counter
@@ -29,30 +29,25 @@ class BenchError(Exception):
     """An agent gave a wrong answer or none, so its figures would mean nothing."""
 
 
-FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
+FAILURES = (BenchError, ExitedError, *HTTP_ERRORS, subprocess.SubprocessError)
 
 
 class Http:
-    """A keep-alive connection for one thread."""
+    """A keep-alive connection to an agent, for one thread. Every failure is a `BenchError`."""
 
     def __init__(self, address: str) -> None:
-        self.connection = http.client.HTTPConnection(address, 8500)
+        self.connection = Client(address, timeout_s=60)
 
-    def send(self, method: str, path: str, body: object = None, timeout: float = 60) -> bytes:
+    def send(self, method: str, path: str, body: object = None, timeout: float = 60, token: str | None = None) -> bytes:
         """Returns the body of a response with status 200."""
-        self.connection.timeout = timeout
-        if self.connection.sock:
-            self.connection.sock.settimeout(timeout)
+        self.connection.timeout_s = timeout
         try:
-            self.connection.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body))
-            response = self.connection.getresponse()
-            data = response.read()
-        except (OSError, http.client.HTTPException) as error:
-            self.connection.close()
+            response = self.connection.request(method, path, body, token=token)
+        except HTTP_ERRORS as error:
             raise BenchError(f"{method} {path}: {error!r}") from error
         if response.status != 200:
-            raise BenchError(f"{method} {path}: {response.status} {data[:200]!r}")
-        return data
+            raise BenchError(f"{method} {path}: {response.status} {response.body[:200]!r}")
+        return response.body
 
     def get(self, path: str) -> Any:
         return json.loads(self.send("GET", path))
@@ -122,6 +117,22 @@ def cpu_s(agents: Iterable[Agent]) -> float:
     return sum(agent.cpu_s() for agent in agents)
 
 
+def ip(command: str) -> None:
+    subprocess.run(["ip", *command.split()], check=True)
+
+
+@contextlib.contextmanager
+def routing_rules(*rules: str) -> Iterator[None]:
+    """Applies `ip` rules to loopback traffic. Each needs a `pref` below 100, to which the local table moves."""
+    with contextlib.ExitStack() as undo:
+        for rule in *rules, "pref 100 lookup local":
+            ip(f"rule add {rule}")
+            undo.callback(ip, f"rule del {rule}")
+        ip("rule del pref 0")
+        undo.callback(ip, "rule add pref 0 lookup local")
+        yield
+
+
 def compile_c(name: str, directory: Path) -> str:
     """Compiles NAME.c of this package, and returns the path of the program."""
     program = str(directory / name)
@@ -149,6 +160,10 @@ class Run:
 
     def address(self, number: int) -> str:
         return f"127.0.{self.subnet}.{number}"
+
+    def chooses(self, *cases: str) -> bool:
+        """Returns whether `--case` matches one of these names."""
+        return any(self.options.case.search(case) for case in cases)
 
     @contextlib.contextmanager
     def agent(

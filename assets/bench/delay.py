@@ -3,11 +3,10 @@
 import contextlib
 import socket
 import statistics
-import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from bench.cluster import compile_c, now, temporary_launcher
+from bench.cluster import compile_c, ip, now, routing_rules, temporary_launcher
 from lab.launcher import wait_for
 
 DEVICE = "delay"
@@ -16,13 +15,9 @@ ONE_WAY_US = 1000
 PORTS = (8300, 2380)
 
 
-def ip(command: str) -> None:
-    subprocess.run(["ip", *command.split()], check=True)
-
-
 @contextlib.contextmanager
 def between_servers(one_way_us: int = ONE_WAY_US, ports: Sequence[int] = PORTS) -> Iterator[None]:
-    with temporary_launcher() as launcher, contextlib.ExitStack() as undo:
+    with temporary_launcher() as launcher:
 
         def device_index() -> int:
             launcher.check_running()
@@ -40,12 +35,8 @@ def between_servers(one_way_us: int = ONE_WAY_US, ports: Sequence[int] = PORTS) 
         ip(f"route add 127.0.0.0/8 dev {DEVICE} src 127.0.0.1 table 1")
         # `iif lo` matches a packet as it is sent, and not when it returns.
         rules = [f"pref 1 iif lo {end} {port} lookup 1" for port in ports for end in ("sport", "dport")]
-        for rule in *rules, "pref 2 lookup local":
-            ip(f"rule add {rule}")
-            undo.callback(ip, f"rule del {rule}")
-        ip("rule del pref 0")
-        undo.callback(ip, "rule add pref 0 lookup local")
-        yield
+        with routing_rules(*rules):
+            yield
         launcher.check_running()
 
 

@@ -1,4 +1,4 @@
-"""Measures one build beside Consul 1.8.7 and etcd for at most 30 minutes, and writes the tables of performance.md."""
+"""Measures one build beside Consul 1.8.7 and etcd for at most 40 minutes, and writes the tables of performance.md."""
 
 import argparse
 import contextlib
@@ -9,30 +9,40 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from bench import tables
+from bench.__main__ import TOOLS
 from bench.cluster import now, proc_number
 from lab import programs
 
 HERE = Path(__file__).resolve().parent
 PAGE = HERE.parent / "docs/performance.md"
-RUN_LIMIT_S = 30 * 60
-BENCH_LIMIT_S = 8 * 60
+RUN_LIMIT_S = 40 * 60
+BENCH_LIMIT_S = 12 * 60
 STOP_LIMIT_S = 10
 ROUNDS = 3
 LOAD_S = 2
+# `production` has one round, because Consul takes minutes to load its catalog and fill its cache.
+PRODUCTION_LOAD_S = 4
 # The first round has all benchmarks, so that the time limit costs only repetitions.
 REPEATED = ("replicated", "zones", "ceiling", "single", "failover", "history")
-ONCE = ("bulk", "bulk_large", "bulk_busy", "bulk_production", "counts", "watchers", "record")
-# The page has no figures of Consul for these. It takes seven minutes to register the clients of `record`.
-WITHOUT_CONSUL = ("bulk_large", "bulk_busy", "bulk_production", "counts", "record")
+ONCE = ("production", "bulk_production", "bulk", "bulk_large", "bulk_busy", "counts", "watchers", "record")
+# The page has no figures of Consul for these benchmarks. In `record`, Consul would take seven minutes.
+WITHOUT_CONSUL = ("bulk_large", "bulk_busy", "counts", "record")
+WITH_ETCD = ("replicated", "zones")
+WITH_AGENT_LOAD = ("watchers", "record")
+# The length of `--secs` applies only to these benchmarks.
+WITH_LOADS = ("production", "replicated", "zones", "ceiling", "single", "history")
 
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser("assets/bench/report", description=__doc__)
     add = parser.add_argument
     add("results", type=Path, help="directory for samples and logs; benchmarks that have passed there are not repeated")
+    about = f"write only the tables that show one of these benchmarks: {', '.join(ONCE + REPEATED)}"
+    add("--only", nargs="+", choices=ONCE + REPEATED, default=ONCE + REPEATED, metavar="BENCH", help=about)
     add("--agent", type=programs.executable, help="default: the release build")
     add("--load", type=programs.executable, help="default: the release build of agent-load")
     add("--quick", action="store_true", help="one short, small round, to see that it works")
@@ -41,34 +51,54 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     options = parse()
-    programs.require("ip", "wrk", "dnsperf", "h2load", "cc", "perf", "valgrind", "readelf", "openssl")
+    chosen = {marker: sources for marker, sources in tables.SOURCES.items() if set(sources) & set(options.only)}
+    benches = [bench for sources in chosen.values() for bench in sources]
+    programs.require("ip", *{tool for bench in benches for tool in TOOLS.get(bench, [])})
     agent = options.agent or programs.built("agent")
     nodes = 100 if options.quick else 10_000
-    consul = f"--program=Consul={programs.real_consul()}"
-    flags = [f"--program=Quorate={agent}", f"--load={options.load or programs.built('agent-load')}"]
-    flags += [f"--etcd={programs.real('etcd')}", f"--nodes={nodes}", "--reps=1"]
-    flags.append("--quick" if options.quick else f"--secs={LOAD_S}")
-    claim(options.results, f"{flags}, built at {os.stat(agent).st_mtime}\n")
-    plan = [(bench, 1) for bench in REPEATED + ONCE]
-    if not options.quick:
-        plan += [(bench, number) for number in range(2, ROUNDS + 1) for bench in REPEATED]
+    commands = {bench: arguments(bench, agent, nodes, options) for bench in benches}
+    claim(options.results, f"{agent}, built at {os.stat(agent).st_mtime}, {nodes} nodes\n")
+    rounds = range(1, 2 if options.quick else ROUNDS + 1)
+    plan = [(bench, number) for number in rounds for bench in benches if number == 1 or bench in REPEATED]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     deadline = now() + RUN_LIMIT_S - STOP_LIMIT_S
     unfinished = []
     for bench, number in plan:
         samples = options.results / f"{bench}-{number}.jsonl"
-        arguments = [bench, *flags] if bench in WITHOUT_CONSUL else [bench, consul, *flags]
         if not samples.exists() and now() < deadline:
-            run(arguments, samples, min(BENCH_LIMIT_S, deadline - now()))
+            run(commands[bench], samples, min(BENCH_LIMIT_S, deadline - now()))
         if not samples.exists():
             unfinished.append(samples.stem)
-    blocks = tables.render(tables.read_medians(options.results), nodes)
-    blocks["setting"] = setting(options.quick, unfinished)
+    medians = tables.read_medians(options.results)
+    measured = {bench for _, bench, _, _ in medians}
+    blocks = {
+        marker: f"{table}\n\n{caption(chosen[marker], options, unfinished)}"
+        for marker, table in tables.render(medians, nodes).items()
+        if measured & set(chosen.get(marker, ()))
+    }
     PAGE.write_text(tables.fill(PAGE.read_text(), blocks))
-    print(f"Wrote {PAGE}.")
+    print(f"Wrote these tables of {PAGE}: {', '.join(blocks) or 'none'}.")
     if unfinished:
         print(f"Failed or out of time: {', '.join(unfinished)}. The same command repeats only these.")
     return 1 if unfinished else 0
+
+
+def load_s(bench: str) -> int:
+    return PRODUCTION_LOAD_S if bench == "production" else LOAD_S
+
+
+def arguments(bench: str, agent: str, nodes: int, options: argparse.Namespace) -> list[str]:
+    """Returns the arguments of `assets/bench/run` for one round."""
+    words = [bench, "--reps=1", "--quick" if options.quick else f"--secs={load_s(bench)}"]
+    if bench not in WITHOUT_CONSUL:
+        words.append(f"--program=Consul={programs.real_consul()}")
+    words.append(f"--program=Quorate={agent}")
+    if bench in WITH_ETCD:
+        programs.require("h2load")
+        words.append(f"--etcd={programs.real('etcd')}")
+    if bench in WITH_AGENT_LOAD:
+        words += [f"--load={options.load or programs.built('agent-load')}", f"--nodes={nodes}"]
+    return words
 
 
 def claim(results: Path, description: str) -> None:
@@ -80,13 +110,13 @@ def claim(results: Path, description: str) -> None:
     file.write_text(description)
 
 
-def run(arguments: list[str], samples: Path, limit_s: float) -> None:
+def run(words: list[str], samples: Path, limit_s: float) -> None:
     """Runs a benchmark in a process group of its own. Its samples are in a `.partial` file until it has passed."""
     partial = samples.with_suffix(".partial")
     log = samples.with_suffix(".log")
     began = now()
     with log.open("w") as output:
-        argv = [str(HERE / "run"), *arguments, f"--out={partial}"]
+        argv = [str(HERE / "run"), *words, f"--out={partial}"]
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
     try:
         with contextlib.suppress(subprocess.TimeoutExpired):
@@ -103,20 +133,27 @@ def run(arguments: list[str], samples: Path, limit_s: float) -> None:
     print(f"{samples.stem}: {now() - began:.0f} s, {'passed' if has_passed else f'FAILED, see {log}'}", flush=True)
 
 
-def setting(is_quick: bool, unfinished: list[str]) -> str:
+def caption(benches: Sequence[str], options: argparse.Namespace, unfinished: Sequence[str]) -> str:
+    """Returns the date, the machine and the rounds of one table. Each table has its own, since `--only` writes some."""
+    newest = max(file.stat().st_mtime for bench in benches for file in options.results.glob(f"{bench}-*.log"))
+    lines = [f"Measured on {time.strftime('%Y-%m-%d', time.localtime(newest))} with {machine()}."]
+    loads = f" with loads of {load_s(benches[0])} s" if benches[0] in WITH_LOADS else ""
+    if options.quick:
+        lines.append("The figures are of a trial with `--quick`: one round, with short loads and little data.")
+    elif benches[0] in REPEATED:
+        lines.append(f"The figures are medians of {ROUNDS} rounds{loads}.")
+    else:
+        lines.append(f"The figures are of one run{loads}.")
+    if incomplete := [name for name in unfinished if name.partition("-")[0] in benches]:
+        lines.append(f"These rounds are incomplete: {', '.join(incomplete)}.")
+    return "\n".join(lines)
+
+
+def machine() -> str:
     model = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.M)
     cores = f"{os.cpu_count()} cores ({model[1] if model else platform.machine()})"
     memory_gib = proc_number("meminfo", "MemTotal") / 2**20
-    kernel = platform.release().partition("-")[0]
-    lines = [f"Measured on {time.strftime('%Y-%m-%d')} with {cores}, {memory_gib:.0f} GiB and Linux {kernel}."]
-    if is_quick:
-        lines.append("The figures are of a trial with `--quick`: one round, with loads of 1 s and few clients.")
-    else:
-        lines.append(f"Figures are medians of {ROUNDS} rounds with loads of {LOAD_S} s.")
-        lines.append("Watchers, work for one request, catching up, busy cores, the client and sizing have one round.")
-    if unfinished:
-        lines.append(f"These rounds are incomplete: {', '.join(unfinished)}.")
-    return "\n".join(lines)
+    return f"{cores}, {memory_gib:.0f} GiB and Linux {platform.release().partition('-')[0]}"
 
 
 if __name__ == "__main__":

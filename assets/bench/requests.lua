@@ -1,6 +1,9 @@
--- Requests for wrk. Arguments: a kind of `writes` or "read", and a name that makes the writes of this run distinct.
--- Or "cycle", a file with lines of "METHOD PATH BODY", the server's PID, and the number of requests after which to
--- copy its /proc/PID/stat to FILE.stat.
+-- Requests for wrk. The first argument chooses them:
+--   read                  GET of wrk's URL
+--   KIND NAME             writes of a kind in `writes`; NAME makes them distinct from those of other runs
+--   random FILE SEED      GETs drawn from a file with lines of "PATH TOKEN"
+--   cycle FILE PID COUNT  the lines "METHOD PATH BODY" of a file in a cycle; after COUNT requests, /proc/PID/stat
+--                         is copied to FILE.stat, so that the caller can leave out the CPU time of the warm-up
 local value = string.rep("v", 256)
 local writes = {
   key = function(id) return "/v1/kv/bench/" .. id, value end,
@@ -30,7 +33,21 @@ local function cycle(file, pid, warm_up)
   end
 end
 
+local function random(file, seed)
+  local requests = {}
+  for line in io.lines(file) do
+    local path, token = line:match("^(%S+) (%S+)$")
+    requests[#requests + 1] = wrk.format("GET", path, { ["X-Consul-Token"] = token })
+  end
+  math.randomseed(seed)
+  return function() return requests[math.random(#requests)] end
+end
+
 function init(args)
+  if args[1] == "random" then
+    next_request = random(args[2], tonumber(args[3]))
+    return
+  end
   if args[1] == "cycle" then
     next_request = cycle(args[2], args[3], tonumber(args[4]))
     return

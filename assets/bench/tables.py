@@ -1,13 +1,12 @@
 """The tables of performance.md: the sample for each cell, and its format."""
 
 import json
-import re
 import statistics
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from bench import bulk
+from bench import bulk, production
 from bench.probes import LONGEST
 from bench.replication import CONSISTENT, FOLLOWER, LEADER
 
@@ -16,6 +15,26 @@ Medians = Mapping[tuple[str, str, str, str], float]
 # Benchmark, case and metric, by the label of the row.
 Rows = dict[str, tuple[str, str, str]]
 
+# The benchmarks that fill each table, by the name of its marker.
+SOURCES = {
+    "production": ("production",),
+    "bulk_production": ("bulk_production",),
+    "loopback": ("replicated", "failover"),
+    "zones": ("zones",),
+    "watchers": ("watchers",),
+    "history": ("history",),
+    "bulk": ("bulk", "bulk_large", "bulk_busy"),
+    "counts": ("counts",),
+    "single": ("ceiling", "single"),
+    "sizing": ("record",),
+}
+BULK_COLUMNS = {
+    f"Quorate, {bulk.KEYS:,} keys": ("Quorate", "bulk"),
+    f"Consul, {bulk.KEYS:,} keys": ("Consul", "bulk"),
+    f"Quorate, {bulk.KEYS_LARGE:,} keys": ("Quorate", "bulk_large"),
+    f"Quorate, {bulk.KEYS:,} keys, busy cores": ("Quorate", "bulk_busy"),
+}
+PROGRAMS = ("Quorate", "Consul")
 RATE = "requests/s"
 REPLICATION = {
     "writes/s at the leader, 1 connection": f"{LEADER}, 1 conn.",
@@ -80,9 +99,11 @@ def render(medians: Medians, clients: int) -> dict[str, str]:
     counts = [[case, *(ours("counts", case, metric) for metric in COUNTS)] for case in REQUESTS]
     sizing = {metric: ("record", f"{clients} nodes", metric) for metric in SIZING}
     return {
+        "production": production_tables(medians),
+        "bulk_production": bulk_table(medians, {name: (name, "bulk_production") for name in PROGRAMS}),
         "loopback": compare(medians, "on loopback", LOOPBACK),
         "zones": compare(medians, f"across zones: round trip {round_trip} ms, sync {sync} ms", ZONES),
-        "bulk": bulk_table(medians),
+        "bulk": bulk_table(medians, BULK_COLUMNS),
         "watchers": compare(medians, "a change of a service with 1,000 instances reaches", watchers),
         "history": compare(medians, "writes/s with ACLs, 64 connections", HISTORY),
         "single": compare(medians, "", SINGLE),
@@ -91,14 +112,28 @@ def render(medians: Medians, clients: int) -> dict[str, str]:
     }
 
 
-def bulk_table(medians: Medians) -> str:
-    columns = {
-        f"Quorate, {bulk.KEYS:,} keys": ("Quorate", "bulk"),
-        f"Consul, {bulk.KEYS:,} keys": ("Consul", "bulk"),
-        f"Quorate, {bulk.KEYS_LARGE:,} keys": ("Quorate", "bulk_large"),
-        f"Quorate, {bulk.KEYS:,} keys, busy cores": ("Quorate", "bulk_busy"),
-        f"Quorate, {bulk.KEYS:,} keys, through a client with ACLs and TLS": ("Quorate", "bulk_production"),
-    }
+def production_tables(medians: Medians) -> str:
+    def row(label: str, case: str) -> list[str]:
+        metrics = production.RATE, production.P99, production.CPU
+        ours, theirs, *others = (medians.get((name, "production", case, it)) for it in metrics for name in PROGRAMS)
+        return [label, *map(figure, (ours, theirs, ours / theirs if ours and theirs else None, *others))]
+
+    head = ["Quorate, requests/s", "Consul, requests/s", "ratio"]
+    head += [f"{name}, {metric}" for metric in ("p99 in ms", "CPU in µs") for name in PROGRAMS]
+    one = [row(read, production.one(read)) for read in production.READS]
+    one += [row(case, case) for case in (production.WRITES, production.AUDITED_WRITES)]
+    many = [row(read, production.many(read)) for read in production.READS]
+    parts = [markdown(["one name, one token", *head], one), markdown(["500 names, 20 tokens", *head], many)]
+    for name in PROGRAMS:
+        key = (name, "production", production.many(production.CACHED_HEALTH), production.CACHE_FILL)
+        if (percent := medians.get(key, 100)) < 100:
+            filled = f"had cached only {int(percent)} % of the pairs of name and token"
+            parts.append(f"{name} {filled} after {production.CACHE_FILL_LIMIT_S} s, so its `?cached` load has misses.")
+    return "\n\n".join(parts)
+
+
+def bulk_table(medians: Medians, columns: Mapping[str, tuple[str, str]]) -> str:
+    """`columns` has the program and the benchmark under each heading."""
     rows = [[case, *(figure(medians.get((*it, case, LONGEST))) for it in columns.values())] for case in bulk.CASES]
     terms = [
         [it for case in bulk.CASES if (it := medians.get((*run, case, bulk.NEW_TERMS))) is not None]
@@ -109,9 +144,13 @@ def bulk_table(medians: Medians) -> str:
 
 
 def fill(page: str, blocks: Mapping[str, str]) -> str:
-    """Replaces the text between `<!-- begin NAME -->` and `<!-- end -->`."""
-    pattern = r"(<!-- begin (\w+) -->\n).*?(<!-- end -->)"
-    return re.sub(pattern, lambda match: f"{match[1]}{blocks[match[2]]}\n{match[3]}", page, flags=re.S)
+    """Replaces the text between `<!-- begin NAME -->` and `<!-- end -->` for each name in `blocks`."""
+    for name, block in blocks.items():
+        before, marker, rest = page.partition(f"<!-- begin {name} -->\n")
+        if not marker:
+            raise LookupError(f"performance.md has no marker `<!-- begin {name} -->`: put it where the table belongs")
+        page = f"{before}{marker}{block}\n{rest[rest.index('<!-- end -->') :]}"
+    return page
 
 
 def compare(medians: Medians, title: str, rows: Rows) -> str:

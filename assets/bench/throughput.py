@@ -152,19 +152,42 @@ def dns_latencies_ms(server: Agent, name: str, kind: str, seconds: float) -> lis
     return latencies
 
 
-def dns_load(run: Run, case: str, server: Agent, name: str, kind: str) -> Samples:
-    dns_latencies_ms(server, name, kind, 0.5)
-    with tempfile.NamedTemporaryFile("w") as queries:
-        print(name, kind, file=queries, flush=True)
-        flags = ["-s", server.address, "-p8600", "-d", queries.name, "-c8", "-T1", "-q100", "-t2"]
-        seconds, before = run.options.secs, server.cpu_s()
-        out = subprocess.check_output(["dnsperf", *flags, f"-l{seconds}"], text=True, timeout=seconds + 60)
-    figures = dict(re.findall(r"(Queries [a-z ]+|NOERROR):? +([\d.]+)", out))
+def dnsperf(address: str, queries: Path, seconds: int, *flags: str) -> str:
+    """Sends the queries of a file by UDP, and returns the output. A query is lost after 2 s without a response."""
+    argv = ["dnsperf", "-s", address, "-p8600", "-d", str(queries), "-c8", "-T1", "-t2", f"-l{seconds}", *flags]
+    # With a pipe, each line of `-v` would wake this process and take CPU time from the agents.
+    with tempfile.TemporaryFile("w+") as output:
+        subprocess.run(argv, stdout=output, timeout=seconds + 60, check=True)
+        output.seek(0)
+        return output.read()
+
+
+def dns_totals(output: str) -> tuple[int, int, float]:
+    """Returns the answered queries, the lost queries and the rate from the output of dnsperf."""
+    figures = dict(re.findall(r"(Queries [a-z ]+|NOERROR):? +([\d.]+)", output.rpartition("Statistics:")[2]))
     if figures.get("NOERROR") != figures["Queries completed"]:
         raise BenchError(f"dnsperf saw errors: {figures}")
-    yield case, "requests/s", float(figures["Queries per second"])
-    yield case, "lost", float(figures["Queries lost"])
-    yield case, "server CPU per request, µs", (server.cpu_s() - before) * 1e6 / int(figures["NOERROR"])
+    return int(figures["NOERROR"]), int(figures["Queries lost"]), float(figures["Queries per second"])
+
+
+def timed_dns_load(address: str, queries: Path, outstanding: int, seconds: int) -> Load:
+    """dnsperf has no percentiles, so it prints the latency of each response, which costs it a little CPU time."""
+    output = dnsperf(address, queries, seconds, f"-q{outstanding}", "-v")
+    answered, lost, per_s = dns_totals(output)
+    latencies_ms = [float(it) * 1e3 for it in re.findall(r"^> NOERROR .* ([\d.]+)$", output, re.M)]
+    percentiles = statistics.quantiles(latencies_ms, n=100, method="inclusive")
+    return Load(answered, lost, per_s, percentiles[49], percentiles[98], max(latencies_ms))
+
+
+def dns_load(run: Run, case: str, server: Agent, name: str, kind: str) -> Samples:
+    dns_latencies_ms(server, name, kind, 0.5)
+    queries = server.launcher.directory / "queries"
+    queries.write_text(f"{name} {kind}\n")
+    before = server.cpu_s()
+    answered, lost, per_s = dns_totals(dnsperf(server.address, queries, run.options.secs, "-q100"))
+    yield case, "requests/s", per_s
+    yield case, "lost", lost
+    yield case, "server CPU per request, µs", (server.cpu_s() - before) * 1e6 / answered
 
 
 def dns(run: Run) -> Samples:

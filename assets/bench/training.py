@@ -15,9 +15,10 @@ from pathlib import Path
 from bench.cluster import Agent, BenchError, Run, Samples, now
 from bench.cost import CONNECTIONS, Case, connect, http_request, key_write, registration, round_us
 from bench.counts import WATCHERS, wake_rounds
+from bench.secured import secured_config
 from bench.throughput import HEALTH, dns_query, register_web
 from bench.workloads import command, transaction
-from drills.credentials import GOSSIP_KEY, RULES, TOKEN, certify
+from drills.credentials import RULES
 from lab.launcher import Settings, wait_for
 
 CASE_S = 0.1
@@ -42,26 +43,6 @@ def training(run: Run) -> Samples:
             began = now()
             train(run, config, context)
             yield case, "time, s", now() - began
-
-
-def secured_config(run: Run, directory: Path, datacenter: str = "dc1") -> Settings:
-    """Requests without a token have the management token."""
-    name = f"server.{datacenter}.consul"
-    certify(directory, "ca")
-    certify(directory, name, [f"IP:{run.address(number)}" for number in range(1, 5)])
-    tokens = {"initial_management": TOKEN, "default": TOKEN}
-    return {
-        "datacenter": datacenter,
-        "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
-        "encrypt": GOSSIP_KEY,
-        "ca_file": f"{directory}/ca.pem",
-        "cert_file": f"{directory}/{name}.pem",
-        "key_file": f"{directory}/{name}.pem.key",
-        "verify_incoming_rpc": True,
-        "verify_outgoing": True,
-        "verify_server_hostname": True,
-        "ports": {"https": 8501},
-    }
 
 
 def train(run: Run, config: Settings, tls: ssl.SSLContext | None) -> None:

@@ -4,10 +4,11 @@ import json
 import os
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, Run, Samples, now, proc_number
+from bench.cluster import Agent, BenchError, Http, Run, Samples, now, proc_number
 from bench.identity import ROOT
 from bench.throughput import run_wrk
 from bench.timing import TIMINGS
@@ -47,6 +48,20 @@ def stat_cpu_s(stat: Path) -> float:
 def transaction(batch: int, base64_value: str) -> str:
     keys = [f"batch/{batch}/{number}" for number in range(OPERATIONS)]
     return json.dumps([{"KV": {"Verb": "set", "Key": key, "Value": base64_value}} for key in keys])
+
+
+def transact(server: Agent, count: int, operations_of: Callable[[int], Sequence[object]]) -> None:
+    """Sends the operations of each number below `count`, in full transactions on four connections."""
+    step = OPERATIONS // len(operations_of(0))
+
+    def send(firsts: range) -> None:
+        client = Http(server.address)
+        for first in firsts:
+            numbers = range(first, min(first + step, count))
+            client.send("PUT", "/v1/txn", json.dumps([it for number in numbers for it in operations_of(number)]))
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(send, (range(lane * step, count, 4 * step) for lane in range(4))))
 
 
 def locks(run: Run) -> Samples:
