@@ -1,4 +1,4 @@
-"""An application on the client's host. It repeats what fails, since each jump of the clocks ends the open requests."""
+"""An application on an agent's host. It repeats what fails, since each jump of the clocks ends the open requests."""
 
 import contextlib
 import http.client
@@ -8,7 +8,7 @@ from typing import Any
 
 from lab.launcher import wait_for
 
-from ..cluster import CLIENT, TOKEN, Cluster
+from ..cluster import TOKEN, Cluster
 from ..resolver import query
 
 # The limit of each wait, in real seconds. It is far above what a busy machine needs.
@@ -20,10 +20,11 @@ class RefusedError(Exception):
 
 
 class Application:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, host: str) -> None:
         self.cluster = cluster
+        self.host = host
         self.connection = http.client.HTTPConnection("127.0.0.1", 8500)
-        self.resolver = cluster.lab.open_socket(CLIENT, lambda: socket.socket(type=socket.SOCK_DGRAM))
+        self.resolver = cluster.lab.open_socket(host, lambda: socket.socket(type=socket.SOCK_DGRAM))
         self.resolver.connect(("127.0.0.1", 8600))
         self.resolver.settimeout(5)
         self.requests = 0
@@ -32,15 +33,19 @@ class Application:
 
     def get(self, path: str, token: str = TOKEN) -> Any:
         """Returns None for a 404."""
-        return self.call("GET", path, None, token)
+        return json.loads(self.call("GET", path, None, token))
+
+    def read(self, path: str) -> bytes:
+        """Returns the body undecoded, or `null` if it is empty."""
+        return self.call("GET", path, None, TOKEN)
 
     def put(self, path: str, body: object = None) -> Any:
-        return self.call("PUT", path, json.dumps(body), TOKEN)
+        return json.loads(self.call("PUT", path, json.dumps(body), TOKEN))
 
     def delete(self, path: str) -> None:
         self.call("DELETE", path, None, TOKEN)
 
-    def call(self, method: str, path: str, body: str | None, token: str) -> Any:
+    def call(self, method: str, path: str, body: str | None, token: str) -> bytes:
         def attempt() -> bytes:
             self.cluster.check_crashes()
             try:
@@ -50,12 +55,12 @@ class Application:
                 raise
 
         errors = (OSError, http.client.HTTPException, RefusedError)
-        return json.loads(wait_for(f"{method} {path}", attempt, PATIENCE_S, 0.1, errors))
+        return wait_for(f"{method} {path}", attempt, PATIENCE_S, 0.1, errors)
 
     def exchange(self, method: str, path: str, body: str | None, token: str) -> bytes:
         self.requests += 1
         if not self.connection.sock:
-            self.connection.sock = self.cluster.lab.connect(CLIENT, 8500, 30)
+            self.connection.sock = self.cluster.lab.connect(self.host, 8500, 30)
             self.connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.connection.request(method, f"/v1/{path}", body, {"X-Consul-Token": token})
         response = self.connection.getresponse()
@@ -68,7 +73,7 @@ class Application:
     def watch(self, path: str) -> socket.socket:
         """Sends a request, and leaves its connection to the caller."""
         self.requests += 1
-        connection = self.cluster.lab.connect(CLIENT, 8500, PATIENCE_S)
+        connection = self.cluster.lab.connect(self.host, 8500, PATIENCE_S)
         connection.sendall(f"GET /v1/{path} HTTP/1.1\r\nHost: agent\r\nX-Consul-Token: {TOKEN}\r\n\r\n".encode())
         return connection
 

@@ -16,7 +16,7 @@ from lab.launcher import Settings, wait_for
 
 from ..cluster import CLIENT, OPERATOR, SERVERS, TOKEN, Cluster
 from ..screen import Screen
-from . import churn, curves, questions
+from . import churn, curves, questions, warm_up
 from .application import PATIENCE_S, Application
 from .churn import Round
 from .clock import Clock
@@ -60,7 +60,7 @@ class Soak:
         self.site = site
         self.screen = screen
         self.factor = factor
-        self.application = Application(site)
+        self.application = Application(site, CLIENT)
         self.questions = questions.of_agents(self.application) | questions.of_console(screen)
         self.answers = dict(questions.KNOWN)
         self.failures: list[str] = []
@@ -70,6 +70,9 @@ class Soak:
 
     def run(self, rounds: int) -> None:
         churn.settle(self.application)
+        began = time.monotonic()
+        warm_up.fill_buffers(self.application, [Application(self.site, it) for it in SERVERS], self.screen)
+        print(f"warm-up, {time.monotonic() - began:.1f} s", file=sys.stderr)
         for number in range(rounds):
             began = time.monotonic()
             self.play(Round(self.application, number, self.factor))
