@@ -31,7 +31,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("troubleshoot upstreams", MESH),
 ];
 
-/// Consul's text.
+/// Consul's error text for flags that precede the subcommand.
 const FLAGS_FIRST: &str =
     "Invalid flags before the subcommand. If these flags are for the subcommand, please put them after the subcommand.";
 
@@ -41,7 +41,7 @@ pub fn main(program: &str, arguments: Vec<OsString>) -> ExitCode {
     crate::panic_hook::install();
     let words: Vec<String> = match arguments.into_iter().map(OsString::into_string).collect() {
         Ok(words) => words,
-        // A lossy conversion could write to another key or directory.
+        // Refuse an argument that is not UTF-8, because a lossy conversion could write to another key or directory.
         Err(word) => return refuse(&format!("argument is not valid UTF-8: {}", word.to_string_lossy()).into()),
     };
     let output = match parse(program, &words) {
@@ -97,7 +97,8 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
     let mut group = None;
     for (at, word) in words.iter().enumerate() {
         match known.iter().find(|one| one.name() == word) {
-            // The flag parser finds `-h` before the child; after it the word is the child's.
+            // For a command that runs a child, leave `-h` to the flag parser: after the child's name the word belongs
+            // to the child.
             Some(Entry::Command(command)) if is_help_first || (wants_help && !RUN_A_CHILD.contains(&command.path)) => {
                 return Choice::Output(Output::success(command.help(program)));
             }

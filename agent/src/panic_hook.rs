@@ -3,7 +3,8 @@
 //! A panic is a bug, and may have left shared state half changed. Everything acknowledged is on disk, so the agent
 //! recovers as from a kill, and the followers of a leader elect at once.
 
-/// Prints the panic to standard error and exits with 1. An abort could dump core, and with it tokens and keys.
+/// Prints the panic to standard error and exits with 1. It does not abort, because a core dump would contain tokens and
+/// keys.
 #[expect(clippy::exit, clippy::disallowed_methods, reason = "a panic does not return to main")]
 pub(crate) fn install() {
     let print = std::panic::take_hook();

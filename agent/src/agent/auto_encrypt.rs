@@ -28,13 +28,14 @@ use super::start_context::StartContext;
 const FILE: &str = "auto-encrypt.json";
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The longest wait for a change of the roots. Then the wall clock is read again, which may have jumped.
+/// The longest wait for a change of the roots. After it the wall clock is read again, since that may have jumped.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 /// After a rotation, clients renew within this time. The old root stays trusted for much longer.
 const ROTATION_SPREAD: Duration = Duration::from_secs(30);
-/// After so many failed reads of the roots, servers may be refusing the certificate, as after the restore of a snapshot.
+/// After so many failed reads of the roots, servers may be refusing the certificate, as after the restore of a
+/// snapshot.
 const FAILURES_MAX: u32 = 3;
-/// Servers that are tried with an offered token, while none answers.
+/// How many servers are tried with an offered token, as long as none of them answers.
 const OFFER_ATTEMPTS_MAX: usize = 3;
 const CONDITION_SUBJECT: &str = "auto_encrypt";
 
@@ -45,7 +46,8 @@ pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, 
     let backend = backend.clone();
     let settings = &config.tls.auto_encrypt;
     if settings.allow_tls {
-        // Clients call before a cluster that starts from a snapshot has a leader. `trust_roots` reports a failure.
+        // Trust the stored roots at once, because clients call before a cluster that starts from a snapshot has a
+        // leader. `trust_roots` reports a failure.
         if let Some(roots) = agent_ca::stored_roots(&backend) {
             let _ = certificates.trust(&roots);
         }
@@ -57,7 +59,7 @@ pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, 
         let name = config.node_name.clone();
         let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         let client = Client {
-            // The stand-in of Consul 1.8.7, which servers replace.
+            // The trust domain is the placeholder of Consul 1.8.7, which servers replace with the real one.
             subject: Subject { trust_domain: "dummytrustdomain".to_owned(), datacenter, name, is_agent: true },
             dns_names: [&["localhost".to_owned()], &settings.dns_san[..]].concat(),
             addresses: [&loopback, &settings.ip_san[..]].concat(),
@@ -96,7 +98,7 @@ async fn trust_roots(backend: &Backend, certificates: &Certificates) {
     }
 }
 
-/// Consul's RPC has errors only as texts.
+/// Whether an error is an ACL denial. It is matched by text, because Consul's RPC has errors only as texts.
 fn is_denial(error: &str) -> bool {
     ["Permission denied", "ACL not found"].iter().any(|text| error.contains(text))
 }
@@ -109,7 +111,7 @@ enum Failure {
     Call(#[from] agent_rpc::Error),
     #[error(transparent)]
     Backend(#[from] agent_backend::Error),
-    /// In the server's words.
+    /// The server refused the request, for the reason in its own words.
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]
@@ -122,7 +124,7 @@ struct Client {
     subject: Subject,
     dns_names: Vec<String>,
     addresses: Vec<IpAddr>,
-    /// None with `-dev`.
+    /// The file that keeps the certificate across restarts; `None` with `-dev`.
     file: Option<PathBuf>,
     pool: agent_rpc::Pool,
     lan: Gossip,
@@ -131,13 +133,14 @@ struct Client {
 }
 
 impl Client {
-    /// It serves until a new one is signed. A file that is missing, damaged or too old is replaced then.
+    /// Installs the certificate saved by an earlier run, which serves until a new one is signed. A file that is
+    /// missing, damaged or expired is ignored.
     fn install_saved(&self) {
         let saved = self
             .file
             .as_ref()
             .and_then(|file| serde_json::from_slice::<SignedResponse>(&std::fs::read(file).ok()?).ok());
-        // The configuration alone says whom a new process trusts.
+        // Drop the saved manual roots: only the configuration says which of those a new process trusts.
         let saved = saved.map(|saved| SignedResponse { manual_roots: Vec::new(), ..saved });
         if let Some(saved) =
             saved.filter(|saved| saved.issued_cert.valid_before.micros() > Some(clock::wall().micros()))
@@ -203,7 +206,7 @@ impl Client {
         }
     }
 
-    /// Waits for at least one live server, and returns them from a random one on.
+    /// Waits for at least one live server, and returns the addresses of all, starting with a random one.
     async fn servers(&self) -> Vec<SocketAddr> {
         let mut members = self.lan.members();
         loop {
@@ -245,7 +248,7 @@ impl Client {
         Ok(signed)
     }
 
-    /// Returns when the certificate is old, or no longer one of the active root.
+    /// Returns when the certificate is due for renewal: when it is old, or no longer from the active root.
     async fn until_due(&self, signed: &SignedResponse) {
         let due = ca::renewal_time(&signed.issued_cert, clock::wall());
         let left =
@@ -271,13 +274,13 @@ impl Client {
         let reply =
             agent_ca::roots(&self.backend, ReadOptions { min_index: *index, wait, ..ReadOptions::STALE }).await?;
         *index = reply.index;
-        // A follower may be behind the leader that has signed.
+        // Confirm a different root at the leader, because a follower may be behind the leader that has signed.
         Ok(reply.answer.active_root_id != root
             && agent_ca::roots(&self.backend, ReadOptions::default()).await?.answer.active_root_id != root)
     }
 }
 
-/// From 0 up to 1.
+/// Returns a random number from 0 up to 1.
 fn random_share() -> f64 {
     rand::Rng::random(&mut <rand::rngs::SmallRng as rand::SeedableRng>::from_os_rng())
 }

@@ -27,7 +27,7 @@ pub(super) fn start(start: &StartContext, control: Control, tasks: &Tasks) {
             if now == last && now != applied {
                 applied.clone_from(&now);
                 tracing::info!(target: "agent", "configuration files changed, reloading");
-                // The root logs errors. The next change triggers another attempt.
+                // The agent's main loop logs a failed reload, and the next change triggers another attempt.
                 let _ = control.reload().await;
                 if certificates.paths() != watched {
                     applied.1 = stamps(certificates.paths()).await;

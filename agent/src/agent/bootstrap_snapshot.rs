@@ -10,10 +10,11 @@ use futures_util::future::try_join_all;
 
 use super::build::Running;
 
-/// A member whose host is down must not delay the election for longer.
+/// The time limit for rejoining the predecessor's members, so that one whose host is down does not delay the election
+/// for long.
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Expects the servers of the snapshot, unless the configuration has a number.
+/// Sets `bootstrap_expect` to the number of servers in the snapshot, unless the configuration has a number.
 pub(super) fn complete_config(config: &mut Config, origin: &Origin) {
     match origin {
         Origin::Snapshot(snapshot) => match snapshot.implied_expect {
@@ -21,7 +22,8 @@ pub(super) fn complete_config(config: &mut Config, origin: &Origin) {
             Some(count) => config.bootstrap_expect = count,
             None => {}
         },
-        // Several such servers must not form an empty cluster.
+        // A wiped server whose snapshot file is gone must wait for a leader: several such servers must not form an
+        // empty cluster.
         Origin::Leader => config.bootstrap_expect = 0,
         Origin::Directory => {}
     }
@@ -48,8 +50,8 @@ pub(super) fn log(config: &Config, origin: &Origin) {
     }
 }
 
-/// Joins the members that the predecessor knew. Precedes the bootstrap, so that a running HashiCorp server among them
-/// stops this one while the data directory is still Consul's.
+/// Joins the members that the Consul server on this data directory knew. This precedes the bootstrap, so that a running
+/// Consul server among them stops this one while the directory is still Consul's.
 pub(super) async fn rejoin(running: &Running) -> Result<(), ForeignServerError> {
     let pools: Vec<Gossip> = std::iter::once(running.lan.clone()).chain(running.wan.clone()).collect();
     let mut joins = async move { try_join_all(pools.iter().map(Gossip::rejoin_many)).await.map(drop) }.boxed();

@@ -45,7 +45,7 @@ use super::{
     protection, rpc_server, watch_api,
 };
 
-/// Notices that wait for the event stream. Senders count those that are dropped when it is full.
+/// The most notices that may wait for the event stream. Senders count the notices that a full queue drops.
 const NOTICES_MAX: usize = 4_096;
 /// Notices of members, services and checks. A join reports a whole pool at once, and a dropped notice stays missing
 /// from the stream's snapshot, so this is twice the largest pool. A queue takes memory only for what waits.
@@ -87,7 +87,7 @@ pub(super) struct Running {
     pub systemd: Systemd,
 }
 
-/// Builds and starts the agent. It takes part in no election yet.
+/// Builds and starts the agent. A server does not take part in elections yet when this returns.
 pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
     let config = &start.config;
     let (rpc, sockets) = bind(start).await?;
@@ -324,7 +324,8 @@ async fn open_pool(
         coordinates: !config.disable_coordinates,
         snapshot: start.serf_dir.as_ref().map(|dir| agent_gossip::snapshot::Options {
             path: dir.join(if wan { "remote.snapshot" } else { "local.snapshot" }),
-            // The only server stays in the Raft configuration when it leaves, and its clients have no other.
+            // A sole server always rejoins its old members after a leave: it stays in the Raft configuration, and its
+            // clients have no other server.
             rejoin_after_leave: config.rejoin_after_leave || (!wan && raft.is_some_and(Raft::starts_alone)),
         }),
     };
@@ -476,7 +477,7 @@ fn backend_options(config: &Config) -> agent_backend::Options {
     }
 }
 
-/// Consul: 0 and less mean no rate, and the default burst.
+/// Applies the rate limits. Consul: a value of 0 or less means no rate limit, or the default burst.
 pub(super) fn set_limits(backend: &Backend, config: &Config) {
     const BURST_DEFAULT: usize = 1_000;
     let limits = &config.limits;
@@ -544,7 +545,7 @@ pub(super) fn backend(
     Ok(backend)
 }
 
-/// None while access control is off.
+/// Returns the backend's ACL settings, or `None` if ACLs are disabled.
 pub(super) fn access_settings(config: &Config) -> Result<Option<AccessSettings>, StartError> {
     let failed = |cause| StartError::AclPolicy { role: role(config), cause };
     // Consul: a wrong policy prevents the start even while access control is off.
@@ -630,7 +631,7 @@ fn rules(config: &Config) -> AutopilotFields {
     }
 }
 
-/// Reports the agent and what protects it.
+/// Publishes the first events of this agent: that it runs, and its security settings.
 fn send_first_events(start: &StartContext, lan: &Gossip, events: &mpsc::Sender<AgentEvent>) {
     let _ = events.try_send(running_event(start));
     let _ = events.try_send(protection::event(&start.config, &start.certificates, lan));

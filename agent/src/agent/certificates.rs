@@ -1,4 +1,4 @@
-//! Reports when the agent's certificates end: as a metric, as an event, as a condition, and as a warning in the log.
+//! Reports when the agent's certificates expire: as a metric, as an event, as a condition, and as a warning in the log.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 const INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 const DAY_MICROS: i64 = 86_400_000_000;
-/// Certificates that end within this time are warned of.
+/// Certificates that expire within this many days cause a warning.
 const WARNING_DAYS: i64 = 30;
 
 /// Updates metrics and event, and repeats the warnings, until the tasks end.
@@ -39,7 +39,8 @@ pub(super) fn watch(certificates: Certificates, backend: Backend, events: mpsc::
     });
 }
 
-/// Why a server must not start: other servers would add it to the Raft configuration, and then never reach it.
+/// Returns why a server must not start with its certificate: other servers would add it to the Raft configuration, and
+/// then never reach it.
 pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Option<OwnCertificateError> {
     let needs_name = config.server && !config.elects_itself() && config.tls.rpc.verify_server_hostname;
     match (certificates.check_own(false), certificates.check_own(true)) {
@@ -112,20 +113,22 @@ fn without_files(certificates: &Certificates, backend: &Backend) -> Vec<Certific
         .collect()
 }
 
-/// The end of the automatic certificate, if it should have been renewed by now.
+/// Returns the expiry of the automatic certificate, if it should have been renewed by now.
 fn overdue(certificates: &Certificates) -> Option<WallTime> {
     certificates.automatic_lifetime().filter(|it| it.overdue_at < clock::wall()).map(|it| it.until)
 }
 
-/// Sets the seconds that are left, negative afterwards. Without such a certificate there is no metric.
+/// Sets the gauges of the seconds until each certificate expires, which are negative afterwards. There is no gauge for
+/// a certificate that the agent lacks.
 fn measure(certificates: &Certificates, backend: &Backend) {
     let left = |until: WallTime| ((until.micros() - clock::wall().micros()) / 1_000_000) as f64;
     let files = certificates.expiries().into_iter().map(|one| one.until).min();
     let automatic = certificates.automatic_lifetime();
-    // A client without its certificate is refused as if that had just expired.
+    // A client that still waits for its certificate is refused by servers, so report it as if the certificate had just
+    // expired.
     let own = automatic.map(|it| it.until).or_else(|| certificates.is_waiting().then(clock::wall));
     if let Some(until) = files.into_iter().chain(own).min() {
-        // Consul: the name, since 1.12.
+        // Consul has this metric since 1.12.
         metrics::gauge!("consul.agent.tls.cert.expiry").set(left(until));
     }
     if let Some((lifetime, files)) = automatic.zip(files) {
@@ -134,7 +137,7 @@ fn measure(certificates: &Certificates, backend: &Backend) {
     }
     if let Some(until) = agent_ca::root_expiry(backend) {
         metrics::gauge!("consul.mesh.active-root-ca.expiry").set(left(until));
-        // The root signs all certificates itself.
+        // The signing CA expires with the root, because the root signs all certificates itself.
         metrics::gauge!("consul.mesh.active-signing-ca.expiry").set(left(until));
     }
 }

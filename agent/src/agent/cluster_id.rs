@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 const FILE: &str = "cluster-id";
-/// An election and a write, on a slow disk.
+/// How long to wait for the cluster's ID: enough for an election and a write on a slow disk.
 const ASSIGNMENT_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Uuid> {
@@ -37,9 +37,10 @@ pub(super) fn follow(
     let following = match raft {
         Some(raft) => {
             let pools: Vec<Gossip> = wan.into_iter().chain([lan]).cloned().collect();
-            // A server that is going to elect itself has no reason to stop beside a Consul server either.
+            // A server without state stops when it meets a Consul server. One that is going to elect itself has no
+            // reason to, and so counts as having state too.
             let forms_durable_cluster = config.looks_for_cluster() && config.data_dir.is_some();
-            // Before the first join, which the task might not precede.
+            // Set the mark here, before the first join, which might happen before the spawned task runs.
             if raft.has_log() || forms_durable_cluster {
                 pools.iter().for_each(Gossip::set_has_state);
             }
@@ -53,10 +54,11 @@ pub(super) fn follow(
     });
 }
 
-/// Holds the first join of a server that is a cluster by itself. Without its ID another pool would admit it.
+/// Delays the first join of a server that is a cluster by itself until it announces its cluster ID. Without the ID,
+/// another cluster's pool would admit it.
 pub(super) async fn until_announced(config: &Config, lan: &Gossip) {
     let is_announced = |member: &MemberState| member.name == config.node_name && announced_by(member).is_some();
-    // After the limit the others shut it out as soon as it has the ID.
+    // If the wait times out, join anyway: another cluster shuts this server out as soon as it announces its ID.
     let _ = timeout(ASSIGNMENT_TIME_MAX, lan.members().wait_for(|members| members.iter().any(is_announced))).await;
 }
 
@@ -87,7 +89,7 @@ async fn follow_state(raft: Raft, pools: Vec<Gossip>, file: Option<PathBuf>) {
     record(file, Some(id)).await;
 }
 
-/// Gossip publishes the living servers of one cluster only.
+/// Takes a client's cluster ID from the servers in its pool. Gossip publishes the living servers of only one cluster.
 async fn follow_servers(lan: Gossip, connections: agent_rpc::Pool, file: Option<PathBuf>) {
     let mut members = lan.members();
     let mut recorded = None;
@@ -99,7 +101,8 @@ async fn follow_servers(lan: Gossip, connections: agent_rpc::Pool, file: Option<
             && announced != recorded
         {
             connections.set_cluster_id(id);
-            // After its restart, a client has no reason to wait for a `-dev` cluster.
+            // The ID of a `-dev` cluster is not recorded, because a restarted client has no reason to wait for such a
+            // cluster.
             record(file.clone(), if is_dev { None } else { id }).await;
             recorded = announced;
         }
@@ -123,6 +126,6 @@ async fn record(file: Option<PathBuf>, id: Option<Uuid>) {
             tracing::warn!(target: "agent", file = %file.display(), %error, "failed to record the cluster ID");
         }
     };
-    // Fails only when the runtime shuts down.
+    // The result is ignored: joining the thread fails only when the runtime shuts down.
     let _ = tokio::task::spawn_blocking(write).await;
 }

@@ -25,7 +25,7 @@ const MERGE_TIME_MAX: Duration = Duration::from_secs(5);
 pub(super) struct ClusterMerge {
     /// The gossip address of the other agent.
     pub address: String,
-    /// None if no operator has asked this agent.
+    /// The channel for the answer to the operator; `None` if no operator has asked this agent.
     pub answer: Option<oneshot::Sender<Result<(), Refused>>>,
 }
 
@@ -84,12 +84,12 @@ impl ClusterMerge {
 /// Whether this server would lose nothing. Anti-entropy restores its own services.
 pub(super) async fn may_start_over(config: &Config, running: &Running) -> bool {
     let Some(raft) = &running.raft else { return false };
-    // Just after a start, the store lacks the records of the log.
+    // Wait until the log is applied, because just after a start the store lacks its records.
     let mut state = raft.state();
     let applied = state.wait_for(|state| state.applied >= state.last_log);
     let is_current = timeout(MERGE_TIME_MAX, applied).await.is_ok_and(|applied| applied.is_ok());
     let is_alone = raft.store().node_dump().len() <= 1;
-    // The clients of a `-dev` server would not follow it before their next join.
+    // A `-dev` server yields only while it is alone, because its clients would not follow it before their next join.
     let may_yield = if config.dev { is_alone } else { config.looks_for_cluster() };
     is_current && may_yield && !OwnRecords::of(config).is_there_more(raft)
 }

@@ -1,6 +1,7 @@
-//! Starts a server that has no state, may elect itself (`bootstrap` or `-dev`) and has join addresses. It becomes part of
-//! the cluster at those addresses, and forms its own only if there is none: a wiped server would otherwise lead an empty
-//! cluster beside its former one. `provisional` covers a cluster that answers only after the search.
+//! Starts a server that has no state, may elect itself (`bootstrap` or `-dev`) and has join addresses. The server
+//! becomes part of the cluster at those addresses, and forms its own only if there is none: a wiped server would
+//! otherwise lead an empty cluster beside its former one. `provisional` covers a cluster that answers only after the
+//! search.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::servers::live_servers;
 
-/// Covers agents that are started together. Requests wait for a leader for longer than this.
+/// How long a server searches for a cluster. The time covers agents that are started together, and requests wait longer
+/// than this for a leader.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
 
 pub(super) struct ClusterSearch {
@@ -59,7 +61,8 @@ impl ClusterSearch {
     }
 
     async fn until_no_cluster_is_found(&self) {
-        // A `-dev` agent that has answered may be about to elect itself.
+        // The search can end early once all addresses have answered, but not beside another `-dev` agent, which may be
+        // about to elect itself.
         let is_conclusive = async {
             self.all_answered.cancelled().await;
             if self.is_dev && self.lan.has_live_peers() {
@@ -69,11 +72,12 @@ impl ClusterSearch {
         let _ = tokio::time::timeout(SEARCH_TIME, is_conclusive).await;
         let listed = || live_servers(&self.lan.members().borrow());
         if self.is_dev {
-            // Fails only when the agent stops.
+            // The result is ignored: the wait fails only when the agent stops.
             let _ = self.lan.members().wait_for(|members| !members.iter().any(|it| self.precedes_this_dev(it))).await;
         } else if let Some(server) = self.bootstrap.find_server_with_state(listed).await {
             tracing::info!(target: "agent.server", server, "another server has Raft state: this one waits to be added by its leader");
-            // The other server may stop for a recovery, and an empty cluster would then get its clients.
+            // Never elect from here on: the other server may stop for a recovery, and an empty cluster would then get
+            // its clients.
             std::future::pending::<()>().await;
         }
     }

@@ -1,5 +1,5 @@
 //! Lets the HTTP API ask the agent to leave, to reload, or to merge two `-dev` clusters. The API holds a [`Control`];
-//! the root receives each [`Request`] and answers after it was carried out.
+//! the agent's main loop receives each [`Request`] and answers after it was carried out.
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -7,7 +7,7 @@ use super::cluster_merge::ClusterMerge;
 use super::error::ReloadError;
 use super::quorum::LeaveImpact;
 
-/// Waiting requests. Further ones are refused.
+/// The most requests that may wait. Further ones are refused.
 const QUEUE_LENGTH: usize = 8;
 
 /// A request with the channel for its answer.
@@ -31,7 +31,7 @@ pub(super) enum Refused {
     Busy,
     #[error("the agent is stopping")]
     Stopping,
-    /// The agent is still a member.
+    /// Leaving would cost the cluster its quorum, so the agent stays a member.
     #[error("leave refused: {0}; ?lose-quorum=yes insists")]
     LosesQuorum(LeaveImpact),
     #[error(transparent)]
@@ -57,7 +57,7 @@ impl Control {
         (Self { requests }, rx)
     }
 
-    /// Returns after the agent has left the cluster. It stops right after that.
+    /// Asks the agent to leave. Returns after it has left the cluster; it stops right after that.
     pub(super) async fn leave(&self, lose_quorum: bool) -> Result<(), Refused> {
         self.send(|answer| Request::Leave { lose_quorum, answer }).await
     }

@@ -1,4 +1,4 @@
-//! Sends the network coordinate of this client to HashiCorp's servers. Ours learn it by gossip.
+//! Sends the network coordinate of this client to Consul servers. Quorate servers learn it by gossip.
 
 use std::time::Duration;
 

@@ -2,7 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// `OPEN_MAX` of macOS, whose hard limit is "none" but which refuses that as a soft limit. Linux always has a hard limit.
+/// `OPEN_MAX` of macOS, whose hard limit is "none" but which refuses that as a soft limit. Linux always has a hard
+/// limit.
 const OPEN_MAX: u64 = 10_240;
 
 /// Raises the limit to the permitted maximum. Returns the old limit, which script checks get, or None if unchanged.

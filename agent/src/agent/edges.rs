@@ -50,7 +50,7 @@ pub(super) struct ApiSockets {
 pub(super) struct Addresses {
     pub dns: Vec<SocketAddr>,
     pub http: Vec<SocketAddr>,
-    /// With the name of the protocol.
+    /// The paths of the Unix sockets, each with the name of its protocol.
     pub unix: Vec<(&'static str, PathBuf)>,
     pub https: Vec<SocketAddr>,
 }
@@ -86,7 +86,8 @@ fn start_dns(
     handles
 }
 
-/// Executes queries for DNS, which has no tokens. The HTTP API gives it the token of each request.
+/// Creates the executor of prepared queries, with the permissions for DNS, which has no tokens. The HTTP API replaces
+/// them with the token of each request.
 fn prepared_queries(config: &Config, backend: &Backend, lan: &Gossip) -> PreparedQueries {
     let backend = backend.for_dns();
     let lan = Some(lan.clone());

@@ -12,7 +12,7 @@ use agent_tls::OwnCertificateError;
 use shared_go::os;
 use shared_text::error::chain;
 
-/// The agent logs it and exits with 1. `role` is `server` or `client`.
+/// Why the agent does not start. The agent logs the error and exits with 1. `role` is `server` or `client`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
     #[error("Could not open pid file: open {}: {cause}", .path.display())]
@@ -68,7 +68,8 @@ pub(super) struct ListenError {
     pub cause: io::Error,
 }
 
-/// The variants are in the order of the steps. The settings of earlier steps stay reloaded.
+/// Why a reload failed. The variants are in the order of the reload's steps, and the settings of earlier steps stay
+/// applied.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReloadError {
     #[error("{}", .0.plain())]

@@ -11,9 +11,9 @@ use agent_runtime::tasks::Tasks;
 use shared_events::consul_server::ConsulServer;
 use tokio::time::{sleep, timeout};
 
-/// Consul's: between two comparisons of the pools, unless the LAN pool changes.
+/// The interval between two comparisons of the LAN and WAN pools unless the LAN pool changes, as in Consul.
 const FLOOD_INTERVAL: Duration = Duration::from_secs(60);
-/// A large LAN pool changes all the time.
+/// The shortest pause between two comparisons of the pools, because a large LAN pool changes all the time.
 const FLOOD_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) fn start(
@@ -39,7 +39,7 @@ pub(super) fn start(
     backend.with_federation(wan.clone())
 }
 
-/// So one `join -wan` federates all servers of two datacenters.
+/// Joins the servers of the LAN pool to the WAN pool, so that one `join -wan` federates all servers of two datacenters.
 async fn flood(lan: Gossip, wan: Gossip) {
     let mut changes = lan.members();
     let mut tried = Vec::new();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 const FILE: &str = "server_metadata.json";
 const FIELD: &str = "last_seen_unix";
-/// The time is noted this often within the limit.
+/// How many times the file is updated within `server_rejoin_age_max`.
 const NOTES_PER_AGE: u32 = 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,8 @@ pub(super) fn check(config: &Config) -> Result<(), TooOld> {
     let Some(file) = file(config) else { return Ok(()) };
     let age_max = config.server_rejoin_age_max;
     if age_max.is_zero() {
-        // Its time would be too early when the key is set again.
+        // Remove the file while there is no limit. Its time would be outdated when `server_rejoin_age_max` is set
+        // again.
         let _ = std::fs::remove_file(file);
         return Ok(());
     }

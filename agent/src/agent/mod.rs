@@ -258,7 +258,7 @@ fn log_start_error(error: &StartError) {
 
 /// Builds the agent, and lets it join and elect.
 async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
-    // Before anything is bound.
+    // Parse the watches first, so that an invalid one fails the start before any socket is bound.
     let watches = watch_definitions(&start.config)?;
     let mut running = build(start, seed, tasks).await?;
     if start.snapshot.is_some() {
@@ -405,7 +405,7 @@ async fn reload(
 ) -> Result<(), ReloadError> {
     let loaded = agent_config::load(arguments, &agent_config::host()).map_err(ReloadError::Config)?;
     let watches = watch_definitions(&loaded.config)?;
-    // The open ports are those of the start.
+    // Whether a certificate is required depends on the open ports, which a reload does not change.
     let tls = Tls { needs_certificate: start.config.tls.needs_certificate, ..loaded.config.tls.clone() };
     start.certificates.reload(&tls).map_err(ReloadError::Tls)?;
     protection::warn_of_lost_verification(&config.tls, &tls);
@@ -446,7 +446,7 @@ async fn reload(
         tracing::warn!(target: "agent", "{notice}");
     }
     let mut pending_restart = start.settings.pending_restart(&loaded.settings, config.dev);
-    // This port opens only at a start that has its certificate.
+    // The gRPC TLS port opens only at a start that already has its certificate, so it needs a restart.
     let awaits_grpc = start.config.listen.grpc_tls.is_empty() && !loaded.config.listen.grpc_tls.is_empty();
     if awaits_grpc && !pending_restart.contains(&"ports.grpc_tls") {
         pending_restart.push("ports.grpc_tls");
@@ -495,7 +495,8 @@ struct Signals {
 impl Signals {
     fn listen() -> Result<Self, StartError> {
         let on = |kind| signal(kind).map_err(StartError::Signals);
-        // Consul ignores it. The handler stays installed.
+        // Consul ignores SIGUSR2. Tokio's handler stays installed after the stream is dropped, so the signal is ignored
+        // here too.
         drop(on(SignalKind::user_defined2())?);
         Ok(Self {
             interrupt: on(SignalKind::interrupt())?,
@@ -530,7 +531,7 @@ impl PidFile {
 impl Drop for PidFile {
     fn drop(&mut self) {
         if let Some(path) = &self.0 {
-            // The log has ended; there is no place to report an error.
+            // A failure is ignored: the log has ended, so there is no place to report it.
             let _ = std::fs::remove_file(path);
         }
     }
@@ -540,6 +541,6 @@ impl Drop for PidFile {
 #[cfg(test)]
 fn dev_config() -> agent_config::Config {
     let arguments = ["-dev", "-bootstrap", "-node", "one"].map(str::to_owned);
-    // The flags are fixed, and only tests call this.
+    // Loading cannot fail, because the flags are fixed. Only tests call this function.
     agent_config::load(&arguments, &agent_config::Host::default()).expect("valid flags").config
 }

@@ -1,4 +1,4 @@
-//! The agent's report about its protection: console and web UI list what is open.
+//! The agent's report about its security settings, from which the console and the web UI list what is not protected.
 
 use agent_config::Config;
 use agent_gossip::Gossip;
@@ -10,12 +10,13 @@ pub(super) fn event(config: &Config, certificates: &Certificates, lan: &Gossip) 
     AgentEvent::Protection(Protection {
         access_control: config.acl.enabled && config.acl.default_policy == "deny",
         gossip_key: lan.keyring().is_on() && config.encrypt_verify_incoming && config.encrypt_verify_outgoing,
-        // Only servers accept calls.
+        // Requiring TLS of incoming RPC matters only on a server, since only servers accept calls.
         tls: certificates.always_encrypts() && (!config.server || certificates.demands_tls()),
     })
 }
 
-/// With `auto_reload_config`, an edited file is enough to open a port.
+/// Warns if a reload has turned off the verification of certificates. With `auto_reload_config`, an edited file is
+/// enough for that.
 pub(super) fn warn_of_lost_verification(before: &Tls, after: &Tls) {
     for ((key, was_on), (_, is_on)) in verification(before).into_iter().zip(verification(after)) {
         if was_on && !is_on {

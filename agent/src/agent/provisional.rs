@@ -1,8 +1,9 @@
 //! Marks the cluster of a `bootstrap` server as *provisional* while it may have been formed by mistake.
 //!
 //! A server whose join addresses are silent cannot tell its first start from a return after a wipe, and must elect
-//! itself in the first case. Until they answer or it holds data, the clients of other clusters stay away from it, and it
-//! starts over if a cluster appears at those addresses. The mark outlasts a restart, and never returns once it has gone.
+//! itself in the first case. Until those addresses answer or the server holds data, the clients of other clusters stay
+//! away from it, and it starts over if a cluster appears at those addresses. The mark outlasts a restart, and never
+//! returns once it has gone.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use agent_store::command::{ANONYMOUS_TOKEN, MANAGEMENT_POLICY, READ_ONLY_POLICY,
 use tokio_util::sync::CancellationToken;
 
 const FILE: &str = "provisional";
-/// Each review visits all nodes, so it does not follow each write.
+/// How often the provisional mark is reviewed. Each review visits all nodes, which is too costly to do after each
+/// write.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sets the mark, and removes it when `all_answered` is cancelled or the server has something to lose.
@@ -83,7 +85,8 @@ impl OwnRecords {
         has_policies || has_tokens || !store.acl_roles(None).is_empty() || !store.auth_methods().is_empty()
     }
 
-    /// A node alone is no sign of use: the leader also registers a client that has only looked for its own servers.
+    /// Whether another node has services in the catalog. A node alone is no sign of use, because the leader also
+    /// registers a client that has only looked for its own servers.
     fn has_more_services(&self, store: &Store) -> bool {
         store.node_dump().iter().any(|row| row.node.fields.name != self.node_name && !row.services.is_empty())
     }
@@ -96,6 +99,6 @@ async fn record(file: PathBuf, is_provisional: bool) {
             tracing::warn!(target: "agent", file = %file.display(), %error, "failed to record a provisional cluster");
         }
     };
-    // Fails only when the runtime shuts down.
+    // The result is ignored: joining the thread fails only when the runtime shuts down.
     let _ = tokio::task::spawn_blocking(write).await;
 }

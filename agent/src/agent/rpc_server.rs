@@ -15,7 +15,8 @@ use tokio::net::TcpListener;
 
 use super::start_context::StartContext;
 
-/// `handlers` serve the agents of Quorate. Returns the limit of connections from one address.
+/// Starts the RPC server and the gRPC ports. `handlers` serve Quorate's agents. Returns the limit of connections from
+/// one address.
 pub(super) fn serve(
     start: &StartContext,
     listener: TcpListener,
@@ -45,7 +46,8 @@ pub(super) fn serve(
     connections
 }
 
-/// Earlier releases started without binding these ports. So they are bound after all others, and a failure is not fatal.
+/// Starts the gRPC ports. Earlier releases started without binding them, so they are bound after all other ports, and a
+/// failure is not fatal.
 fn serve_grpc(config: &Config, context: &agent_consul_rpc::Context, connections: &ConnectionLimit, tasks: &Tasks) {
     let performance = &config.performance;
     let keepalive =

@@ -1,6 +1,7 @@
 //! Sets the conditions that only a measurement shows: room in the data directory, descriptors, and changed files.
 //!
-//! Each measurement has a blocking thread of its own, and never a second one, so a file system that hangs stops no other.
+//! Each measurement has a blocking thread of its own, and never a second one, so a file system that hangs stops no
+//! other measurement.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,16 +21,17 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(3);
-/// A measurement that takes longer hangs.
+/// A measurement that takes longer than this counts as hanging.
 const MEASUREMENT_TIME_MAX: Duration = Duration::from_secs(10);
-/// A reload usually follows an edit within this time.
+/// How long a changed configuration file is not reported, because a reload usually follows an edit within this time.
 const RELOAD_GRACE: Duration = Duration::from_secs(10);
 
 const USED_PERCENT_MAX: u64 = 90;
-/// A large disk has room for logs and snapshots also above that share.
+/// With this much free space a disk is not reported as full, whatever share is used: logs and snapshots still have
+/// room.
 const BYTES_ENOUGH: u64 = 20 << 30;
 const INODES_ENOUGH: u64 = 100_000;
-/// Less than a few segments of the Raft log.
+/// The least free space for a server, which is less than a few segments of the Raft log.
 const SERVER_BYTES_MIN: u64 = 256 << 20;
 const CLIENT_BYTES_MIN: u64 = 1 << 20;
 const INODES_MIN: u64 = 8;
@@ -47,7 +49,7 @@ pub(super) fn start(data_dir: Option<PathBuf>, is_server: bool, api: Arc<Api>, t
     });
 }
 
-/// Runs `work` off the workers. Calls `on_hang` when that takes too long, and still waits for it.
+/// Runs `work` on a blocking thread. Calls `on_hang` when the work takes too long, and still waits for it.
 async fn measure<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static, on_hang: impl FnOnce()) -> Option<T> {
     let mut running = spawn_blocking(work);
     if let Ok(result) = timeout(MEASUREMENT_TIME_MAX, &mut running).await {
@@ -102,7 +104,7 @@ struct Room {
 }
 
 impl Room {
-    /// 0 for a file system that does not count, as btrfs with its inodes.
+    /// Returns the used share in percent; 0 for a file system that reports no total, as btrfs does for inodes.
     fn used_percent(self) -> u64 {
         self.used.saturating_mul(100).checked_div(self.used.saturating_add(self.free)).unwrap_or(0)
     }
@@ -144,7 +146,8 @@ fn examine_descriptors() -> Option<String> {
     is_short.then(|| format!("{open} of {limit} file descriptors are open"))
 }
 
-/// Linux has the number as the size of the directory since 6.2, which needs neither a descriptor nor a listing.
+/// Counts the open file descriptors. Since Linux 6.2 the count is the size of `/proc/self/fd`, which needs neither a
+/// descriptor nor a listing.
 fn count_descriptors() -> std::io::Result<u64> {
     const IS_LINUX: bool = cfg!(target_os = "linux");
     let directory = if IS_LINUX { "/proc/self/fd" } else { "/dev/fd" };
@@ -172,13 +175,15 @@ async fn watch_files(api: &Api) {
     }
 }
 
-/// A directory also has files that the agent skips, such as those of an editor.
+/// Whether the agent reads this file. A configuration directory also has files that it skips, such as those of an
+/// editor.
 fn is_read(file: &Path, last_read: &LastRead) -> bool {
     let has_extension = |wanted: &&str| file.extension().is_some_and(|extension| extension == *wanted);
     last_read.paths.iter().any(|named| named == file) || ["hcl", "json", "pem", "crt"].iter().any(has_extension)
 }
 
-/// Returns subjects and evidence. `changed_at` has the time at which each file was first seen to differ.
+/// Returns the subject and the evidence of each condition about configuration that is not applied. `changed_at` has the
+/// time at which each file was first seen to differ.
 fn not_applied(last_read: &LastRead, changed_at: &BTreeMap<String, Moment>, now: Moment) -> Vec<(String, String)> {
     let mut found = Vec::new();
     if let Some(error) = &last_read.failed_reload {

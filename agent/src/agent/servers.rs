@@ -80,7 +80,7 @@ pub(super) fn live_servers(members: &[MemberState]) -> Vec<GossipServer> {
     servers(members).values().filter_map(as_seen).collect()
 }
 
-/// None if a required tag of a server is missing.
+/// Converts a member to the server that the bootstrap sees. Returns `None` if a required tag of a server is missing.
 fn as_seen(member: &MemberState) -> Option<GossipServer> {
     let server = ConsulServer::from_member(member)?;
     Some(GossipServer {
@@ -126,7 +126,7 @@ fn log_change(style: LogStyle, change: &Change<'_>) {
     }
 }
 
-/// `NAME (Addr: tcp/IP:8300) (DC: dc1)`
+/// Describes a server for the log: `NAME (Addr: tcp/IP:8300) (DC: dc1)`.
 fn described(member: &MemberState) -> String {
     let server = ConsulServer::from_member(member);
     let (address, datacenter) = server.map(|s| (s.rpc_address(), s.tags.datacenter)).unwrap_or_default();

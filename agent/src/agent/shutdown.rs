@@ -19,16 +19,17 @@ use super::quorum::{LeaveImpact, Voters, leave_impact};
 const WATCHERS_END: Duration = Duration::from_secs(3);
 /// Time for the HTTP and DNS servers to finish their responses.
 const EDGES_END: Duration = Duration::from_secs(3);
-/// The same on a leader without a quorum, whose waiting writes cannot commit.
+/// Replaces [`EDGES_END`] on a leader without a quorum, whose waiting writes cannot commit anyway.
 const EDGES_END_WITHOUT_QUORUM: Duration = Duration::from_millis(200);
 /// Time for the HTTP and DNS servers to close their sockets before a restart binds them again.
 const LISTENERS_END: Duration = Duration::from_millis(200);
 const PARTS_END: Duration = Duration::from_secs(5);
 /// Time for the last event to be published after those that still wait.
 const LAST_EVENT_MAX: Duration = Duration::from_secs(1);
-/// Time for the removal from the Raft configuration. Same as in Consul.
+/// The time limit for the removal from the Raft configuration, as in Consul.
 const REMOVAL_MAX: Duration = Duration::from_secs(5);
-/// Only bounds the stop. Raft has its own limit for a transfer, which follows the network and the disk.
+/// The longest time for which a leadership transfer may delay the stop. Raft has its own limit for a transfer, which
+/// adapts to the network and the disk.
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 /// Shortest duration of a client's leave, even if it knows no other member: others may still know it, and a second
 /// signal must find it leaving. Consul's clients take 4 s.
@@ -43,7 +44,7 @@ pub(super) enum Cause {
         lose_quorum: bool,
         answer: oneshot::Sender<Result<(), Refused>>,
     },
-    /// A task failed. The text has its name and the reason.
+    /// A task failed. The text has the task's name and the reason.
     Failure(String),
 }
 
@@ -133,7 +134,8 @@ impl Running {
         let removal = Operation::Remove(raft.id().as_u128());
         let removed = async {
             match raft.operate(removal, REMOVAL_MAX).await {
-                // An election may have interrupted it, and a second removal does no harm.
+                // Retry a removal whose outcome is unknown: an election may have interrupted it, and a second removal
+                // does no harm.
                 Err(ChangeError::Unknown(_)) => raft.operate(removal, REMOVAL_MAX).await,
                 result => result,
             }
@@ -214,7 +216,8 @@ impl Running {
 
     /// Stops all parts while the process runs on. A request that waits for the restart stays open.
     pub(super) async fn stop_for_restart(self) {
-        // First, so that no write is acknowledged after the decision to give the state up.
+        // Stop the HTTP and DNS servers first, so that no write is acknowledged after the decision to give the state
+        // up.
         self.edges.end(LISTENERS_END).await;
         self.watchers.end(WATCHERS_END).await;
         self.stop_engines().await;
@@ -246,7 +249,8 @@ impl Running {
                     Decision::Leave(why) => {
                         tracing::info!(target: "agent", "Gracefully shutting down agent...");
                         tracing::info!(target: "agent", "leaving the cluster: {why}");
-                        // Consul: by default a server does not leave at an interrupt, so it keeps its members.
+                        // Consul: by default a server does not leave at an interrupt, and so rejoins its members at the
+                        // next start. Keep that behaviour although this server leaves.
                         let rejoins = config.server && interrupt && config.skip_leave_on_interrupt.is_none();
                         self.leave(config, rejoins).await;
                         tracing::info!(target: "agent", "Graceful exit completed");

@@ -22,7 +22,7 @@ pub(super) struct StartContext {
     /// The configuration files and directories, and the state of the files when they were read.
     pub config_paths: Vec<String>,
     pub config_stamps: FileStamps,
-    /// Logged at the start. A reload logs only others.
+    /// The notices about the configuration that were logged at the start. A reload logs only new ones.
     pub config_notices: Vec<agent_config::Notice>,
     pub certificates: Certificates,
     /// `limits.http_max_conns_per_client`, for all listeners.
@@ -32,7 +32,7 @@ pub(super) struct StartContext {
     pub raft_dir: Option<PathBuf>,
     /// The fingerprint of `bootstrap_snapshot`, if this server starts from it.
     pub snapshot: Option<String>,
-    /// The last index in that file.
+    /// The last index in the file of `bootstrap_snapshot`.
     pub snapshot_index: Option<u64>,
     /// `serf/` in the data directory. None with `-dev`.
     pub serf_dir: Option<PathBuf>,
@@ -41,7 +41,7 @@ pub(super) struct StartContext {
     /// The tokens that this agent uses.
     pub tokens: AgentTokens,
     pub session_timers: SessionTimers,
-    /// For HTTP and RPC alike, so that they share its limits.
+    /// The cache of rendered replies. HTTP and RPC use the same one, so that they share its limits.
     pub replies: Arc<ReplyCache>,
     pub audit: Option<Audit>,
     pub logs: Logs,

@@ -47,7 +47,7 @@ pub(super) struct Systemd(Option<Arc<Inner>>);
 struct Inner {
     socket: UnixDatagram,
     address: SocketAddr,
-    /// Half of `WatchdogSec=`, as sd_watchdog_enabled(3) recommends.
+    /// The interval at which the watchdog is fed: half of `WatchdogSec=`, as sd_watchdog_enabled(3) recommends.
     beat: Option<Duration>,
     is_ready: AtomicBool,
 }
@@ -106,7 +106,8 @@ impl Systemd {
         }
     }
 
-    /// Runs a reload between `RELOADING=1` and `READY=1`. Sends neither during the start, because `READY=1` would end it.
+    /// Runs a reload between `RELOADING=1` and `READY=1`. Sends neither during the start, because `READY=1` would tell
+    /// systemd that the start is complete.
     pub(super) async fn reloading<T>(&self, reload: impl Future<Output = T>) -> T {
         let ready = self.0.as_ref().filter(|inner| inner.is_ready.load(Ordering::Relaxed));
         if let Some(inner) = ready {
@@ -119,7 +120,8 @@ impl Systemd {
         done
     }
 
-    /// Call only after the decision to stop: systemd kills a process that does not exit after this message.
+    /// Sends `STOPPING=1`. Call this only after the decision to stop, because systemd kills a process that does not
+    /// exit after this message.
     pub(super) fn stopping(&self) {
         if let Some(inner) = &self.0 {
             inner.send("STOPPING=1");
@@ -134,8 +136,8 @@ impl Inner {
         }
     }
 
-    /// Feeds the watchdog while the gossip task responds. Raft is not checked: it can wait for a slow disk, and a restart
-    /// would not help.
+    /// Feeds the watchdog while the gossip task responds. Raft is not checked: it can wait for a slow disk, and a
+    /// restart would not help.
     async fn feed_watchdog(&self, beat: Duration, lan: &Gossip) {
         loop {
             let next = sleep(beat);

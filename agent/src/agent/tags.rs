@@ -23,7 +23,8 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         tags.insert("role", "consul".to_owned());
         tags.insert("port", config.listen.rpc_advertise.port().to_string());
         tags.insert("raft_vsn", config.raft.protocol.to_string());
-        // HashiCorp's secondaries use federation states, and intentions in config entries, only if their primary has these.
+        // Consul's secondary datacenters use federation states, and intentions in config entries, only if their
+        // primary's servers have these feature tags.
         tags.insert("ft_fs", "1".to_owned());
         tags.insert("ft_si", "1".to_owned());
         tags.insert("state", agent_store::FORMAT.to_string());

@@ -37,7 +37,7 @@ pub(super) enum Obstacle {
     Start(StartError),
 }
 
-/// None unless `bootstrap_snapshot` is the file of a trial.
+/// Returns the trial that `bootstrap_snapshot` describes, or `None` if that is not the file of a trial.
 pub(super) fn requested(config: &Config) -> Option<Trial> {
     let path = config.bootstrap_snapshot.as_ref()?;
     path.metadata().ok().filter(|file| file.is_file() && file.len() <= Trial::BYTES_MAX)?;
@@ -77,7 +77,7 @@ fn check_cluster(trial: &Trial, config: &Config) -> Result<(), Obstacle> {
     if knows_members || !config.join_lan.retry.is_empty() { Ok(()) } else { Err(Obstacle::Alone) }
 }
 
-/// The settings that only a start refuses.
+/// Checks the settings that loading the configuration accepts, and that only a start refuses.
 fn check_settings(config: &Config, certificates: &Certificates) -> Result<(), StartError> {
     if let Some(error) = certificates::server_refusal(config, certificates) {
         return Err(StartError::NotServerCertificate(error));
@@ -95,7 +95,8 @@ fn check_settings(config: &Config, certificates: &Certificates) -> Result<(), St
     Ok(())
 }
 
-/// The old server has the ports. The kernel checks the address, and the right to a low port, before it notices that.
+/// Checks that the listen addresses could be bound, although the old server still has the ports. The kernel checks the
+/// address, and the right to a low port, before it notices that a port is in use.
 fn check_addresses(config: &Config) -> Result<(), StartError> {
     let listen = &config.listen;
     let https = if config.tls.has_https_certificate() { listen.https.clone() } else { Vec::new() };
@@ -118,10 +119,11 @@ fn written_paths(config: &Config) -> Vec<(&'static str, PathBuf)> {
         paths.extend(existing.chain([nearest_existing(data_dir)]).map(|path| ("data_dir", path)));
     }
     let file = |path: &PathBuf| if path.exists() { path.clone() } else { directory_of(path) };
-    // The agent writes these to its open descriptors.
+    // Paths below `/dev` need no check, because the agent writes them to its open descriptors.
     let is_stored = |path: &&PathBuf| !path.starts_with("/dev");
     paths.extend(config.log.file.iter().filter(is_stored).map(|path| ("log_file", file(path))));
-    // The old server removes these when it stops.
+    // Check the directories of the PID file and the sockets, because the old server removes the files themselves when
+    // it stops.
     paths.extend(config.pid_file.iter().map(|path| ("pid_file", directory_of(path))));
     paths.extend(unix_sockets(config).map(|path| ("addresses", directory_of(path))));
     let sinks = config.audit.sinks.iter().map(|sink| &sink.path).filter(is_stored);
@@ -140,7 +142,7 @@ fn directory_of(file: &Path) -> PathBuf {
     Path::new(".").join(directory)
 }
 
-/// For a path whose missing directories the agent creates.
+/// Returns the nearest ancestor that exists, for a path whose missing directories the agent would create.
 fn nearest_existing(path: &Path) -> PathBuf {
     path.ancestors().find(|it| it.exists()).unwrap_or(Path::new(".")).to_owned()
 }

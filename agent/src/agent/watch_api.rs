@@ -1,4 +1,5 @@
-//! Lets the watches of the configuration read this agent's HTTP API without a connection. They see what clients see.
+//! Lets the watches of the configuration read this agent's HTTP API without a connection. A watch sees what an HTTP
+//! client would see.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use shared_api::query;
 use shared_go::url;
 use tokio_util::sync::CancellationToken;
 
-/// Shown as the client's address in the log.
+/// The client address that the log shows for the requests of watches.
 const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 pub(super) fn watches(api: Arc<agent_http::Api>, descriptors: Option<u64>, tasks: &Tasks) -> Watches {

@@ -8,7 +8,7 @@ use agent_local::Local;
 use agent_runtime::tasks::Tasks;
 use agent_stream::Bus;
 
-/// The port of a configuration without HTTP, in which nobody sees the pages.
+/// The port to assume if the configuration has no HTTP listener, in which case nobody sees the pages anyway.
 const HTTP_PORT: u16 = 8500;
 
 pub(super) fn open(
@@ -38,7 +38,8 @@ pub(super) fn open(
     config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), routes: agent_web::routes(context) })
 }
 
-/// The port on which others reach the pages, and whether it has TLS. One that only this host reaches counts last.
+/// The port on which others reach the pages, and whether it has TLS. A port on loopback is chosen only if there is no
+/// other.
 fn linked_port(listen: &Listen) -> (u16, bool) {
     let http = listen.http.iter().map(|address| (address, false));
     let all: Vec<_> = http.chain(listen.https.iter().map(|address| (address, true))).collect();

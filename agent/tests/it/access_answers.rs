@@ -16,9 +16,10 @@ use shared_cluster::mark::Mark;
 use crate::login::{ROOT, as_root, ask, wait_for_access_control};
 use crate::support::{Agent, eventually, scratch};
 
-/// Each takes about twenty logins.
+/// The number of random binding rules. Testing each takes about twenty logins.
 const RANDOM_RULES: usize = 24;
-/// Each has a policy and, unless it has a slash, a role. They decide about the key of that name.
+/// The names that get a policy and, unless they contain a slash, a role. Each policy has a rule for the key of its
+/// name.
 const LINKED: [&str; 5] = ["team-x", "Team-Y", "X-api", "team/x", "db"];
 /// The services and nodes that are asked about.
 const NAMES: [&str; 6] = ["db", "svc-x", "x-api", "x-api-sidecar-proxy", "svc-x-sidecar-proxy", "X-api"];
@@ -42,7 +43,8 @@ fn permissions() -> Vec<Permission> {
     all
 }
 
-/// Shapes that few random rules have: a variable of a template, another letter case, a sidecar, a slash.
+/// Returns binding rules with shapes that few random rules have: a variable of a template, another letter case, a
+/// sidecar, a slash.
 fn fixed_rules() -> [Value; 4] {
     [
         json!({"BindType": "templated-policy", "BindName": "builtin/service", "BindVars": {"Name": "svc-${value.a}"}}),
@@ -73,7 +75,8 @@ fn binding_rule() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Every literal of a rule ends at a separator, so the runs of words in the names are all claims that matter.
+/// Returns the claims to try with a rule. Every literal of a rule ends at a separator, so the runs of words in the
+/// names are all claims that matter.
 fn claims(rule: &Value) -> Vec<Value> {
     let mut runs = BTreeSet::from(["other-name", "global-management"]);
     for name in LINKED.into_iter().chain(NAMES) {

@@ -38,7 +38,7 @@ fn commands_reach_an_agent_by_its_unix_socket() {
     assert_eq!(std::fs::metadata(&socket).expect("the socket").permissions().mode() & 0o7777, 0o600);
     let started = format!("Started HTTP server: address={} network=unix", socket.display());
     assert!(agent.log().contains(&started), "{}", agent.log());
-    // Another agent does not take it over.
+    // A second agent must not take over the socket of a running one.
     let other = own_address();
     let bind = format!("-bind={other}");
     let client = format!("-client={other}");

@@ -1,4 +1,5 @@
-//! The agent's tokens for DNS and for the services of its configuration files, and the permissions that it reports of a token.
+//! The agent's tokens for DNS and for the services of its configuration files, and the permissions that it reports of a
+//! token.
 
 use std::net::UdpSocket;
 use std::time::Duration;

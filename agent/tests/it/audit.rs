@@ -18,7 +18,7 @@ fn text(home: &Path) -> String {
     std::fs::read_to_string(home.join("audit/audit.json")).unwrap_or_default()
 }
 
-/// Waits for the second line of a request that has `part`, and returns its payload.
+/// Waits for the audit line that completes a request containing `part`, and returns its payload.
 #[track_caller]
 fn completed(home: &Path, part: &str) -> Value {
     let is_its = |line: &&str| line.contains(part) && line.ends_with("\"OperationComplete\"}}");

@@ -12,9 +12,9 @@ use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, http_request, scratch, within};
 use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, succeeds, write};
 
-/// Certificates begin a minute in the past, so these have 12 seconds.
+/// A CA configuration whose certificates expire after 12 seconds: their 72 seconds begin a minute in the past.
 const SHORT_LIVES: &str = r#"connect { enabled = true ca_config { leaf_cert_ttl = "72s" SkipValidate = true } }"#;
-/// Clients renew within half a minute after a rotation.
+/// The time limit for a renewal. Clients renew within half a minute after a rotation.
 const RENEWAL_MAX: Duration = Duration::from_secs(60);
 
 /// Writes the files of servers and clients, and returns their paths.
@@ -64,7 +64,7 @@ fn saved(dir: &Path) -> (Value, Value) {
     (saved["ConnectCARoots"]["ActiveRootID"].take(), saved["IssuedCert"]["SerialNumber"].take())
 }
 
-/// Writes through each client while ours renews its certificate, and renews it again under a new root.
+/// Writes through each client while the Quorate client renews its certificate, and renews it again under a new root.
 fn renew_and_rotate_under_writes(dir: &Path, server: &str, clients: &[String]) {
     clients.iter().for_each(|client| wait_until_served(client));
     let ends = AtomicBool::new(false);
@@ -212,7 +212,7 @@ fn set_agent_token(client: &Agent, caller: &str, token: &str) -> u16 {
     http_request(&client.http(), &line, &json!({"Token": token}).to_string(), RENEWAL_MAX).unwrap().status
 }
 
-/// Returns the agent token.
+/// Gives a client without a certificate its first agent token, and returns that token.
 fn set_first_token(server: &str, client: &Agent) -> Value {
     let token = create_token(server, "node", r#"node "ours" { policy = "write" }"#);
     let operator = create_token(server, "operator", r#"agent "ours" { policy = "write" }"#);

@@ -1,4 +1,4 @@
-//! The health of the servers as others than the leader report it.
+//! Tests of the servers' health as agents other than the leader report it.
 
 use rustix::process::Signal;
 

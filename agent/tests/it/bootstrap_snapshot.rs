@@ -151,7 +151,7 @@ fn servers_with_other_files_or_none_form_no_cluster() {
     logs(&three, "this server no bootstrap_snapshot");
     let indexes = [&one, &two, &three].map(|it| it.get("/v1/status/bootstrap").json()["SnapshotIndex"].as_u64());
     assert!(matches!(indexes, [Some(new), Some(old), None] if new > old), "{indexes:?}");
-    // All keep running: `two` and `three` may know of each other only through `one`.
+    // Keep all three running, because `two` and `three` may know of each other only through `one`.
     for server in [&one, &two, &three] {
         logs(server, "3 of 3 servers");
         assert_eq!(raft_stat(server, "last_log_index"), "0");
@@ -163,7 +163,7 @@ fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
     let backups = Backups::new();
     let one = backups.launch("one", "-bootstrap");
     assert_eq!(first_value(&one), "new");
-    // More than one message of entries.
+    // Write more entries than fit into one Raft message.
     for _ in 0..6 {
         one.put("/v1/kv/large", &"x".repeat(400_000));
     }
@@ -255,7 +255,7 @@ fn a_leader_without_a_quorum_steps_down_and_saves_what_it_has_committed() {
     let backups = Backups::new();
     let one = backups.launch("one", "-bootstrap");
     first_value(&one);
-    // A restore of higher indexes than those of the log.
+    // Prepare a snapshot whose indexes are higher than those of the log that it will be restored into.
     for value in 0..50 {
         one.put("/v1/kv/key", &value.to_string());
     }
@@ -290,7 +290,7 @@ fn a_check_keeps_its_status_until_its_first_run() {
     let backups = Backups::new();
     let mut one = backups.launch("one", "-bootstrap");
     first_value(&one);
-    // The check gets no answer, so it has no result whenever it runs.
+    // The check's target never answers, so the check has no result whenever it runs.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let check = json!({"Name": "db", "HTTP": url, "Interval": "1h", "Timeout": "1h", "Status": "passing"});

@@ -62,7 +62,7 @@ fn an_alias_turns_critical_when_its_node_cannot_be_read() {
     register(&agent, "web", &json!({"AliasNode": "one"}), &format!("token={}", text("SecretID")));
     await_result(&agent, "web", "passing", "");
     crate::support::single_server::run(&agent, &format!("acl token delete -id={}", text("AccessorID")));
-    // Wakes the blocking query.
+    // Registering another service wakes the alias check's blocking query.
     register(&agent, "other", &json!({"TTL": "1m"}), ROOT);
     await_result(&agent, "web", "critical", "Failure checking aliased node or service: ");
 }

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use crate::support::{Agent, eventually, own_address, run_alone, scratch};
 
 const CLIENTS: u32 = 50;
-/// Each client then sends coordinates, syncs and pings within a second.
+/// The speed-up of the simulated clients, at which each sends coordinates, syncs and pings within a second.
 const SPEED: f64 = 200.0;
 const STEP_TIME_MAX: Duration = Duration::from_secs(240);
 
@@ -51,7 +51,8 @@ fn clients_register_get_changes_without_an_election_and_return_after_a_restart()
         let [mut swarm, mut streams] = [(); 2].map(|()| Swarm::new(CLIENTS, ports.clone(), SPEED, STEP_TIME_MAX));
         assert_eq!(swarm.register().await.unwrap().failures, 0);
         let checks = servers[0].get("/v1/health/state/passing").json();
-        // The servers have one each, and so have the instances of the service that all watch.
+        // Besides the clients' checks, each server has one check, and so has each instance of the service that all
+        // watch.
         assert_eq!(checks.as_array().unwrap().len(), (CLIENTS * INSTANCES_PER_NODE) as usize + 6);
         assert_eq!(swarm.watch().await.unwrap().failures, 0);
         assert_eq!(swarm.rest(Duration::from_secs(1)).await, (0, 0), "a query returned although nothing had changed");

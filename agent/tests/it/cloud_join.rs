@@ -1,5 +1,5 @@
-//! Servers that find each other by the API of a cloud, with the configuration that `install.md` recommends. All requests
-//! go to a server of the test.
+//! Servers that find each other by the API of a cloud, with the configuration that `install.md` recommends. All
+//! requests go to a server of the test.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use crate::support::{Agent, eventually, own_address, scratch};
 
 const PAGE: &str = include_str!("../../../assets/docs/install.md");
 
-/// As it stands in a configuration file.
+/// Returns the cloud's `retry_join` entry as a line of a configuration file.
 fn setting(cloud: &Cloud<'_>) -> String {
     format!("retry_join = [{:?}]", cloud.entry)
 }
@@ -44,7 +44,7 @@ fn elects_at(addresses: [String; 3], cloud: &Cloud<'_>) {
     eventually("one leader for all", leaders, is_elected);
     assert_eq!(mock.requests().is_empty(), cloud.exchanges.is_empty());
     for server in &servers {
-        // One may be asked to wait by the API, and be found by the others in the meantime.
+        // Wait for each server's own lookup: the API may have told it to wait, while the others found it.
         let log = eventually("the addresses", || server.log(), |log| log.contains("found=3 servers="));
         let secrets = environment.iter().filter(|(name, value)| {
             !value.is_empty() && ["SECRET", "TOKEN", "PASSWORD", "API_KEY"].iter().any(|word| name.contains(word))
@@ -106,7 +106,7 @@ fn servers_find_each_other_by_multicast_dns() {
 
 #[test]
 fn servers_find_each_other_in_every_other_cloud() {
-    // Tested above.
+    // Other tests of this file cover these providers.
     let others = ["aws", "k8s", "vsphere"].map(|name| of(name).entry);
     CLOUDS.iter().filter(|cloud| !others.contains(&cloud.entry)).for_each(elects);
 }

@@ -160,7 +160,7 @@ fn servers_that_are_terminated_end_without_a_wait_for_their_peers() {
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
-    // The first leaves while the others are up; these leave at the same time.
+    // The first follower leaves while the others are up; the leader and the other follower then leave at the same time.
     cluster.servers[followers[0]].signal(Signal::TERM);
     let first = cluster.servers[followers[0]].ended();
     cluster.servers[leader].signal(Signal::TERM);
@@ -188,7 +188,7 @@ fn a_server_leaves_where_that_is_safe_and_is_refused_with_the_arithmetic_where_n
         let answer = cluster.servers[stays].put("/v1/agent/leave", "");
         (answer.status, answer.body)
     };
-    // Gossip must detect it first.
+    // Wait until gossip has detected the server's death.
     let gone = || cluster.servers[stays].get("/v1/agent/members").json().to_string();
     eventually("the death", gone, |members| members.contains(r#""Status":4"#));
     let (status, body) = refused();
@@ -245,7 +245,7 @@ fn autopilots_rules_are_those_of_the_first_leader_and_then_of_whoever_sets_them(
 #[test]
 #[ignore = "slow"]
 fn a_dead_server_that_autopilot_removes_has_left_both_pools() {
-    /// Autopilot waits for half a minute.
+    /// The time limit for the removal of a dead server, for which autopilot first waits half a minute.
     const REMOVAL_LIMIT: Duration = Duration::from_secs(120);
     let cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
@@ -321,7 +321,7 @@ fn an_election_is_heard_at_every_agent_as_each_server_saw_it() {
         if data["Type"] == "ended" && is_won(data) {
             won = from;
         } else if data["Type"] == "vote-granted" && data["PreVote"] == false && data["Tally"] == 0 {
-            // The voter's own event, which has no tally.
+            // Take the voter's own event about its vote, which is the one without a tally.
             granted = from;
         }
         won.is_some() && granted.is_some() && won != granted
@@ -341,7 +341,7 @@ fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all
     run_alone();
     let config = scratch();
     let file = config.path().join("config.json");
-    // As compat.md advises: on a busy machine, copies of such a value delay heartbeats.
+    // Raise `raft_multiplier` as compat.md advises: on a busy machine, copying such a value delays heartbeats.
     let text = format!(
         r#"{{"limits": {{"kv_max_value_size": {BYTES}}}, "performance": {{"raft_multiplier": 5}},
             "raft_snapshot_threshold": 1, "raft_snapshot_interval": "1s"}}"#
@@ -372,7 +372,7 @@ fn last_contact_counts_from_the_last_message_of_the_leader() {
     let leader = cluster.leader(None);
     let cut_off = &cluster.servers[(leader + 1) % 3];
     let other = &cluster.servers[(leader + 2) % 3];
-    // Nothing is read meanwhile.
+    // Let some time pass without any read, so that a last contact counted from the last read would be too long.
     let idle = std::time::Duration::from_secs(4);
     std::thread::sleep(idle);
     let start = std::time::Instant::now();

@@ -20,7 +20,7 @@ struct Said {
 #[derive(Clone, Copy)]
 enum Part {
     All,
-    /// Only the first part: the rest is a help text.
+    /// Compare only the first line of the error, since the rest is a help text.
     FirstErrorLine,
 }
 
@@ -49,10 +49,10 @@ impl Beside<'_> {
         let itself = program.file_name().expect("a name").to_string_lossy();
         let out = text(stdout);
         let err = text(stderr).replace(&format!("Usage: {itself} "), "Usage: ");
-        // Columns of Consul 1.16.
+        // Remove the columns that Consul 1.16 added, which the reference version lacks.
         let later = regex_lite::Regex::new(r"(?m)(RaftProtocol|true   3) +(Commit Index  Trails Leader By|\d+ +-)$");
         let out = later.expect("a pattern").replace_all(&out, "$1").into_owned();
-        // The partition of Consul 1.11.
+        // Remove the partition that Consul 1.11 added, which the reference version lacks.
         let out = out.replace("Partition  Segment", "Segment").replace("default    <", "<").replace("ap=default,", "");
         // Later releases print the reason of a failed read.
         let later =
@@ -103,7 +103,7 @@ fn verbs_print_what_consuls_verbs_print() {
     watches_and_locks(&beside);
     let differing = beside.differing.borrow();
     assert!(differing.is_empty(), "{} differ:\n{}", differing.len(), differing.join("\n"));
-    // Last, since it stops the agent. Run only with our program.
+    // `leave` comes last and runs only with our program, since it stops the agent.
     let left = beside.said(&beside.programs[1], &["leave"], "", Part::All);
     assert_eq!(left, Said { out: "Graceful leave complete\n".into(), err: String::new(), code: Some(0) });
 }
@@ -158,7 +158,7 @@ fn services(beside: &Beside) {
     let text = "service { name = \"filed\" port = 80 token = \"t\" check { ttl = \"9s\" token = \"t\" } }";
     std::fs::write(&filed, text).expect("a definition");
     let filed = filed.display();
-    // A flag may allow scripts.
+    // A script check must pass validation, because a flag of the agent may allow scripts.
     let scripts = dir.path().join("scripts.hcl");
     let check = "check { name = \"a\" args = [\"true\"] interval = \"9s\" }";
     let text = format!("bind_addr = \"127.0.0.1\" data_dir = {:?} {check}", dir.path());

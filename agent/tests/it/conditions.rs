@@ -1,4 +1,4 @@
-//! The parts of an agent set their conditions when they meet a trouble, and clear them at its end.
+//! The parts of an agent set their conditions when they meet a fault, and clear them when it is over.
 
 use std::collections::BTreeSet;
 use std::net::{TcpStream, UdpSocket};
@@ -19,7 +19,7 @@ type Expected<'a> = (Kind, &'a str, &'a str);
 
 const AGENT_TOKEN: &str = r#"-hcl=acl { tokens { agent = "root" } }"#;
 
-/// Leaves out the room on the disk of the machine that runs the tests.
+/// Returns the agent's conditions, except that about free disk space, which depends on the machine that runs the tests.
 fn conditions(asked: &Agent) -> Vec<Condition> {
     let answer = asked.get(&format!("{PATH}?{ROOT}"));
     let all: Conditions = serde_json::from_str(&answer.body).unwrap_or_else(|_| panic!("{answer:?}"));

@@ -50,7 +50,7 @@ fn nodes(server: &Agent) -> (Vec<String>, Vec<String>) {
     (names("/v1/catalog/nodes"), names(&format!("/v1/catalog/nodes?node-meta={UNREGISTERED_META}")))
 }
 
-/// The overviews rely on this after a change of servers.
+/// The console's and the web UI's overviews rely on clients registering again after a change of servers.
 #[test]
 #[ignore = "needs a real Consul"]
 fn a_genuine_client_registers_again_with_new_servers() {

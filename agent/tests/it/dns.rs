@@ -157,7 +157,7 @@ impl Asked {
         message.add_query(Query::query(name, self.kind));
         let mut bytes = message.to_vec().unwrap();
         if let Some(size) = self.edns {
-            // Set manually: hickory sends no size below 512.
+            // Write the EDNS size by hand, because hickory sends no size below 512.
             bytes[11] = 1;
             let [high, low] = size.to_be_bytes();
             bytes.extend([0, 0, 41, high, low, 0, 0, 0, 0, 0, 0]);
@@ -388,7 +388,7 @@ async fn names_are_answered_over_udp_and_tcp() {
     }
     let six = "fd000000000000000000000000000006.addr.consul";
     check(server, &format!("{six} A"), &[head, &format!("additional {six}. 0 IN AAAA fd00::6")]);
-    // Names with names below them exist.
+    // A name that has other names below it exists, so its answer is empty and not NXDOMAIN.
     let empty = missing.replace("NXDomain", "NoError");
     for name in ["", "dc1.", "service.", "node.dc1.", "addr.", "query.", "_tcp.service.", "_tcp.", "_web._tcp.dc1."] {
         check(server, &format!("{name}consul A"), &[&empty, soa]);
@@ -468,13 +468,13 @@ async fn more_connections_than_the_limit_are_closed_at_once() {
 pub(crate) struct Reference {
     process: Child,
     pub(crate) dns: SocketAddr,
-    /// Responses contain the server's port, so only one runs at a time.
+    /// Ensures that only one reference Consul runs at a time, since responses contain its fixed server port.
     _alone: MutexGuard<'static, ()>,
 }
 
 impl Drop for Reference {
     fn drop(&mut self) {
-        // It may have stopped already.
+        // The error is ignored, because the process may have stopped already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -483,10 +483,10 @@ impl Drop for Reference {
 impl Reference {
     pub(crate) fn start(more: &[String]) -> Self {
         static ALONE: Mutex<()> = Mutex::new(());
-        // Locks are taken in this order everywhere.
+        // Take the machine lock before `ALONE`, the order that all tests use, to avoid a deadlock.
         crate::support::share_machine();
         let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-        // These ports were free a moment ago, and the address belongs to this test.
+        // Use ports that were free a moment ago. Nobody else takes them, since the address belongs to this test.
         let port = || TcpListener::bind((ADDRESS, 0)).unwrap().local_addr().unwrap().port();
         let [dns, http, lan, wan] = [port(), port(), port(), port()];
         let flags = [
@@ -495,7 +495,7 @@ impl Reference {
             format!("-client={ADDRESS}"),
             format!("-dns-port={dns}"),
             format!("-http-port={http}"),
-            // The responses contain it.
+            // The server port is fixed because the DNS responses contain it.
             format!("-server-port={SERVER_PORT}"),
             format!("-serf-lan-port={lan}"),
             format!("-serf-wan-port={wan}"),
@@ -512,7 +512,7 @@ impl Reference {
         let reference = Self { process, dns: format!("{ADDRESS}:{dns}").parse().unwrap(), _alone: alone };
         let mut lines = lines.map_while(Result::ok);
         assert!(lines.any(|line| line.contains("Synced node info")), "the real Consul did not start");
-        // Read its output, or it blocks when the pipe is full.
+        // Keep reading Consul's output, or the process blocks when the pipe is full.
         std::thread::spawn(move || lines.for_each(drop));
         let api = format!("{ADDRESS}:{http}").parse().unwrap();
         catalog().iter().for_each(|entry| register(api, &entry.json()));
@@ -542,12 +542,12 @@ async fn answers_are_those_of_the_real_consul() {
     for asked in questions(QUESTIONS) {
         let ours = lines(&asked.of(served.addr));
         let mut theirs = lines(&asked.of(reference.dns));
-        // Names with names below them exist here: see `compat.md`.
+        // Unlike in Consul, a name that has other names below it exists here: see `compat.md`.
         let parents = ["", "dc1.", "node.", "node.dc1.", "ns.", "service.", "_web.service.", "_web._tcp."];
         if asked.name.strip_suffix("consul").is_some_and(|name| parents.contains(&name)) {
             theirs[0] = theirs[0].replace("NXDomain", "NoError");
         }
-        // Since 1.17 an unknown address is answered like an unknown name.
+        // Since Consul 1.17 an unknown address is answered like an unknown name.
         if asked.name.ends_with(".arpa") && theirs[0].starts_with("ServFail") {
             theirs = lines(&questions("none.consul A")[0].of(reference.dns));
         }

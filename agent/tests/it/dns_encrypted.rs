@@ -16,7 +16,7 @@ use crate::dns::{lines, over, questions, serve};
 use crate::support::{eventually, run_alone};
 
 const LONGEST: Duration = Duration::from_secs(30);
-/// Names with one answer each, which needs no order.
+/// The queries of the test. Each name has one answer, so the order of records does not matter.
 const QUESTIONS: &str = "
 web1.node.consul A; Agent-One.NODE.consul ANY; web.service.consul SRV; v1.web.service.dc1.consul SRV; nobody.node.consul A
 consul SOA; host.node.consul A; 1.0.0.10.in-addr.arpa PTR; www.example.com A; web1.node.consul A noedns; consul AXFR
@@ -96,7 +96,7 @@ async fn answers_over_tls_and_https_are_those_over_tcp() {
 
 /// Waits until the server closes the connection.
 fn wait_for_end(mut stream: impl Read) {
-    // A reset is fine.
+    // The error is ignored, because a reset closes the connection too.
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
@@ -126,7 +126,7 @@ async fn silent_and_foreign_clients_are_closed_and_counted() {
             thread.join().unwrap();
         }
         eventually("failed handshakes", || handle.counters().tls_failed(), |failed| *failed == 3);
-        // A client of HTTP/2 that says nothing has not begun it.
+        // A silent HTTP/2 client has not begun a message, which changes the number of incomplete ones.
         let expected = if name == "dot" { 1 } else { 2 };
         eventually("broken messages", || handle.counters().tcp_incomplete(), |cut| *cut == expected);
     }

@@ -266,7 +266,7 @@ async fn answers_with_recursors_are_those_of_the_real_consul() {
     for asked in questions(QUESTIONS) {
         let ours = lines(&asked.of(served.addr));
         let mut theirs = lines(&asked.of(reference.dns));
-        // Since 1.11 an answer has the domain of its query.
+        // Since Consul 1.11 an answer has the domain of its query.
         if asked.name.ends_with("alt.example") {
             theirs = theirs.iter().map(|line| line.replace("consul.", "alt.example.")).collect();
         }

@@ -84,7 +84,7 @@ fn share_tokens(primary: &str, secondary: &str) {
     as_root(primary, &format!("DELETE /v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), NONE);
     eventually("the revocation", || write(secondary, &token, ""), |status| *status == 403);
     assert_eq!(write(secondary, &local, ""), 200);
-    // One of HashiCorp's secondaries gets its intermediate certificate some time after the join.
+    // A Consul secondary gets its intermediate certificate only some time after the join.
     let leaf = || ask(secondary, ROOT, "GET /v1/agent/connect/ca/leaf/web", NONE).1;
     eventually("a certificate", leaf, |leaf| leaf["CertPEM"].is_string());
 }
@@ -203,8 +203,8 @@ fn each_command_obeys_or_refuses_another_datacenter() {
     std::fs::write(dir.path().join("object.json"), "{}").unwrap();
     command(dir.path(), &server.http(), "snapshot save own.snap");
     let mut wrong = Vec::new();
-    // A watch reports the error and tries again for ever. Services and tokens are given to the agent itself.
-    // All datacenters have the same list of datacenters.
+    // Some commands are exempt: a watch reports the error and retries forever, services and tokens go to the agent
+    // itself, and all datacenters have the same list of datacenters.
     let exempt = ["watch", "services register", "services deregister", "acl set-agent-token", "catalog datacenters"];
     for path in commands_for_servers(COMMANDS).into_iter().filter(|path| !exempt.contains(path)) {
         let line =

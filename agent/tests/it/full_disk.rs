@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::support::{Agent, SmallDisk, eventually, own_address, scratch};
 
-/// Some of these values fill a log segment of 64 MiB.
+/// The size of the test's values, of which a few fill a log segment of 64 MiB.
 const VALUE_BYTES: usize = 4 << 20;
 /// Space for one full log segment and a smaller one.
 const DISK_MIB: u32 = 100;
@@ -113,7 +113,7 @@ fn a_leader_whose_disk_is_full_hands_over_and_catches_up_once_there_is_room() {
     while leads(0) {
         write();
     }
-    // More than fits on the full disk.
+    // Write more than fits on the full disk.
     (0..20).for_each(|_| write());
     let last = format!("/v1/kv/written/{written}?stale");
     assert_eq!(servers[0].get("/v1/kv/written/1?stale").status, 200);

@@ -80,7 +80,8 @@ fn the_keepalive_keys_end_a_connection_that_answers_no_ping() {
     let agent = Agent::start(dir.path(), &["-dev", "-grpc-port=8502", keys]);
     agent.wait_for_leader();
     let mut stream = std::net::TcpStream::connect((&*agent.address, 8502)).unwrap();
-    // Shorter than either default.
+    // The read timeout is shorter than either default keepalive time, so only the configured ones can close the
+    // connection in time.
     stream.set_read_timeout(Some(Duration::from_secs(19))).unwrap();
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
     let mut received = Vec::new();

@@ -125,7 +125,8 @@ fn a_copied_server_is_refused_with_what_to_do_and_the_first_keeps_its_seat() {
     assert_eq!(configured(&cluster, leader), before);
     write(&cluster.servers[first], "after", 5);
     has(&cluster.servers[first], "after", 5, "&stale");
-    // Without its original it could elect a leader that lacks these writes.
+    // The copy must refuse to start even while its original is down, since it could elect a leader that lacks these
+    // writes.
     kill(&mut cluster, &[first]);
     let again = second.refused_again();
     assert!(again.code == Some(1) && again.output.contains(what_to_do), "{again:?}");

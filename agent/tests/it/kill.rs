@@ -59,7 +59,7 @@ fn write(agent: &Agent, acknowledged: &Mutex<Acknowledged>, stop: &AtomicBool, r
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        // A mixture of new and overwritten keys.
+        // Write a mixture of new and overwritten keys.
         let key = if n % 3 == 0 { format!("hot/{writer}") } else { format!("r{round}/{writer}-{n}") };
         let value = (round as u64) << 32 | n;
         let Ok(answer) = agent.try_put(&format!("/v1/kv/{key}"), &value.to_string()) else { return };

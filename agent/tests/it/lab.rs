@@ -71,7 +71,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // It may have stopped already.
+        // The error is ignored, because the agent may have stopped already.
         let _ = self.agent.kill();
         let _ = self.agent.wait();
     }

@@ -13,9 +13,10 @@ use crate::support::single_server::server;
 use crate::support::{Agent, scratch};
 use crate::tls::{make_certificates, settings};
 
-/// Shorter than all default time-outs.
+/// The test's time limit. It is shorter than all default time-outs, so that only a configured one can end a connection
+/// in time.
 const PATIENCE: Duration = Duration::from_secs(25);
-/// One for the fast path, one for hyper.
+/// One path that the fast path serves, and one that hyper serves.
 const PATHS: [&str; 2] = ["/v1/catalog/nodes", "/v1/agent/members"];
 
 fn get(path: &str) -> String {

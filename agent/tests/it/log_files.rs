@@ -71,14 +71,14 @@ fn log_rotation_loses_no_line() {
     let address = agent.http();
     let writer = thread::spawn(move || write_lines(&address, Duration::from_secs(seconds)));
 
-    // The time in its name makes a later file greater.
+    // Files are read in the order of their names, since the timestamp makes a later file's name greater.
     let mut next = 0;
     let mut last_read = PathBuf::new();
     while !writer.is_finished() {
         thread::sleep(Duration::from_millis(500));
         let files = files(&logs);
         assert!(files.len() <= OLDER_FILES + 2, "{} files", files.len());
-        // The newest is still being written.
+        // Skip the newest file, which is still being written.
         for file in files[..files.len() - 1].iter().filter(|file| **file > last_read) {
             next = numbers_continue(file, next);
             let length = fs::metadata(file).unwrap().len();

@@ -81,7 +81,8 @@ fn no_request_takes_a_server_over_its_memory_limit() {
     reserve_core();
     let dir = scratch();
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MASTER}" }} }}"#);
-    // The allocator would reserve the whole limit at the start, and leave nothing for the stack of a new thread.
+    // Limit the allocator's arena: it would reserve the whole memory limit at the start, and leave nothing for the
+    // stack of a new thread.
     let arena = vec![("MIMALLOC_ARENA_RESERVE", "64MiB".to_owned())];
     let agent =
         Agent::launch_in(arena, own_address(), None, dir.path(), &["-dev", "-node=one", "-log-level=warn", &acl]);

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::dns::questions;
 use crate::support::{Agent, eventually, scratch};
 
-/// Name, type and, if known, value.
+/// The expected series, one per line: name, type and, if known, value.
 const SERIES: &str = "
 consul_autopilot_failure_tolerance gauge 0
 consul_autopilot_healthy gauge 1

@@ -63,7 +63,7 @@ fn one_that_leaves_has_left_and_may_come_back_from_anywhere() {
     pool.all_see(&[(0, "failed"), (2, "left")]);
 }
 
-/// 50 agents with `SLOW_TESTS=1`, otherwise 20: two cores start no more beside other tests.
+/// The pool has 50 agents with `SLOW_TESTS=1`, and otherwise 20, since two cores cannot start more beside other tests.
 #[test]
 fn many_agents_are_one_pool() {
     let count = if std::env::var_os("SLOW_TESTS").is_some() { 50 } else { 20 };

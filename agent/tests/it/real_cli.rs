@@ -21,7 +21,7 @@ fn said(program: &PathBuf, ip: &str, line: &[&str]) -> String {
         (r"(?m)^(\S+ +)[0-9a-f]{8}( +\S+ +dc1)", "${1}ID${2}"),
         (r"(CreateIndex|ModifyIndex|LockIndex|Index)(\W+)\d+", "${1}${2}N"),
         (r"server +1\.\d+\.\d+", "server VERSION"),
-        // Consul has it since 1.16.
+        // Drop the node metadata `consul-version`, which Consul has only since 1.16.
         (r#",\s+"?consul-version(=|": ")[\d.]+"?"#, ""),
         (r"[\d.]+ ms", "T ms"),
         (r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d", "TIME"),

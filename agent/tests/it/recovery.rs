@@ -168,7 +168,7 @@ fn a_voter_whose_data_was_wiped_is_removed_added_again_and_votes_with_all_data()
     }
     has(&cluster.servers[wiped], "before", 30, "&stale");
     has(&cluster.servers[wiped], "meanwhile", 5, "&stale");
-    // It has a vote again: with another server gone there is still a leader.
+    // The wiped server must have its vote again: with another server gone, there is still a leader.
     let other = (0..3).find(|at| *at != leader && *at != wiped).expect("three");
     kill(&mut cluster, &[other]);
     write(&cluster.servers[wiped], "after", 5);
@@ -224,7 +224,7 @@ fn check_server_ahead(restarts: usize) {
         fs::remove_dir_all(data(&cluster, *at)).expect("removed");
         copy(&backup.path().join("data"), &data(&cluster, *at));
     }
-    // Each start is a later term. The first ones may have been those of the lost writes.
+    // Each start begins a later term. The first of these terms may have been those of the lost writes.
     for round in 0..restarts {
         [0, 1].into_iter().for_each(|at| cluster.servers[at].start_again());
         write(&cluster.servers[0], &format!("round-{round}"), 1);

@@ -30,7 +30,7 @@ fn a_killed_agent_goes_back_to_its_pool_by_itself() {
     let is_whole = |text: &String| places.iter().all(|line| text.contains(line));
     eventually("the file names all", || snapshot(&data), is_whole);
     pool.at(1).stop(Signal::KILL);
-    // The others are paused: an agent that one of them reaches first makes no attempt of its own.
+    // Pause the others, because an agent that one of them reaches first makes no attempt of its own.
     let attempt = "Attempting re-join to previously known node";
     [0, 2].into_iter().for_each(|other| pool.at(other).signal(Signal::STOP));
     pool.at(1).start_again();
@@ -73,7 +73,7 @@ fn one_that_left_comes_back_only_when_it_is_told_to() {
     eventually("a pool of its own", since_leave, |text| text.contains("alive: n2 ") && !text.contains("alive: n1 "));
     assert_eq!(other.said("Attempting re-join"), 0);
 
-    // With `-rejoin` it still remembers the pool that it left.
+    // With `-rejoin` the agent still remembers the pool that it left.
     other.at(1).stop(Signal::KILL);
     let (dir, data) = (scratch(), format!("-data-dir={}", data.display()));
     let faithful = Agent::launch_at(own_address(), None, dir.path(), &["-node=n2", &data, "-rejoin"]);

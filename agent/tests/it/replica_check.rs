@@ -131,7 +131,7 @@ fn an_outvoted_server_is_named_and_serves_no_reads_until_it_agrees_again() {
         assert_eq!(cluster.stale_read(at), RIGHT);
     }
 
-    // Alone after a restart, it has nobody to compare with.
+    // The quarantine must be recorded on disk: alone after a restart, the server has nobody to compare with.
     let marker = cluster.raft_dir().join("quarantine");
     eventually("the record of the quarantine", || marker.exists(), |exists| *exists);
     cluster.servers.iter_mut().for_each(|server| drop(server.stop(Signal::KILL)));
@@ -141,7 +141,7 @@ fn an_outvoted_server_is_named_and_serves_no_reads_until_it_agrees_again() {
         assert_eq!(answer.status, 500, "{answer:?}");
     }
 
-    // Its vote still counts.
+    // The vote of the quarantined server still counts.
     cluster.servers[1].start_again();
     cluster.write(KEY, "a new value");
     cluster.wait_for_metric(0, QUARANTINED, 0);

@@ -18,7 +18,7 @@ use crate::support::{Agent, Answer, eventually, http_request_with, scratch};
 /// Each secret contains this word, and each name that the observer may not read contains [`NAME`].
 const SECRET: &str = "hush";
 const NAME: &str = "veiled";
-/// No UUID, so that nothing recognises it by its form.
+/// The management token. It is not a UUID, so that nothing can recognise it by its form.
 const ROOT: &str = "hush-root";
 const OBSERVER: &str = "0b5e47e4-0000-0000-0000-000000000001";
 const OBSERVER_RULES: &str = r#"
@@ -26,16 +26,17 @@ const OBSERVER_RULES: &str = r#"
     node "client" { policy = "read" } node "server" { policy = "read" }
     session "client" { policy = "read" } service "web" { policy = "read" } key_prefix "web" { policy = "read" }
 "#;
-/// These have log lines, which name whatever a request has named, as in Consul.
+/// The endpoints that return log lines, which name whatever a request has named, as in Consul.
 const LOG_STREAM: &str = "/v1/agent/monitor";
 const SELF_TEST: &str = "/v1/agent/self-test";
-/// Their subjects and evidence say what the log says, also in these rows of the web UI.
+/// The endpoint of the conditions. Their subjects and evidence say what the log says, as do their rows in the web UI.
 const CONDITIONS: &str = "/v1/operator/conditions";
 const CONDITION_ROW: &str = r#"(?s)<tr data-key="agent/.*?</tr>"#;
 const STREAMS: [&str; 3] = [LOG_STREAM, "/v1/agent/events", "/v1/agent/metrics/stream"];
-/// These report on the requests of others.
+/// The endpoints that report on the requests of other callers.
 const REPORTS: [&str; 4] = [SELF_TEST, CONDITIONS, "/v1/operator/top", "/v1/agent/metrics?format=prometheus"];
-/// The agent keeps every miss only up to 32 in a second.
+/// The pause between two requests, since the agent records at most 32 failed or empty requests a second for its
+/// self-test.
 const MISS_INTERVAL: Duration = Duration::from_millis(35);
 const PAGES_MAX: usize = 200;
 
@@ -194,7 +195,7 @@ fn careless_endings(path: &str) -> Vec<String> {
 }
 
 fn act_carelessly(agent: &Agent, leaks: &mut Leaks) {
-    // The metrics have only the five heaviest callers, so this one comes first, and often.
+    // The metrics have only the five heaviest callers, so this caller comes first, and often.
     let heaviest = vec![format!("GET /v1/kv/web&token={ROOT}"); 20];
     let unrouted = ["GET /kv/veiled", "GET /v1/kv//veiled"].map(str::to_owned).to_vec();
     let with_endings = |(line, path)| Vec::from_iter(careless_endings(path).iter().map(|end| format!("{line}{end}")));
@@ -262,7 +263,7 @@ fn no_secret_or_hidden_name_reaches_a_limited_token_a_log_or_an_open_file() {
         use_each_endpoint(agent, &mut leaks);
     }
     assert!(follow_each_link(&server, &mut leaks) > 10, "the web UI links to its pages");
-    // The search would be empty too if the agent kept no names.
+    // Check that the agent keeps names at all, since otherwise the search for leaks would find nothing either.
     let miss_and_test = || {
         send(&client, "GET /v1/kv/veiled/last", ROOT, "");
         send(&client, &format!("GET {SELF_TEST}"), ROOT, "").body

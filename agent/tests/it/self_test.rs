@@ -1,4 +1,5 @@
-//! `/v1/agent/self-test`: the probes of working and broken paths, the recent log and misses, and the answers of DNS.
+//! `/v1/agent/self-test`: the probes of working and broken paths, the recent log, the requests in `Misses`, and the
+//! answers of DNS.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -272,7 +273,7 @@ fn requests_that_get_nothing_are_kept_until_they_succeed() {
     assert_eq!(get("/v1/event/list?name=deploy&"), 200);
     // A caller without a token is not told that ACLs have hidden rows.
     assert_eq!(server.get("/v1/internal/ui/services").body, "[]");
-    // The first is a usual answer, and the log has the second.
+    // Neither request belongs in `Misses`: the first has a usual answer, and the log has the second.
     assert_eq!(server.get(&format!("/v1/health/state/critical?{ROOT}")).body, "[]");
     assert_eq!(get("/v1/acl/tokens?"), 403);
 

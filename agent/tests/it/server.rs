@@ -1,4 +1,4 @@
-//! A single server as in guide 1: start, use, and all ways to stop it.
+//! A single server as in the first guide: start, use, and all ways to stop it.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

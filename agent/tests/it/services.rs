@@ -107,7 +107,7 @@ fn registrations_and_reports_survive_a_kill() {
     register(&agent, &json!({"Name": "gone"}));
     put(&agent, "/v1/agent/service/deregister/gone", &Value::Null);
     agent.stop(Signal::KILL);
-    // The files of an earlier version.
+    // Plant a damaged file in the format of an earlier version.
     std::fs::create_dir(dir.path().join("data/services")).expect("created");
     std::fs::write(dir.path().join("data/services/damaged.json"), "{").expect("written");
     agent.restart();
@@ -128,7 +128,7 @@ fn registrations_and_reports_survive_a_kill() {
     eventually("the catalog forgets it", || agent.get("/v1/catalog/service/web").body, |body| body == "[]");
 }
 
-/// The files of Consul 1.8.7, named by hashes of the IDs.
+/// The test writes the files of Consul 1.8.7, which are named by hashes of the IDs.
 #[test]
 fn registrations_of_hashicorps_agent_are_taken_over() {
     let dir = scratch();
@@ -154,7 +154,7 @@ fn registrations_of_hashicorps_agent_are_taken_over() {
     let mut agent = Agent::server(dir.path());
     let log = agent.log();
     assert!(log.contains("services/ffffffffffffffffffffffffffffffff was not restored and is now"), "{log}");
-    // A second restart reads our own files.
+    // The first start reads Consul's files, and the second the files that Quorate wrote from them.
     for _ in 0..2 {
         assert_eq!(agent.get("/v1/agent/services").json()["web-1"]["Port"], 80);
         let check = check_of(&agent, "service:web-1");
@@ -198,7 +198,7 @@ fn what_was_acknowledged_survives_a_kill_in_the_middle_of_many() {
     eventually("all are in the catalog", || agent.get("/v1/catalog/service/web").json(), |body| there(body) == count);
 }
 
-/// The acknowledged IDs.
+/// Registers services until the agent stops answering. Returns the IDs that were acknowledged.
 fn register_until_it_ends(agent: &Agent, worker: usize) -> Vec<String> {
     let mut acknowledged = Vec::new();
     loop {
@@ -349,7 +349,7 @@ fn the_stream_tells_what_happens_to_services_and_checks() {
     snapshot.pop();
     let snapshot: Vec<_> = snapshot.into_iter().map(told).collect();
     assert_eq!(snapshot, ["service present web", "check present service:web critical"]);
-    // Nothing changed.
+    // Registering the same service again changes nothing, and so must send no event.
     register(&agent, &json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}));
     put(&agent, "/v1/agent/check/pass/service:web?note=fine", &Value::Null);
     put(&agent, "/v1/agent/check/pass/service:web?note=finer", &Value::Null);

@@ -9,7 +9,7 @@ use crate::support::{eventually, leader_among, scratch};
 #[test]
 fn a_leader_renews_no_session_on_its_lease_alone() {
     let dir = scratch();
-    // The lease of 6 s outlasts the request.
+    // With this multiplier the leader's lease of 6 s outlasts the request.
     let servers = servers_with(dir.path(), &[r#"-hcl=performance { raft_multiplier = 10, rpc_hold_timeout = "1s" }"#]);
     let leader = &servers[leader_among(&servers, &servers[0])];
     let created =
@@ -19,7 +19,7 @@ fn a_leader_renews_no_session_on_its_lease_alone() {
     eventually("a renewal", renew, |status| *status == 200);
     let followers = || servers.iter().filter(|server| server.address != leader.address);
     followers().for_each(|follower| follower.signal(Signal::STOP));
-    // A signal takes effect a moment later.
+    // Wait until the followers are really paused, since a signal takes effect a moment later.
     eventually("silent followers", || leader.get("/v1/kv/none?consistent").status, |status| *status == 500);
     assert_eq!(renew(), 500);
     followers().for_each(|follower| follower.signal(Signal::CONT));

@@ -67,7 +67,8 @@ fn rpc_client_timeout_ends_a_write_but_no_blocking_query() {
     assert_eq!(client.get("/v1/catalog/nodes?index=9999&wait=2s").status, 200);
     assert!(!client.log().contains("RPC failed"));
     server.signal(Signal::STOP);
-    // Half of the default.
+    // The request's time limit is below the default `rpc_client_timeout`, so only the configured one can produce an
+    // answer in time.
     let write = || {
         crate::support::http_request(&client.http(), "PUT /v1/kv/a", "1", Duration::from_secs(20)).expect("an answer")
     };

@@ -193,7 +193,7 @@ fn a_follower_that_applies_nothing_leaves_discovery_and_tokens_to_the_leader() {
 fn a_new_server_answers_nothing_from_a_part_of_the_history() {
     let scratch = scratch();
     let dir = scratch.path();
-    // It holds only the first segment.
+    // The disk holds only the first segment of the log.
     let _disk = SmallDisk::new(dir.join("learner/data"), 66);
     let leader = start(dir, "leader", None, &["-server", "-bootstrap", "-hcl=autopilot { max_trailing_logs = 1 }"]);
     fill_segment(&leader);
@@ -283,12 +283,12 @@ fn without_a_quorum_a_client_stays_with_the_newest_survivor() {
     let all_instances = "/v1/health/service/web?stale&token=root";
     eventually("the instance", || older.get(all_instances), has_instance);
     older.stop(Signal::KILL);
-    // States of about the same age count as equal.
+    // Let time pass, because states of about the same age count as equal.
     throughout(Duration::from_secs(3), "the old status", || newest.get(&stale), is_empty);
     register(&newest, "passing");
-    // The commit index reaches the disk with the next entry.
+    // Write one more entry, because the commit index reaches the disk only with the next entry.
     put(&newest, "kv/next", &json!(1));
-    // Or it would pass its log on to the older server.
+    // Stop the newest server, which would otherwise pass its log on to the older server.
     newest.stop(Signal::KILL);
     drop((second, third, fourth));
     newest.start_again();
@@ -314,7 +314,7 @@ fn a_client_resolves_its_first_token_over_a_slow_link() {
     let lan = Lan::new(2);
     let server = start(dir, "server", Some((&lan, 0)), &["-server", "-bootstrap", &tls("server")]);
     register(&server, "passing");
-    // The first call takes four round trips: over two seconds.
+    // With this delay the first call, which takes four round trips, lasts over two seconds.
     lan.worsen(0.0, Duration::from_millis(300));
     let client = start(dir, "client", Some((&lan, 1)), &[&join_flag(&server), &tls("client")]);
     eventually("the server", || client.log(), |log| log.contains("adding server"));

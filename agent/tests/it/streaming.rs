@@ -83,7 +83,7 @@ fn views_equal_the_answers_of_the_server_through_changes_of_catalog_and_token_an
     check_all();
     let backup = dir.path().join("backup.snap");
     command(&server.http(), ROOT, &format!("snapshot save {}", backup.display())).unwrap();
-    // The rule for `web` does not cover it.
+    // The ACL rule for `web` does not cover the service `WEB`, since ACLs are case-sensitive.
     register(&server, "c", "critical", json!({"Service": "WEB"}));
     check_all();
     permit(&server, "one-node", r#"service_prefix "" { policy = "read" } node "a" { policy = "read" }"#);

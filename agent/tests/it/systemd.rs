@@ -9,9 +9,9 @@ use rustix::process::Signal;
 
 use crate::support::{Agent, own_address, scratch};
 
-/// Far above the time of any step on a busy machine.
+/// The time limit for an expected message, far above the time of any step on a busy machine.
 const LONG: Duration = Duration::from_secs(60);
-/// Time without a message.
+/// How long to listen in order to conclude that no message comes.
 const SHORT: Duration = Duration::from_secs(1);
 
 struct Socket(UnixDatagram);
@@ -102,9 +102,9 @@ fn a_refused_configuration_has_an_exit_code_of_its_own_under_systemd() {
     let socket = || vec![("NOTIFY_SOCKET", dir.path().join("notify").display().to_string())];
     assert_eq!(code(socket(), "-hcl=datacentre = \"x\""), Some(78));
     assert_eq!(code(socket(), "-datacenter=a b"), Some(78));
-    // Consul sends the same.
+    // Without systemd, an invalid configuration exits with 1, as in Consul.
     assert_eq!(code(Vec::new(), "-datacenter=a b"), Some(1));
-    // A restart may help.
+    // A failure that a restart may cure exits with 1 even under systemd.
     let missing = dir.path().join("missing/pid").display().to_string();
     let arguments = ["-pid-file", &missing, "-dev"];
     let mut agent = Agent::launch_in(socket(), own_address(), None, dir.path(), &arguments);

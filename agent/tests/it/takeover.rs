@@ -1,5 +1,5 @@
-//! Our servers take the data directories of HashiCorp's over and hand them back, with ACLs, TLS and a rotated gossip key,
-//! while a client of each kind runs. Needs `QUORATE_REAL_CONSUL`.
+//! Quorate servers take over the data directories of Consul servers and hand them back, with ACLs, TLS and a rotated
+//! gossip key, while a client of each kind runs. Needs `QUORATE_REAL_CONSUL`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -138,7 +138,7 @@ impl Datacenter {
         let voters = |raft: &Value| raft["Servers"].as_array().unwrap().iter().filter(|it| it["Voter"] == true).count();
         let configuration = || self.answer(SERVER, "GET /v1/operator/raft/configuration", "").json();
         eventually("all voters", configuration, |raft| voters(raft) == servers.len());
-        // Consul saves no snapshot whose last entry is a configuration.
+        // Write a key first, because Consul saves no snapshot whose last entry is a configuration.
         self.answer(SERVER, "PUT /v1/kv/written", "1");
         let leader_at = |host| self.answer(host, "GET /v1/status/leader", "").json();
         let leads = |host: &usize| leader_at(*host) == format!("{}:8300", self.addresses[*host]);
@@ -161,7 +161,7 @@ impl Datacenter {
 fn move_there_and_back(servers: usize, rounds: usize) {
     reserve_core();
     let datacenter = Datacenter::new(servers);
-    // Consul's bootstrap can split with more servers than it expects.
+    // Start only three at first, because Consul's bootstrap can split with more servers than it expects.
     let mut theirs: Vec<_> = datacenter.servers().take(3).map(|host| datacenter.consul(host)).collect();
     datacenter.answer(SERVER, "PUT /v1/kv/written", "1");
     theirs.extend(datacenter.servers().skip(3).map(|host| datacenter.consul(host)));

@@ -1,5 +1,5 @@
-//! TLS between processes: a running cluster that switches to it, certificates that a reload takes over, and the commands
-//! that make certificates and use them.
+//! TLS between processes: a running cluster that switches to it, certificates that a reload takes over, and the
+//! commands that make certificates and use them.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -128,7 +128,7 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
             std::fs::write(&config, settings(dir.path(), "server", more)).expect("written");
             for agent in servers.iter().chain([&client]) {
                 assert_eq!(agent.put("/v1/agent/reload", "").status, 200);
-                // Some writes between two servers.
+                // Let some writes pass before the next server is switched.
                 let keys = || servers[0].get("/v1/kv/?keys").json().as_array().map_or(0, Vec::len);
                 let before = keys();
                 eventually("two more writes", keys, |now| *now >= before + 2 || writer.is_finished());
@@ -274,13 +274,13 @@ async fn https_speaks_http_2_and_http_1() {
         let first = client.get(&key).send().await.expect("answered");
         assert_eq!((first.version(), first.status().as_u16()), (version, 404));
         let index = first.headers()["x-consul-index"].to_str().expect("a number");
-        // With HTTP/2 both share one connection.
+        // With HTTP/2, the blocking query and the write share one connection.
         let blocking = client.get(format!("{key}?raw&index={index}"));
         let write = client.put(&key).body(value.clone());
         let (read, written) = tokio::join!(blocking.send(), write.send());
         assert_eq!(written.expect("answered").text().await.expect("a body").trim(), "true");
         assert!(read.expect("answered").text().await.expect("a body") == value, "{protocol}");
-        // The agent drains a body for a short time, which a busy machine may miss.
+        // Try several times: the agent drains a body only for a short time, which may not be enough on a busy machine.
         let attempts = futures_util::stream::iter(0..20).then(|_| is_drained(client.post(url("unknown"))));
         assert!(attempts.any(std::future::ready).await, "{protocol}: the body of a refused request");
     }
@@ -402,7 +402,7 @@ fn self_made_certificates_work_between_agents_and_with_the_commands() {
         let server = Agent::start(dir.path(), &["-server", "-bootstrap", "-node=s", &data, &config]);
         let client = start_client(dir.path(), "c", &server, &config);
         eventually(what, || client.put("/v1/kv/a", "b").body, |body| body.trim() == "true");
-        // Version 1 has no names.
+        // A version 1 certificate has no subject alternative names, so its host name cannot be verified.
         let is_verified = if what == "version 1" { "false" } else { "true" };
         let environment = [("CONSUL_TLS_SERVER_NAME", "localhost:8501"), ("CONSUL_HTTP_SSL_VERIFY", is_verified)];
         let get = format!("kv get -http-addr=https://{}:8501 -ca-path=cas", server.address);

@@ -129,7 +129,7 @@ fn a_wrong_watch_prevents_the_start() {
     assert!(ended.code == Some(1) && ended.output.contains(text), "{ended:?}");
 }
 
-/// Runs `exec` of this program, and of Consul's if it is there.
+/// Runs `exec` of this program, and also Consul's `exec` if that is available.
 #[test]
 fn a_command_runs_on_the_nodes_that_permit_it() {
     check_exec(&env!("CARGO_BIN_EXE_agent").into());
@@ -184,7 +184,8 @@ impl Contender {
     fn start(program: &Path, address: &str, dir: &Path, name: &str, arguments: &[&str]) -> Self {
         let output = dir.join(name);
         let file = std::fs::File::create(&output).expect("a file");
-        // `lock` keeps ignoring the signals that the tests inherit as ignored, as under `nohup`.
+        // Reset the signals to their defaults, because `lock` keeps ignoring those that the tests inherit as ignored,
+        // as under `nohup`.
         let process = Command::new("env")
             .arg("--default-signal")
             .arg(program)
@@ -272,7 +273,7 @@ fn the_real_command_takes_turns_at_our_agent() {
     next.says("next\n");
 }
 
-/// The agent is Consul's, and so is one of the contenders.
+/// In this test the agent is Consul's, and so is one of the contenders.
 #[test]
 #[ignore = "needs a real Consul"]
 fn both_programs_compete_for_one_lock() {
@@ -306,7 +307,7 @@ fn both_programs_compete_for_one_lock() {
     assert_eq!((slots[1].code(), third.code()), (0, 0));
     // A destroyed session ends the child, and the shell's children with it.
     let sessions: Value = serde_json::from_str(&real.http("/v1/session/list")).expect("sessions");
-    // Consul's program leaves the session of a lock that it did not get.
+    // Find the session by its name, because Consul's `lock` leaves behind the session of a lock that it did not get.
     let session = sessions.as_array().and_then(|all| all.iter().find(|session| session["Name"] == "ours"));
     let session = session.and_then(|session| session["ID"].as_str()).expect("the session of the first slot");
     real.order(&format!("/v1/session/destroy/{session}"), "");

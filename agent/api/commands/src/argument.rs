@@ -1,4 +1,4 @@
-//! Arguments whose data may come from elsewhere.
+//! Loads a command's argument from a file (`@FILE`), from standard input (`-`), or from its own text.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use shared_client::input::{read_file, read_stream};
 use shared_go::os::OpenError;
 
-/// Above the largest value of a key in base64.
+/// The most that is read for an argument. The limit is above the size of the largest KV value in base64.
 const BYTES_MAX: u64 = 128 << 20;
 
 #[derive(Debug, thiserror::Error)]

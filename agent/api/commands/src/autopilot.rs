@@ -72,7 +72,7 @@ async fn state(call: &Call) -> Result<Output, Output> {
     let client = call.client_or("Error initializing client")?;
     let request = call.scoped(client.get("/v1/operator/autopilot/state"));
     let mut state: Value = request.json().await.map_err(failure("Error querying Autopilot state"))?;
-    // Consul: only Enterprise sends it, and the command prints it always.
+    // Consul: only Enterprise servers send `OptimisticFailureTolerance`, but the command always prints it.
     if let Some(fields) = state.as_object_mut() {
         fields.entry("OptimisticFailureTolerance").or_insert(0.into());
     }
@@ -80,7 +80,7 @@ async fn state(call: &Call) -> Result<Output, Output> {
         return format::json(&state);
     }
     let shown = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    // The field of a label has its name without blanks.
+    // Each label, without its spaces, is the name of the JSON field whose value is printed beside it.
     let lines = |of: &Value, labels: &[&str], indent: &str, width: usize| -> String {
         let line =
             |label: &&str| format!("{indent}{:width$}{}\n", format!("{label}:"), shown(&of[label.replace(' ', "")]));
@@ -154,7 +154,7 @@ async fn set_config(call: &Call) -> Result<Output, Output> {
         (&mut settings.last_contact_threshold, "last-contact-threshold"),
         (&mut settings.server_stabilization_time, "server-stabilization-time"),
     ] {
-        // The flag parser has checked it.
+        // The flag parser has already refused invalid durations, so no error is lost here.
         if let Some(duration) = flags.given_text(name).and_then(|text| duration::parse(text).ok()) {
             *field = duration::format(duration);
         }

@@ -1,4 +1,4 @@
-//! The child processes of `lock` and `watch`. They write to the terminal, and get the signals of the command.
+//! The child processes of `lock` and `watch`. A child writes to the terminal, and gets the signals sent to the command.
 
 use std::process::Stdio;
 use std::task::Poll;
@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Output;
 
-/// The least time for processes that the child left behind to end. Then they are killed.
+/// The minimum time that processes left behind by the child get to exit before they are killed.
 const REST_TIME: Duration = Duration::from_secs(1);
 const REST_PAUSE: Duration = Duration::from_millis(20);
 const KILL_ROUNDS_MAX: u32 = 100;
@@ -45,7 +45,7 @@ const SIGNAL_MAX: i32 = 64;
 /// Receives the signals that would end the command, so that it can end its child first.
 pub(super) struct Signals {
     interrupt: unix::Signal,
-    /// SIGTERM, and those that count as it.
+    /// SIGTERM, and the other fatal signals that are treated like SIGTERM.
     others: Vec<unix::Signal>,
 }
 
@@ -58,13 +58,14 @@ impl Signals {
         // An ignored signal, such as SIGHUP under `nohup`, stays ignored, also for the child.
         let numbers =
             (1..=SIGNAL_MAX).filter(|number| !is_ignored(*number) && !skipped.iter().any(|it| it.as_raw() == *number));
-        // Fails for those that no process can handle, and for those of the C library.
+        // Registration fails for signals that no process can handle and for those that the C library reserves; both are
+        // skipped.
         let mut others: Vec<_> = numbers.filter_map(|number| unix::signal(SignalKind::from_raw(number)).ok()).collect();
         others.push(on(SignalKind::terminate())?);
         Ok(Self { interrupt: on(SignalKind::interrupt())?, others })
     }
 
-    /// Waits for the next one, and returns the one for the child. Cancel-safe.
+    /// Waits for the next signal, and returns the signal to send to the child. Cancel-safe.
     pub(super) async fn next(&mut self) -> Signal {
         let other = std::future::poll_fn(|context| {
             let has_arrived = self.others.iter_mut().any(|signal| signal.poll_recv(context).is_ready());
@@ -106,7 +107,7 @@ impl Child {
         };
         let [program, arguments @ ..] = words else { return Err(subprocess::Error::NoName) };
         let mut command = Command::new(program);
-        // Consul leaves the child alone if the command itself is killed.
+        // On Linux the child gets SIGTERM if this command is killed. Consul leaves the child running in that case.
         #[cfg(target_os = "linux")]
         #[expect(unsafe_code, reason = "one system call between fork and exec, which allocates nothing")]
         unsafe {
@@ -116,7 +117,7 @@ impl Child {
         child.map(Self).map_err(|cause| subprocess::Error::Start { program: program.clone(), cause })
     }
 
-    /// None when it has exited.
+    /// Returns the child's process ID, or `None` once the child has exited.
     pub(super) fn id(&self) -> Option<u32> {
         self.0.id()
     }
@@ -128,36 +129,36 @@ impl Child {
         }
     }
 
-    /// Waits for its end. The error says how it failed. Cancel-safe.
+    /// Waits for the child to exit. The error says how the child failed. Cancel-safe.
     pub(super) async fn ended(&mut self) -> Result<(), subprocess::Error> {
         check_exit(self.0.wait().await)
     }
 
     pub(super) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
-            // It may have exited already.
+            // The error is ignored, because the child may have exited already.
             let _ = kill_process(pid, signal);
         }
     }
 }
 
-/// Finds the processes that a child leaves behind: a shell does not pass signals on.
-/// Only Linux lets a process adopt them. Elsewhere none is found, and they go on, as with Consul.
+/// Finds the processes that a child leaves behind, since a shell does not pass signals on. Only Linux lets a process
+/// adopt such orphans. On other systems none is found, and they keep running, as with Consul.
 pub(super) struct Orphans {
     /// Children of this process that it did not start, as after `exec` in a shell script.
     others: Vec<Pid>,
 }
 
 impl Orphans {
-    /// From now on, processes whose parent ends become children of this one.
+    /// Makes this process a subreaper: from now on, descendants whose parent exits become its children.
     pub(super) fn adopt() -> Self {
-        // Where this fails, they go on, as with Consul.
+        // If this process cannot become a subreaper, orphans keep running, as with Consul.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         Self { others: children(|state| state != ZOMBIE) }
     }
 
-    /// Waits for those that end, so that they do not stay as zombies. Leaves the status of `child` to its owner.
+    /// Reaps orphans as they exit, so that they do not stay as zombies. Leaves the exit status of `child` to its owner.
     pub(super) async fn reap(&self, child: Option<u32>) -> std::convert::Infallible {
         let child = child.and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         if let Ok(mut ended) = unix::signal(SignalKind::child()) {
@@ -170,18 +171,19 @@ impl Orphans {
         std::future::pending().await
     }
 
-    /// Ends them all, and kills those that take longer than `time`. To be called when the child has exited.
+    /// Sends SIGTERM to all orphans, and kills those that take longer than `time` to exit. Call after the child has
+    /// exited.
     pub(super) async fn end(&self, time: Duration) {
         let ended = async {
             let mut asked = Vec::new();
             loop {
-                // Each round finds the children of those that have exited.
+                // When an orphan exits, its own children become orphans, so the list is read again in each round.
                 let running = self.running();
                 if running.is_empty() {
                     return;
                 }
                 for pid in running.iter().filter(|pid| !asked.contains(*pid)) {
-                    // It may have exited already.
+                    // The error is ignored, because the process may have exited already.
                     let _ = kill_process(*pid, Signal::TERM);
                 }
                 asked = running;
@@ -189,7 +191,7 @@ impl Orphans {
             }
         };
         if timeout(time.max(REST_TIME), ended).await.is_err() {
-            // Each round finds the children of those killed before.
+            // Killing an orphan makes orphans of its children, so several rounds may be needed.
             for _ in 0..KILL_ROUNDS_MAX {
                 if self.signal(Signal::KILL) == 0 {
                     return;
@@ -209,7 +211,7 @@ impl Orphans {
     fn signal(&self, signal: Signal) -> usize {
         let running = self.running();
         for pid in &running {
-            // It may have exited already.
+            // The error is ignored, because the process may have exited already.
             let _ = kill_process(*pid, signal);
         }
         running.len()
@@ -223,7 +225,8 @@ fn children(is_wanted: fn(&str) -> bool) -> Vec<Pid> {
     let child = |entry: std::fs::DirEntry| {
         let pid = entry.file_name().to_str()?.parse().ok()?;
         let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
-        // The name in parentheses may contain anything. State and parent follow it.
+        // In `/proc/PID/stat`, the name in parentheses may contain any character. The state and the parent's ID follow
+        // it.
         let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
         let state = fields.next()?;
         let parent = fields.next()?;

@@ -1,4 +1,4 @@
-//! The flags that select the agent for a command and the connection to it. They override the environment.
+//! The flags that select the agent for a command and configure the connection. Flags override environment variables.
 
 use std::path::PathBuf;
 
@@ -70,7 +70,8 @@ pub(super) fn flags(target: Target) -> Vec<&'static [Flag]> {
     }
 }
 
-/// Whether a word is a connection flag. They belong after a command and do not start an agent.
+/// Whether a word is a connection flag such as `-http-addr`. Such flags belong after a command, and do not start an
+/// agent.
 pub fn is_connection_flag(word: &str) -> bool {
     let name = word.strip_prefix('-').map(|name| name.strip_prefix('-').unwrap_or(name)).unwrap_or_default();
     AGENT.iter().any(|flag| flag.name == name.split('=').next().unwrap_or_default())
@@ -88,7 +89,7 @@ fn override_settings(mut settings: Settings, flags: &Parsed) -> Settings {
     if let Some(address) = text("http-addr") {
         settings.address = address;
     }
-    // The file of the environment would override the flag.
+    // A token file named in the environment would otherwise take precedence over `-token`.
     if text("token").is_some() {
         settings.token_file = None;
     }

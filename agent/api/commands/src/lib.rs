@@ -1,7 +1,7 @@
 //! Consul's commands, with its names, flags, texts and exit codes.
 //!
-//! The agent's `cli` finds a command in [`COMMANDS`], runs it and prints its [`Output`]. Commands talk to an agent over HTTP
-//! ([`shared_client`]).
+//! The agent's `cli` finds a command in [`COMMANDS`], runs it and prints its [`Output`]. Commands talk to an agent over
+//! HTTP ([`shared_client`]).
 
 mod acl;
 mod agent;
@@ -56,13 +56,13 @@ pub enum Entry {
 
 /// The description of a command.
 pub struct Command {
-    /// Its name with the names of its groups: `kv get`.
+    /// The command's name, preceded by the names of its groups: `kv get`.
     pub path: &'static str,
     /// One line for the list of commands.
     pub synopsis: &'static str,
-    /// The arguments in its usage line.
+    /// The arguments shown in the command's usage line.
     pub arguments: &'static str,
-    /// The text of its help, indented by two spaces.
+    /// The command's help text, indented by two spaces.
     pub description: &'static str,
     pub flags: &'static [Flag],
     pub target: Target,
@@ -73,7 +73,7 @@ pub struct Command {
 pub struct Group {
     pub path: &'static str,
     pub synopsis: &'static str,
-    /// The arguments in its usage line, after the subcommand.
+    /// The arguments shown in the group's usage line, after the subcommand.
     pub arguments: &'static str,
     pub description: &'static str,
     /// Sorted by name.
@@ -83,9 +83,9 @@ pub struct Group {
 /// The receiver of a command's requests. It determines the connection flags.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// Nothing.
+    /// The command sends no requests.
     Offline,
-    /// The agent.
+    /// The agent itself answers the command.
     Agent,
     /// The servers, through the agent. Adds `-datacenter` and `-stale`.
     Servers,
@@ -94,7 +94,7 @@ pub enum Target {
 pub type Run<'a> = Pin<Box<dyn Future<Output = Output> + 'a>>;
 
 /// All commands, sorted by name.
-// A constant would be compiled, with all commands, in the package that uses it.
+// This is a static because a constant would be compiled, with all commands, in each package that uses it.
 pub static COMMANDS: &[Entry] = &[
     Entry::Group(&acl::GROUP),
     Entry::Command(&offline::AGENT),
@@ -129,7 +129,7 @@ pub static COMMANDS: &[Entry] = &[
 ];
 
 impl Entry {
-    /// The last word of its path.
+    /// Returns the last word of the entry's path: `get` for `kv get`.
     pub fn name(&self) -> &'static str {
         let (Self::Command(Command { path, .. }) | Self::Group(Group { path, .. })) = self;
         path.rsplit(' ').next().unwrap_or(path)

@@ -62,7 +62,7 @@ async fn login(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let unwritable =
         |cause| Output::failure(format!("Error writing token to file sink: {}", OpenError::new(sink, cause)));
-    // Before the login, whose token would be lost.
+    // Create the token file's directory before logging in, so that a failure here does not lose a new token.
     if let Some(folder) = Path::new(sink).parent() {
         shared_files::create_directories(folder, Access::Everyone).map_err(unwritable)?;
     }

@@ -1,4 +1,4 @@
-//! The group `operator` and its commands for Raft. `autopilot` and `usage` have the rest.
+//! The command group `operator` and its Raft commands. The modules `autopilot` and `usage` have its other commands.
 
 use shared_api::operator::RaftConfiguration;
 use shared_go::flags::{Flag, Kind};

@@ -38,7 +38,7 @@ impl Requests<'_> {
         self.call.scoped_to_datacenter(self.client.delete(path))
     }
 
-    /// A series of reads. Each one after the first waits for a change.
+    /// Starts a series of blocking reads, in which each read after the first waits for a change.
     pub(super) fn watch() -> Watch {
         Watch::new(WAIT)
     }
@@ -75,7 +75,8 @@ impl Requests<'_> {
         }
     }
 
-    /// Watches until `is_held` does not accept the state, or until it is unknown after so many retries.
+    /// Watches the key or tree until `is_held` returns false, or until its state is still unknown after `retries`
+    /// retries.
     pub(super) async fn lost(&self, key: &str, scope: Scope, mut retries: u64, is_held: impl Fn(&[KvPair]) -> bool) {
         let retries_max = retries;
         let mut watch = Self::watch();

@@ -42,7 +42,7 @@ async fn rtt(call: &Call) -> Result<Output, Output> {
     let missing = |name: &str| Output::failure(format!("Could not find a coordinate for node {name:?}"));
     let (here, there) = match found {
         (Some(here), Some(there)) => (here, there),
-        // Consul always reports the first node for the WAN pool.
+        // Consul: in the WAN pool, the error always names the first node, whichever coordinate is missing.
         (Some(_), None) if !wan => return Err(missing(&second)),
         _ => return Err(missing(first)),
     };

@@ -57,7 +57,7 @@ enum WriteError {
     Sign(#[from] pki::Error),
 }
 
-/// Everything that the files have in common.
+/// The settings that all generated files share.
 struct Plan<'a> {
     directory: &'a Path,
     config_dir: &'a str,
@@ -75,7 +75,8 @@ struct Plan<'a> {
 /// The datacenter or the domain, for the names in the certificates.
 struct Name {
     text: String,
-    /// Its line of configuration. Empty unless the user has asked for the name: it would override the agents' files.
+    /// The configuration line that sets the name. Empty unless the user asked for the name, because the line would
+    /// override the agents' own files.
     setting: String,
 }
 
@@ -84,7 +85,7 @@ impl Name {
         let of_flag = tls::label(call, flag)?;
         let configured = if call.flags.is_given(flag) { None } else { text_of(existing, key) };
         let text = configured.unwrap_or(of_flag).trim_end_matches('.').to_lowercase();
-        // The new file replaces that of an earlier run, which may be the only one with the name.
+        // The new file replaces the one from an earlier `secure init`, which may be the only file that sets this name.
         let is_written = call.flags.is_given(flag) || existing.is_from_secure_init(key);
         let setting = if is_written { format!("{key} = {text:?}\n") } else { String::new() };
         Ok(Self { text, setting })
@@ -134,7 +135,7 @@ fn text_of<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
     settings.value(key)?.as_str().filter(|text| !text.is_empty())
 }
 
-/// A text that needs no quoting in HCL and shells.
+/// Returns the value of a flag, and refuses one that would need quoting in HCL or in a shell.
 fn quotable<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
     let text = call.flags.text(flag);
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:[]".contains(&byte);
@@ -180,7 +181,8 @@ impl Plan<'_> {
         pki::sign(certificate, key, &request, self.validity)
     }
 
-    /// Writes the folder of an agent: `secure.hcl`, and its certificates in a directory where no configuration is looked for.
+    /// Writes the folder of an agent: `secure.hcl`, and its certificates in a directory where no configuration is
+    /// looked for.
     fn agent(&self, name: &str, role: Role) -> Result<(), WriteError> {
         let folder = self.folder(name)?;
         let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
@@ -196,7 +198,8 @@ impl Plan<'_> {
         configured.filter(|port| *port > 0).unwrap_or(HTTPS_PORT)
     }
 
-    /// Operators reach the servers from other hosts, unless the user has chosen addresses.
+    /// Returns a server's HTTPS settings. They let operators connect from other hosts, unless the user has configured
+    /// addresses.
     fn https_settings(&self) -> String {
         let key = "addresses.https";
         let has_own_addresses = self.existing.value(key).is_some() && !self.existing.is_from_secure_init(key);
@@ -222,7 +225,7 @@ impl Plan<'_> {
     fn configuration(&self, role: Role) -> String {
         let Self { config_dir, gossip_key, .. } = self;
         let names = format!("{}{}", self.dc.setting, self.domain.setting);
-        // A client serves its own host alone.
+        // Only servers get HTTPS settings, because a client agent serves only its own host.
         let https = if role == Role::Server { self.https_settings() } else { String::new() };
         let pair = format!(
             "cert_file = \"{config_dir}/{CERTIFICATES_DIR}/agent.pem\"\nkey_file  = \"{config_dir}/{CERTIFICATES_DIR}/agent-key.pem\""
@@ -377,7 +380,7 @@ mod tests {
         for (folder, role) in [("server-1", "server"), ("server-2", "server"), ("client", "client")] {
             let folder = directory.join(folder);
             let text = std::fs::read_to_string(folder.join("secure.hcl")).expect("a configuration");
-            // The agent reads the files where they will be copied to.
+            // The configuration names the files by their final place, so point it at the test's folder instead.
             let text = text.replace("/etc/quorate", &folder.display().to_string());
             let role = format!("server = {}", role == "server");
             let arguments =

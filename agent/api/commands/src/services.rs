@@ -103,7 +103,7 @@ async fn register(call: &Call) -> Result<Output, Output> {
     Ok(Output { stderr: skipped, ..Output::success(done) })
 }
 
-/// Adds the services that were changed before the error.
+/// Adds to an error the output about the services that were already changed.
 fn with_progress(done: &str, error: Output) -> Output {
     Output { stdout: done.into(), ..error }
 }
@@ -114,7 +114,7 @@ fn read(files: &[String]) -> Result<(Vec<ServiceDefinition>, String), Output> {
         agent_config::load_services(files).map_err(|errors| Output::failure(format!("Error: {}", errors.plain())))?;
     let skipped = skipped.join("\n");
     if services.is_empty() {
-        // Consul exits with 0 and prints nothing.
+        // Consul exits with 0 and prints nothing when the files define no service; an error is more helpful.
         let text = format!("Error: no service is defined in {}\n{skipped}", files.join(", "));
         return Err(Output::failure(text.trim_end()));
     }
@@ -156,7 +156,7 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
         "Meta": meta,
         "TaggedAddresses": addresses,
     });
-    // Earlier agents refuse the field.
+    // `SocketPath` is sent only when given, because older agents refuse the field.
     if let Some(path) = flags.given_text("socket") {
         body["SocketPath"] = path.into();
     }

@@ -1,4 +1,4 @@
-//! The session of a command. It holds the keys that `lock` and `exec` write.
+//! The Consul session that `lock` and `exec` create to hold the keys that they write.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -12,13 +12,14 @@ use tokio::time::{sleep, timeout};
 
 use super::requests::{RETRY_PAUSE, Requests};
 
-/// Same as in Consul.
+/// The session's TTL, as in Consul's commands.
 const TTL: Duration = Duration::from_secs(15);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
-/// Agents end a session twice its TTL after its last renewal. A child that is asked to end now is gone by then.
+/// How long after the last renewal the child is asked to exit. Servers invalidate a session twice its TTL after that
+/// renewal, and the child is gone by then.
 pub(super) const TTL_LEASE: Duration = Duration::from_secs(2 * TTL.as_secs() - 7);
-/// A session also ends when its node fails, at any time after a renewal. Then only the lock delay of 15 seconds keeps
-/// others out.
+/// A shorter lease that is safe if the session's node fails, which can happen at any time after a renewal. Only the
+/// lock delay of 15 seconds then keeps other holders out.
 pub(super) const DELAY_LEASE: Duration = Duration::from_secs(13);
 const DESTRUCTION_TIME: Duration = Duration::from_secs(3);
 
@@ -30,8 +31,8 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// `deletes_keys`: the keys of the session vanish with it. With a `node`, only the TTL ends it; otherwise it belongs
-    /// to the agent's node.
+    /// Creates a session. With `deletes_keys`, its keys are deleted when it ends. With a `node`, the session belongs to
+    /// that node and only its TTL ends it; otherwise it belongs to the agent's node.
     pub(super) async fn create(
         requests: &'a Requests<'a>,
         name: &str,
@@ -55,7 +56,8 @@ impl<'a> Session<'a> {
         loop {
             sleep(pause).await;
             let now = clock::now();
-            // After a pause of this process, such as SIGSTOP, this is the first thing it does.
+            // Compute what is left of the lease, which may have run out while this process was paused, for example by
+            // SIGSTOP.
             let rest = lease.saturating_sub(now.since(self.renewed.get()));
             match timeout(rest, self.renew()).await {
                 Ok(Ok(())) => {
@@ -72,7 +74,7 @@ impl<'a> Session<'a> {
         self.requests.put(&format!("/v1/session/renew/{}", self.id)).send().await.map(drop)
     }
 
-    /// Ends the session. If that fails, its TTL does.
+    /// Destroys the session. If the request fails, the session ends when its TTL expires.
     pub(super) async fn destroy(self) {
         let request = self.requests.put(&format!("/v1/session/destroy/{}", self.id)).within(DESTRUCTION_TIME);
         let _ = request.send().await;

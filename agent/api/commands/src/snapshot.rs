@@ -118,7 +118,8 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success("Restored snapshot\n") })
 }
 
-/// The servers verify an archive only after its whole upload.
+/// Refuses a large file that is not an archive before sending it, because the servers verify an archive only after the
+/// whole upload.
 fn refuse_large_other_file(file: &File) -> Result<(), Output> {
     const UNCHECKED_BYTES_MAX: u64 = 128 << 20;
     const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -178,7 +179,7 @@ async fn save(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(format!("Saved and verified snapshot to index {}\n", metadata.index)))
 }
 
-/// Adds facts about the agent before the extension. Consul: always in the same order.
+/// Inserts facts about the agent into the file name, before the extension. Consul: their order is fixed.
 async fn with_facts(call: &Call, path: &Path, wanted: &str, client: &Client) -> Result<PathBuf, Output> {
     let agent: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying agent"))?;
     let of_config = |name: &str| agent["Config"][name].as_str().unwrap_or_default();
@@ -202,7 +203,7 @@ async fn with_facts(call: &Call, path: &Path, wanted: &str, client: &Client) -> 
     Ok(path.with_file_name(name))
 }
 
-/// A file beside the final one, which is removed unless it gets that one's name.
+/// A temporary file beside the final archive. It is removed on drop unless it was renamed to the final name.
 struct Unverified {
     path: PathBuf,
     file: File,
@@ -213,7 +214,7 @@ impl Unverified {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".unverified.tmp{}", std::process::id()));
         let unverified = PathBuf::from(name);
-        // An archive has the secrets of all tokens.
+        // Only the owner may read the file, because an archive holds the secrets of all tokens.
         let created = shared_files::create(&unverified, Access::Owner, IfExists::Replace);
         let file = created.map_err(|error| write_error(&OpenError::new(&unverified, error)))?;
         Ok(Self { path: unverified, file })
@@ -243,7 +244,7 @@ impl Unverified {
 
 impl Drop for Unverified {
     fn drop(&mut self) {
-        // After the rename there is none.
+        // The error is ignored, because the temporary file no longer exists after a successful rename.
         let _ = std::fs::remove_file(&self.path);
     }
 }

@@ -44,7 +44,7 @@ pub(super) const INSPECT: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(inspect(call)) }),
 };
 
-/// Whether it is the bare state of a Raft snapshot of HashiCorp's server, with its `meta.json` beside it.
+/// Whether the file is the bare state of a Consul server's Raft snapshot, which has a `meta.json` beside it.
 fn is_bare_state(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.eq_ignore_ascii_case("state.bin"))
 }
@@ -106,12 +106,12 @@ fn decode(call: &Call) -> Result<Output, Output> {
 #[serde(rename_all = "PascalCase")]
 struct Group {
     name: String,
-    /// Bytes.
+    /// The total size of the records in bytes.
     sum: usize,
     count: usize,
 }
 
-/// Bytes and numbers of records by a name.
+/// The total size in bytes and the number of records for each name.
 #[derive(Default)]
 struct Tally(BTreeMap<String, (usize, usize)>);
 
@@ -168,7 +168,7 @@ fn inspect(call: &Call) -> Result<Output, Output> {
     Ok(Output { stderr: warning.unwrap_or_default(), ..output })
 }
 
-/// A table after an empty line.
+/// Formats the count and size of each group as a table, preceded by an empty line.
 fn sizes(head: &str, groups: &[Group]) -> String {
     let rule = || table::row(["----"; 3]);
     let row = |group: &Group| [group.name.escape_debug().to_string(), group.count.to_string(), size(group.sum)];
@@ -177,7 +177,7 @@ fn sizes(head: &str, groups: &[Group]) -> String {
     format!("\n{}", table::columns(&rows))
 }
 
-/// Consul: powers of 1,024, with one decimal unless that is 0.
+/// Formats a size as Consul does: in powers of 1,024, with one decimal unless that is 0.
 fn size(bytes: usize) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
     let number = format!("{:.1}", bytes as f64 / 1024_f64.powf(power.into()));

@@ -101,7 +101,7 @@ const DAYS_MAX: u32 = 36_525;
 /// The highest number in a file name.
 const FILES_MAX: u32 = 100_000;
 
-// Consul: the text.
+// Consul: this warning has the wording of its command.
 const WARNING: &str = "==> WARNING: Server Certificates grants authority to become a
     server and access all state in the cluster including root keys
     and all ACL tokens. Do not distribute them to production hosts
@@ -158,7 +158,7 @@ fn create_certificate(call: &Call) -> Output {
     }
 }
 
-/// Adds to `shown` what is printed even if an error follows.
+/// Creates the certificate. Appends to `shown` the text that must be printed even if a later step fails.
 fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output> {
     let roles = [("server", Role::Server), ("client", Role::Client), ("cli", Role::Cli)];
     let chosen: Vec<_> = roles.into_iter().filter(|(flag, _)| call.flags.is_on(flag)).collect();
@@ -208,7 +208,7 @@ fn addresses(call: &Call) -> Result<Vec<IpAddr>, Output> {
     filled(call, "additional-ipaddress").map(parse).collect()
 }
 
-/// The next names that no file has, for a certificate and its key.
+/// Returns the first numbered file names for a certificate and its key that are not taken.
 fn free_names(prefix: &str) -> Result<(String, String), Output> {
     let names = |number: u32| (format!("{prefix}-{number}.pem"), format!("{prefix}-{number}-key.pem"));
     let is_free = |(one, two): &(String, String)| !Path::new(one).exists() && !Path::new(two).exists();
@@ -218,7 +218,7 @@ fn free_names(prefix: &str) -> Result<(String, String), Output> {
         .ok_or_else(|| Output::failure(format!("{prefix}-{FILES_MAX}.pem: too many certificates")))
 }
 
-/// Writes both files. Neither may exist.
+/// Writes the certificate and its key. Fails if either file exists.
 pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
     write_new(key, &pair.key, Access::Owner)?;
     write_new(certificate, &pair.certificate, Access::Everyone)

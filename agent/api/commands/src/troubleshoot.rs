@@ -31,7 +31,7 @@ const PORTS: Command = Command {
 };
 
 const AGENT_PORTS: &str = "8300,8301,8302,8500,8501,8502,8503,8600";
-/// Consul's limit.
+/// The time limit for connecting to a port, as in Consul's command.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const CONNECTIONS_MAX: usize = 16;
 

@@ -77,7 +77,7 @@ async fn instances(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(sections.join("\n")))
 }
 
-/// A table that has its first column, the datacenter, and the totals only if `is_global`.
+/// Formats a table of counts. The datacenter column and the totals are included only if `is_global`.
 fn counts(mut rows: Vec<[String; 3]>, [first, second]: [String; 2], is_global: bool) -> String {
     if !is_global {
         return table::columns(&rows.into_iter().map(|[_, rest @ ..]| rest).collect::<Vec<_>>());

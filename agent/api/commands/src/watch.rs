@@ -45,10 +45,11 @@ pub(super) const WATCH: Command = Command {
 
 /// How long a child has to end after a signal.
 const END_TIME: Duration = Duration::from_secs(5);
-/// A response that takes longer is given up. Agents wait up to 10 minutes for a change, and a sixteenth more.
+/// The time limit for a response. An agent holds a blocking query for up to 10 minutes plus a sixteenth of that as
+/// jitter.
 const RESPONSE_TIME: Duration = Duration::from_secs(660);
 
-/// Why a request gave no value. It is sent again after a pause.
+/// Why a request of the watch returned no value. The request is retried after a pause.
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
     #[error(transparent)]
@@ -60,7 +61,8 @@ enum ReadError {
 async fn watch(call: &Call) -> Result<Output, Output> {
     let plan = plan(call)?;
     let client = call.client()?;
-    // Needs no permission. The watch waits for an agent that has no servers yet.
+    // Check that the agent is reachable, with a request that needs no permission. Status 500 is accepted, so that the
+    // watch waits for an agent that has no servers yet.
     if let Err(error) = client.get("/v1/status/leader").send().await
         && error.status() != Some(500)
     {

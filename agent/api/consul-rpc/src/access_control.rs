@@ -1,7 +1,7 @@
-//! Access control: the methods that begin with `ACL.` and are no plain reads.
+//! The RPC methods `ACL.*` other than plain reads.
 //!
-//! A client with access control decides itself what its users may do there. For that it reads the token of each request
-//! with `TokenRead`, and its rules with `PolicyResolve` and `RoleResolve`.
+//! A Consul client with ACLs enabled authorizes its users' requests itself. For that it reads the token of each request
+//! with `TokenRead`, and the token's rules with `PolicyResolve` and `RoleResolve`.
 
 use std::collections::BTreeSet;
 
@@ -33,11 +33,11 @@ struct Entries {
     auth_method: AuthMethod,
     binding_rule: BindingRule,
     auth: Option<Login>,
-    /// Creates the token with the accessor that it has.
+    /// Creates a new token with the given accessor ID, instead of updating one.
     create: bool,
 }
 
-/// The token of a call with its roles. It needs no permission to read these, or their policies.
+/// Returns the caller's token with its roles. A token needs no permission to read its own roles and their policies.
 async fn own_token(context: &Context, incoming: &Incoming) -> Result<(Meta, AclTokenRow, Vec<AclRoleRow>), Error> {
     let options = incoming.args.without_blocking();
     let reply = incoming.backend.call(TokenRead::Secret(incoming.args.token.clone()), options).await?;
@@ -76,7 +76,7 @@ pub(super) async fn resolve_policies(context: &Context, mut incoming: Incoming) 
 
 async fn delete(incoming: &Incoming, command: AclCommand) -> Answered {
     write(&incoming.backend, command.into()).await?;
-    // Consul: the name of what was deleted, which clients ignore.
+    // Consul replies with the name of the deleted object. Clients ignore it, so an empty string is enough.
     Ok(encode(""))
 }
 

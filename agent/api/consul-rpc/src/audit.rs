@@ -26,7 +26,7 @@ pub(super) async fn call(
     answer
 }
 
-/// For a call whose arguments are not logged.
+/// Begins the audit record of a call without logging its arguments. Returns `None` if changes by RPC are not audited.
 pub(super) async fn begin(context: &Context, peer: SocketAddr, method: &str, token: &str) -> Option<Pending> {
     Some(context.audit.as_ref()?.begin(&context.backend.with_sent_token(token), Request::rpc(method, peer)).await)
 }

@@ -1,4 +1,4 @@
-//! The methods of the CA that are no plain reads, and `auto_encrypt`, which our own clients use too.
+//! The RPC methods of the CA other than plain reads, and `auto_encrypt`, which Quorate's clients use too.
 
 use std::time::Duration;
 
@@ -52,8 +52,8 @@ pub(super) async fn auto_encrypt(context: &Context, mut incoming: Incoming) -> A
     Ok(out.field("VerifyServerHostname", &settings.verify_server_hostname).finish())
 }
 
-/// Consul: `auto_encrypt` is never forwarded. Its caller has shown no certificate, and could not use another
-/// datacenter's with these servers.
+/// Returns the error for an `auto_encrypt` request from another datacenter. Consul never forwards one: the caller has
+/// shown no certificate, and could not use another datacenter's with these servers.
 pub(super) fn wrong_datacenter(context: &Context, incoming: &Incoming) -> MethodError {
     MethodError::rejected(format!(
         "mismatched datacenter (client_dc='{}' server_dc='{}'): give the client the datacenter of its servers",
@@ -62,7 +62,8 @@ pub(super) fn wrong_datacenter(context: &Context, incoming: &Incoming) -> Method
     ))
 }
 
-/// Tells the doctor, which seldom reaches the client itself. At most once a second: anybody can ask.
+/// Logs a refused request so that the doctor, which seldom reaches the client itself, can find it. Logs at most once a
+/// second, because anybody can send such requests.
 fn log_refusal(request: &str, error: &agent_backend::Error) {
     static LAST: Mutex<Option<Moment>> = Mutex::new(None);
     let mut last = LAST.lock();

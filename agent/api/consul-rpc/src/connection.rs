@@ -1,7 +1,7 @@
-//! A connection of one of HashiCorp's agents: yamux streams, on each of which calls follow each other.
+//! Serves the RPC connection of a Consul agent: yamux streams, each of which carries one call after another.
 //!
-//! A call is a header and its arguments, the answer a header and a body. A genuine client waits for the answer before it
-//! sends the next call on the same stream, and opens another stream for a call beside it.
+//! A call is a header and its arguments; a reply is a header and a body. Consul waits for the reply before it sends the
+//! next call on the same stream, and opens another stream for a concurrent call.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -25,19 +25,20 @@ use super::{Context, table};
 use crate::audit;
 use crate::incoming::MethodError;
 
-/// The stream is closed when a call that has begun does not go on for this long.
+/// A stream is closed when no more bytes of a partly received call arrive for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// Memory is reserved in steps of this size as a message arrives. The first step is free.
 const STEP_BYTES: usize = 64 << 10;
 /// The memory for the calls that arrive on one connection: twice the largest one.
 const STEPS_MAX: usize = 2 * FRAME_BYTES_MAX / STEP_BYTES;
-/// Values in one call. An empty one has one byte, and may become a struct of hundreds.
+/// The most MessagePack values in one call. An empty value takes one byte on the wire, but may be decoded into a struct
+/// of hundreds of bytes.
 const VALUES_MAX: usize = 1 << 17;
-/// Room for the next bytes of an idle stream, and of one whose call has begun.
+/// The read buffer sizes of an idle stream, and of a stream on which a call has begun to arrive.
 const IDLE_BYTES: usize = 512;
 const BUSY_BYTES: usize = 16 << 10;
 
-/// Serves a connection until it ends. Its calls end with it.
+/// Serves a connection until it closes. Calls that are still running then are cancelled.
 pub(super) async fn serve(
     connection: ConsulConnection,
     context: &Arc<Context>,
@@ -51,7 +52,7 @@ pub(super) async fn serve(
     let _guard = ended.clone().drop_guard();
     let _gauge = Decrement(open_connections);
     let memory = Arc::new(Semaphore::new(STEPS_MAX));
-    // It answers pings, and closes a connection whose peer does not answer its own for 30 seconds.
+    // The yamux session answers pings, and closes the connection if the peer leaves a ping unanswered for 30 seconds.
     let mut session = Session::new_server(stream, Config::default());
     while let Some(stream) = session.next().await {
         let stream = match stream {
@@ -60,13 +61,13 @@ pub(super) async fn serve(
                 tracing::debug!(target: "agent.server.rpc", %peer, %error, "connection closed");
                 return match error.kind() {
                     ErrorKind::InvalidData => ReadError::Garbage.count(),
-                    // No answer to a ping.
+                    // The peer did not answer a yamux ping.
                     ErrorKind::TimedOut => ReadError::Stalled.count(),
                     _ => {}
                 };
             }
         };
-        // A stream that is dropped is reset.
+        // Dropping a stream that is over the limit resets it.
         let Some(permit) = streams.try_acquire(peer.ip()) else {
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             continue;
@@ -117,7 +118,8 @@ pub(super) async fn serve_stream(
     let _ = stream.shutdown().await;
 }
 
-/// Serves a client that has shown no certificate: one small call, soon, and only the request for a certificate.
+/// Serves a client that has shown no certificate. It may make one small call, within a short time, and only to request
+/// a certificate.
 pub(super) async fn serve_stranger(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: SocketAddr,
@@ -134,7 +136,8 @@ pub(super) async fn serve_stranger(
     let _ = timeout(IDLE_MAX, stream.shutdown()).await;
 }
 
-/// `only`: other methods do not exist. Returns whether the stream is good for another call.
+/// Answers one call. If `only` is set, every other method is reported as unknown. Returns whether the stream can carry
+/// another call.
 async fn answer(
     stream: &mut (impl AsyncWrite + Unpin),
     peer: SocketAddr,
@@ -153,7 +156,7 @@ async fn answer(
         (_, Some(audit)) if table::is_audited(&method) => {
             audit::call(audit, context, peer, &method, arguments.clone()).boxed().await
         }
-        // Boxed, so that an idle stream takes no memory for a call.
+        // The future is boxed so that an idle stream does not reserve the memory of a running call.
         _ => table::call(context, &method, arguments.clone()).boxed().await,
     };
     let reply_bytes = answer.as_ref().map_or(0, Vec::len);
@@ -182,7 +185,7 @@ async fn answer(
 
 type Call = (Bytes, Bytes, Vec<OwnedSemaphorePermit>);
 
-/// Reads the two messages of a call. None: the client has ended the stream before it.
+/// Reads the header and the arguments of a call. Returns `None` if the client closed the stream before the call began.
 async fn read_call(
     stream: &mut (impl AsyncRead + Unpin),
     received: &mut BytesMut,
@@ -197,11 +200,11 @@ async fn read_call(
 /// Why a call did not arrive as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReadError {
-    /// The connection or the stream ended within it.
+    /// The connection or the stream ended in the middle of the call.
     Cut,
     /// Nothing arrived for [`IDLE_MAX`].
     Stalled,
-    /// It is larger than [`FRAME_BYTES_MAX`] or [`VALUES_MAX`], or there is no memory for it beside others.
+    /// The call exceeds [`FRAME_BYTES_MAX`] or [`VALUES_MAX`], or the connection's other calls leave no memory for it.
     TooLarge,
     Garbage,
 }
@@ -223,7 +226,8 @@ impl From<Malformed> for ReadError {
     }
 }
 
-/// Reads the next message. `may_wait`: the stream may be idle before it. None: the stream ended before it.
+/// Reads the next message, or returns `None` if the stream ends before it begins. With `may_wait`, the stream may be
+/// idle for any time before the message.
 pub(super) async fn read_message(
     stream: &mut (impl AsyncRead + Unpin),
     received: &mut BytesMut,

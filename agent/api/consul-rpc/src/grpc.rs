@@ -36,27 +36,27 @@ const LOGIN: &str = "/hashicorp.consul.acl.ACLService/Login";
 const LOGOUT: &str = "/hashicorp.consul.acl.ACLService/Logout";
 const FEATURES: &str = "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures";
 const WATCH_SERVERS: &str = "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers";
-/// One byte of flags, four of length.
+/// The length of a gRPC frame header: one byte of flags and four bytes of message length.
 const FRAME_HEADER: usize = 5;
-/// The limit of a request, and of its headers. It has a name and a token.
+/// The size limit of a request, and of its headers. A request holds little more than a name and a token.
 const REQUEST_BYTES_MAX: u32 = 16 << 10;
-/// A login has a bearer token of up to 64 KiB.
+/// The size limit of a login request, whose bearer token may have up to 64 KiB.
 const LOGIN_BYTES_MAX: u32 = 80 << 10;
-/// The time for the preface of a connection, and for a request.
+/// The time limit for receiving the HTTP/2 preface of a connection, and for receiving a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that reads nothing for this long loses its stream, and subscribes again.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 const INVALID_REQUEST: Status = Status::InvalidArgument("the request is incomplete, compressed or too large");
 
-/// The methods of a port. Those of one are not served on the other, whose rules for TLS differ.
+/// The set of gRPC methods that a port serves. The sets are kept apart because the ports have different rules for TLS.
 #[derive(Clone, Copy)]
 pub(super) enum Api {
-    /// Port 8300.
+    /// The methods for agents, on the RPC port 8300.
     Internal,
     Public(Keepalive),
 }
 
-/// Why a call ends. Clients look for some of these texts.
+/// The gRPC status with which a call fails. Clients match some of these texts, so the texts must not change.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Status {
     #[error("{0}")]
@@ -75,15 +75,15 @@ pub(super) enum Status {
     Unauthenticated(Error),
     #[error("this method needs an ACL token: send it as the metadata x-consul-token")]
     Anonymous,
-    /// A client of the public API changes to another server if that can help.
+    /// A rate limit refused the call. A client of the public API tries another server if that can help.
     #[error(transparent)]
     Throttled(Throttled),
     #[error("too many subscriptions from this address")]
     Exhausted,
-    /// The client forgets what it has, and subscribes again.
+    /// Tells the client to discard its state and subscribe again.
     #[error("subscription reset by server")]
     Aborted,
-    /// The client turns to another server.
+    /// This server's state is outdated, so the client should subscribe at another server.
     #[error("this server's state is not current")]
     Outdated,
     #[error("encode an instance: {0}")]
@@ -114,7 +114,7 @@ impl Status {
     }
 }
 
-/// Serves a connection until it ends. Its calls end with it.
+/// Serves a connection until it closes. Calls that are still running then are cancelled.
 pub(super) async fn serve(
     connection: ConsulConnection,
     api: Api,
@@ -278,9 +278,9 @@ async fn finish(out: &mut SendStream<Bytes>, response: Bytes) {
     }
 }
 
-/// Ends without an error when the client is gone.
+/// Streams the events of a subscription. Returns `Ok` when the client disconnects.
 async fn subscribe(request: Request<RecvStream>, out: &mut SendStream<Bytes>, context: &Context) -> Result<(), Status> {
-    // Boxed, so that an idle stream takes no memory for this.
+    // The future is boxed so that an idle stream does not keep the memory needed to start the subscription.
     let (mut subscription, permissions) = start_subscription(request, context).boxed().await?;
     let mut permissions_changed = pin!(permissions.changed());
     loop {
@@ -316,7 +316,7 @@ async fn start_subscription(
     Ok((subscription, permissions))
 }
 
-/// Ends without an error when the client is gone.
+/// Streams the list of servers whenever it changes. Returns `Ok` when the client disconnects.
 async fn watch_servers(mut watch: discovery::ServerWatch, out: &mut SendStream<Bytes>) -> Result<(), Status> {
     loop {
         let servers = tokio::select! {

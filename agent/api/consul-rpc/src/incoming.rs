@@ -1,7 +1,7 @@
-//! A call of one of HashiCorp's clients, as the function that answers it gets it, and the errors that clients look for.
+//! A Consul client's RPC call as its handler receives it, and the errors whose texts clients match.
 //!
-//! Clients compare what they registered with what comes back, and register it again if it differs. So replies keep
-//! absent lists and maps apart from empty ones.
+//! Clients compare what they registered with what they read back, and register it again if it differs. Replies
+//! therefore keep absent lists and maps distinct from empty ones.
 
 use std::fmt::{Debug, Display};
 use std::time::Duration;
@@ -72,14 +72,15 @@ impl MethodError {
 }
 
 impl From<Error> for MethodError {
-    /// HashiCorp's clients of all releases answer this text with status 429.
+    /// Converts a backend error. A rate limit gets the text that Consul clients of all releases turn into HTTP status
+    /// 429.
     fn from(error: Error) -> Self {
         Self::Backend(if error.is_too_many_requests() { Error::RateExceeded } else { error })
     }
 }
 
 pub(crate) struct Incoming {
-    /// Has the token and the datacenter of the call.
+    /// The backend, set to the token and the datacenter of the call.
     pub(crate) backend: Backend,
     pub(crate) args: CommonArgs,
     lan: Gossip,
@@ -93,10 +94,10 @@ pub(crate) struct CommonArgs {
     pub(crate) datacenter: String,
     pub(crate) token: Secret,
     min_query_index: u64,
-    /// Nanoseconds; 0 for the default.
+    /// The longest wait of a blocking query in nanoseconds; 0 selects the default.
     max_query_time: i64,
     allow_stale: bool,
-    /// Nanoseconds.
+    /// The oldest state that a stale read accepts, in nanoseconds.
     pub(crate) max_stale_duration: i64,
     require_consistent: bool,
     pub(crate) filter: String,
@@ -106,7 +107,7 @@ pub(crate) struct CommonArgs {
     sameness_group: String,
     pub(crate) source: Source,
     node_meta_filters: Option<NodeMeta>,
-    /// One of our agents refreshes an entry of its cache.
+    /// Set when a Quorate agent sends the call to refresh an entry of its cache.
     quorate_cache: bool,
 }
 
@@ -130,7 +131,7 @@ impl CommonArgs {
         ReadOptions { consistency, min_index: self.min_query_index, wait }
     }
 
-    /// The options of a method that cannot be waited on.
+    /// Returns the call's read options for a method that does not support blocking queries.
     pub(crate) fn without_blocking(&self) -> ReadOptions {
         ReadOptions { min_index: 0, ..self.options() }
     }
@@ -146,7 +147,7 @@ impl CommonArgs {
 }
 
 impl Incoming {
-    /// `lan` has the coordinates by which rows are sorted.
+    /// Decodes the common arguments of a call. `lan` supplies the coordinates for sorting rows by distance.
     pub(crate) fn new(backend: &Backend, lan: &Gossip, arguments: Bytes) -> Result<Self, MethodError> {
         let mut args: CommonArgs = decode(&arguments)?;
         if !args.peer_name.is_empty() {
@@ -161,7 +162,7 @@ impl Incoming {
         }
         let waiter = if args.quorate_cache { Waiter::Cache } else { Waiter::Caller };
         let backend = backend.with_sent_token(args.token.as_str()).for_other_agent().for_waiter(waiter);
-        // Servers of other datacenters name none in some calls.
+        // Servers of other datacenters leave the datacenter empty in some calls, which means the local one.
         let backend = if args.datacenter.is_empty() { backend } else { backend.in_datacenter(&args.datacenter) };
         Ok(Self { backend, args, lan: lan.clone(), arguments })
     }
@@ -177,19 +178,21 @@ impl Incoming {
         Ok((Meta::new(&reply), reply.answer))
     }
 
-    /// Like [`Self::read`], but at the leader if there is one. Secondaries ask for stale lists and delete what those lack,
-    /// so a follower that is catching up must not answer.
+    /// Like [`Self::read`], but at the leader if there is one. Secondaries ask for stale lists and delete what those
+    /// lack, so a follower that is catching up must not answer.
     pub(crate) async fn read_current<C: Call>(&self, call: C) -> Result<(Meta, C::Reply), MethodError> {
         self.read_at_leader(call, self.args.options()).await
     }
 
-    /// The index of a restore after the one that a blocking query has seen, or else 0. HashiCorp's secondaries copy
-    /// only rows with a later index than their last list, so the restored rows are listed with this one.
+    /// Returns the index of a snapshot restore that is newer than the blocking query's index, or else 0. Consul's
+    /// secondaries copy only rows with an index later than their last list, so restored rows are listed with this
+    /// index.
     pub(crate) async fn unseen_restore_index(&self) -> Result<u64, MethodError> {
         if self.args.min_query_index == 0 {
             return Ok(0);
         }
-        // Only a restore changes these records. This server may not have applied it yet.
+        // Only a restore changes the federation states, so their index is that of the last restore. Ask the leader,
+        // because this server may not have applied the restore yet.
         let (meta, _) = self.read_at_leader(MeshRecords::FederationStates, self.args.without_blocking()).await?;
         Ok(if meta.index > self.args.min_query_index { meta.index } else { 0 })
     }
@@ -207,12 +210,12 @@ impl Incoming {
         Ok((Meta::new(&reply), reply.answer))
     }
 
-    /// Has the servers of another backend answer the call.
+    /// Forwards the call unchanged to the servers behind the backend `to`.
     pub(crate) async fn forward(&self, to: &Backend, method: &str, kind: RequestKind) -> Answered {
         Ok(to.forward(method, kind, self.arguments.to_vec(), self.args.options()).await?.into())
     }
 
-    /// Reads what this server has, whatever the token may read.
+    /// Reads this server's own state with the agent's permissions, regardless of the caller's token.
     pub(crate) async fn read_as_agent<C: Call>(&self, call: C) -> Result<C::Reply, MethodError> {
         Ok(self.backend.as_agent().call(call, ReadOptions::STALE).boxed().await?.answer)
     }
@@ -256,7 +259,8 @@ impl RowFilter {
 /// Consul's `QueryMeta`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Meta {
-    /// 0 for what cannot be waited on. A client would repeat a blocking query with 0 at once.
+    /// The index for blocking queries. It is 0 only if the data cannot be waited on, because a client would repeat a
+    /// blocking query with index 0 at once.
     pub(crate) index: u64,
     pub(crate) known_leader: bool,
     pub(crate) last_contact_ms: u64,
@@ -269,12 +273,12 @@ impl Meta {
         Self { index: index.max(1), known_leader, last_contact_ms, is_filtered }
     }
 
-    /// For a reply that is not read from the state.
+    /// Returns the metadata for a reply that is not read from the replicated state.
     pub(crate) fn at(index: u64) -> Self {
         Self { index, known_leader: true, last_contact_ms: 0, is_filtered: false }
     }
 
-    /// Begins a reply.
+    /// Begins a reply by writing the fields of `QueryMeta`.
     pub(crate) fn write(self) -> StructWriter {
         let out = StructWriter::default()
             .field("Index", &self.index)
@@ -284,7 +288,7 @@ impl Meta {
         if self.is_filtered { out.field("ResultsFilteredByACLs", &true) } else { out }
     }
 
-    /// Encodes a reply with one more field.
+    /// Encodes a reply that consists of this metadata and one more field.
     pub(crate) fn with(self, name: &str, value: &impl Serialize) -> Vec<u8> {
         self.write().field(name, value).finish()
     }

@@ -33,7 +33,7 @@ pub(super) fn to_entries(records: &[Bytes]) -> Vec<Vec<u8>> {
         let sources = destinations.entry(value(record, "DestinationName")).or_default();
         let name: String = value(record, "SourceName");
         if sources.iter().all(|(other, _)| *other != name) {
-            // Without `LegacyID`: a secondary refuses an entry that gives a known source another ID.
+            // `LegacyID` is left out, because a secondary refuses an entry that gives a known source another ID.
             sources.push((name, copy_fields(record, &SOURCE_FIELDS).finish()));
         }
     }
@@ -45,9 +45,11 @@ pub(super) fn to_entries(records: &[Bytes]) -> Vec<Vec<u8>> {
     entries.collect()
 }
 
-/// Returns a record for each source of the entries that were restored at `index`. None if an entry has no list of them.
+/// Returns an intention record for each source of the config entries that were restored at `index`, or `None` if an
+/// entry has no list of sources.
 ///
-/// `is_for_1_8`: that version needs an ID, and would take a service of a peer for the local one.
+/// With `is_for_1_8`, the records suit Consul 1.8, which needs an ID and would mistake a peer's service for the local
+/// one.
 pub(super) fn to_records(entries: &[Vec<u8>], index: u64, is_for_1_8: bool) -> Option<Vec<Bytes>> {
     let names = SOURCE_FIELDS.map(|(in_record, in_entry)| (in_entry, in_record));
     let mut records = Vec::new();
@@ -65,7 +67,7 @@ pub(super) fn to_records(entries: &[Vec<u8>], index: u64, is_for_1_8: bool) -> O
                 .field("SourceNS", "default")
                 .field("DestinationNS", "default")
                 .field("DestinationName", &value::<String>(entry, "Name"))
-                // A secondary copies a record again if this differs.
+                // A secondary copies a record again when its hash differs, so the restore index serves as the hash.
                 .field("Hash", &index.to_string());
             records.push(record.finish().into());
         }
@@ -77,7 +79,7 @@ fn is_in_default_namespace(record: &[u8]) -> bool {
     ["SourceNS", "DestinationNS"].iter().all(|name| matches!(&*value::<String>(record, name), "" | "*" | "default"))
 }
 
-/// Begins a struct with the fields that have the first name of a pair, under the second.
+/// Begins a struct by copying fields from `map`. Each pair in `names` is a field's name in `map` and its new name.
 fn copy_fields(map: &[u8], names: &[(&str, &str)]) -> StructWriter {
     let present = names.iter().filter_map(|(from, to)| Some((to, field(map, from)?)));
     present.fold(StructWriter::default(), |out, (name, value)| out.encoded_field(name, value))

@@ -1,5 +1,6 @@
-//! `ACL.GetPolicy`: a token's rules in the form of before Consul 1.4. A client asks for them in its first seconds, until
-//! it has noticed that the servers have today's tokens. If this fails, it goes by its default policy alone.
+//! `ACL.GetPolicy`: a token's rules in the format of before Consul 1.4. A Consul client asks for them in its first
+//! seconds, until it notices that the servers support current tokens. If the call fails, the client applies only its
+//! default policy.
 
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;

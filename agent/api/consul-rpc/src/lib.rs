@@ -1,11 +1,11 @@
-//! Serves HashiCorp's client agents, which send their requests to port 8300 by Consul's own RPC.
+//! Serves Consul's client agents, which send their requests to port 8300 by Consul's own RPC.
 //!
-//! `agent-rpc` accepts the connections and recognises them by their first byte. `connection` has the streams of one, and
-//! `table` finds the function for a method. What servers here do not have is refused with the text that a client
-//! expects: it waits for an answer without a time limit.
+//! `agent-rpc` accepts the connections and recognises them by their first byte. `connection` serves the streams of a
+//! connection, and `table` finds the function for a method. An unsupported method is refused with the text that a
+//! client expects, because a client waits for an answer without a time limit.
 //!
-//! Our clients, and those of Consul from 1.10 on, watch services by gRPC on the same port: `grpc` and `subscription`.
-//! `public_grpc` has the ports and methods for programs that are no agents.
+//! Quorate's clients, and Consul's from 1.10 on, watch services by gRPC on the same port: see `grpc` and
+//! `subscription`. `public_grpc` has the ports and methods for programs other than agents.
 
 mod access_control;
 mod audit;
@@ -46,21 +46,21 @@ pub use self::incoming::{Answered, MethodError};
 pub use self::subscription::Feeds;
 pub use self::table::call;
 
-/// Streams from one address, over all its connections. A client has one for each blocking query of its users, and never
-/// ends them early.
+/// The most streams from one address, over all its connections. A client opens one for each blocking query of its
+/// users, and never ends them early.
 const STREAMS_PER_ADDRESS_MAX: usize = 16_384;
 
-/// The sources of the answers.
+/// The parts of the server that the methods use to answer calls.
 #[derive(Clone)]
 pub struct Context {
-    /// Acts for the agent itself. Each call gets the permissions of its token.
+    /// The backend with the agent's own permissions. Each call derives one with the permissions of its token.
     pub backend: Backend,
-    /// None unless changes by RPC are audited.
+    /// The audit log; `None` unless changes by RPC are audited.
     pub audit: Option<Audit>,
     pub lan: Gossip,
     pub datacenter: String,
     pub replies: Arc<ReplyCache>,
-    /// None without `rpc.enable_streaming`.
+    /// The feeds that subscriptions share; `None` unless `rpc.enable_streaming` is set.
     pub feeds: Option<Feeds>,
     pub no_mesh: NoMesh,
     pub certificates: Certificates,

@@ -1,5 +1,5 @@
-//! The service mesh lists that HashiCorp's secondaries replicate. They delete what these lack, so the records of a
-//! restored snapshot are served, intentions in the form that the caller reads.
+//! The service mesh lists that Consul's secondary datacenters replicate. A secondary deletes whatever these lists lack,
+//! so the mesh records of a restored snapshot are served, with intentions in the form that the caller reads.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use serde::de::IgnoredAny;
 use super::{Context, intentions};
 use crate::incoming::{Answered, Incoming, Meta, MethodError};
 
-/// Consul 1.8 names no kinds, and fails to decode a list with any other.
+/// The kinds of config entries that Consul 1.8 knows. That version names no kinds in its request, and fails to decode a
+/// list that contains any other.
 const KINDS_OF_1_8: [&str; 7] = [
     "service-defaults",
     "proxy-defaults",
@@ -27,16 +28,18 @@ const KINDS_OF_1_8: [&str; 7] = [
 #[serde(rename_all = "PascalCase", default)]
 struct ListArguments {
     kinds: Option<Vec<String>>,
-    /// Asks for the intentions that are no config entries yet. Absent until Consul 1.8.
+    /// Asks for the intentions that are not yet converted to config entries. Consul 1.8 and earlier do not send this
+    /// field.
     legacy: Option<bool>,
 }
 
 /// The encoded records of the last restore.
 struct Restored {
     meta: Meta,
-    /// By kind.
+    /// The encoded config entries, by kind.
     entries: BTreeMap<String, Vec<Vec<u8>>>,
-    /// In the form of Consul 1.8. Consul: they count instead of the config entries until its migration deletes them.
+    /// The intentions in the form of Consul 1.8. Consul uses them instead of the config entries until its migration
+    /// deletes them.
     intentions: Vec<Bytes>,
 }
 
@@ -70,7 +73,8 @@ pub(super) async fn config_entries(_: &Context, mut incoming: Incoming) -> Answe
         entries.insert(intentions::KIND.to_owned(), intentions::to_entries(&intentions));
     }
     entries.retain(|kind, _| kinds.contains(kind));
-    // Consul: a string with the number of entries, the kind and the fields of each, and the rest of the reply.
+    // Consul: the reply is one string that holds the number of entries, the kind and fields of each, and then the
+    // metadata.
     let mut out = encode(&entries.values().map(Vec::len).sum::<usize>());
     for (kind, of_kind) in &entries {
         for entry in of_kind {
@@ -90,7 +94,7 @@ pub(super) async fn intentions(_: &Context, mut incoming: Incoming) -> Answered 
     }
     let Restored { meta, entries, intentions } = Restored::read(&incoming).await?;
     let records = match entries.get(intentions::KIND) {
-        // A secondary ignores its config entries until this list is empty.
+        // A secondary ignores its config entries for intentions until its list of legacy intentions is empty.
         _ if legacy == Some(true) => Vec::new(),
         Some(entries) if intentions.is_empty() => {
             intentions::to_records(entries, meta.index, legacy.is_none()).ok_or_else(unreadable)?
@@ -107,7 +111,8 @@ pub(super) async fn federation_states(_: &Context, incoming: Incoming) -> Answer
     Ok(meta.write().encoded_field("States", &list(&states.ok_or_else(unreadable)?)).finish())
 }
 
-/// A federation state tells of mesh gateways. One without any has nothing to store.
+/// Answers a write of a federation state, which lists a datacenter's mesh gateways. A state without gateways is
+/// accepted, since there is nothing to store.
 pub(super) async fn apply_federation_state(context: &Context, mut incoming: Incoming) -> Answered {
     #[derive(Default, Deserialize)]
     #[serde(rename_all = "PascalCase", default)]

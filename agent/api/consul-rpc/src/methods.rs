@@ -1,4 +1,4 @@
-//! The methods of the catalog, keys, sessions, prepared queries and gossip that are no plain reads of the state.
+//! The RPC methods for the catalog, keys, sessions, prepared queries and gossip, other than plain reads of the state.
 
 use std::net::IpAddr;
 
@@ -83,10 +83,10 @@ pub(super) async fn write_key(_: &Context, mut incoming: Incoming) -> Answered {
     let has_session = fields["Session"] != "";
     match txn::parse_kv(&Fields::from(fields), &op, value).map_err(MethodError::rejected)? {
         TxnOp::Kv(command) => {
-            // Consul: only the outcome of a condition or a lock counts.
+            // Consul: the reply is meaningful only for a check-and-set or a lock operation; other writes reply false.
             Ok(encode(&apply(&incoming.backend, command).await?.unwrap_or(false)))
         }
-        // No session with such an ID holds the key.
+        // An unlock with a malformed session ID fails without an error, since no such session can hold the key.
         TxnOp::Read(TxnRead::Invalid(_)) if op == "unlock" && has_session => Ok(encode(&false)),
         TxnOp::Read(TxnRead::Invalid(reason)) => Err(MethodError::Rejected(reason)),
         _ => Err(MethodError::Rejected(format!("Invalid KVS operation {op:?}"))),
@@ -172,9 +172,9 @@ pub(super) async fn write_prepared_query(_: &Context, mut incoming: Incoming) ->
 struct QueryExecution {
     #[serde(rename = "QueryIDOrName")]
     id_or_name: String,
-    /// 0 and less: no limit.
+    /// The most instances to return; 0 or less means no limit.
     limit: i64,
-    /// Only instances of the service mesh are wanted, and there is none.
+    /// Asks only for instances in the service mesh. Quorate has no mesh, so the result is empty.
     connect: bool,
     /// The query that has failed over.
     query: ConsulQuery,
@@ -220,7 +220,7 @@ pub(super) async fn execute(context: &Context, mut incoming: Incoming) -> Answer
     Ok(encode_executed(&executed, limit, connect))
 }
 
-/// Executes the query of another datacenter, which has failed over.
+/// Executes a prepared query that another datacenter sends here as its failover.
 pub(super) async fn execute_remote(context: &Context, mut incoming: Incoming) -> Answered {
     let QueryExecution { query, limit, connect, agent, .. } = incoming.take_arguments()?;
     let executed = queries(context, &incoming, agent).execute_given(query, incoming.args.without_blocking()).await;
@@ -287,7 +287,7 @@ pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Opt
 #[serde(rename_all = "PascalCase", default)]
 struct UserEvent {
     name: String,
-    /// As it is sent by gossip.
+    /// The payload of the user event, already encoded for gossip.
     payload: Bytes,
 }
 
@@ -299,11 +299,12 @@ pub(super) async fn fire_event(context: &Context, mut incoming: Incoming) -> Ans
     Ok(Meta::at(0).write().finish())
 }
 
-/// The central settings of a service, of which there are none. Without an answer, clients would not register proxies.
+/// Answers with empty central settings for a service, since Quorate stores none. Without an answer, clients would not
+/// register proxies.
 pub(super) async fn resolve_service_config(_: &Context, incoming: Incoming) -> Answered {
     let settings = read_empty_table(&incoming).await.write();
     let settings = settings.field("ProxyConfig", &None::<()>).field("UpstreamIDConfigs", &None::<()>);
-    // Consul: a string with the encoded settings.
+    // Consul: the reply is one string that holds the encoded settings.
     Ok(encode(&Bytes::from(settings.finish())))
 }
 
@@ -316,11 +317,12 @@ pub(super) async fn list_config_entries(_: &Context, mut incoming: Incoming) -> 
     let Arguments { kind } = incoming.take_arguments()?;
     incoming.backend.authorizer().await?;
     let list = read_empty_table(&incoming).await.write().field("Kind", &kind).finish();
-    // Consul: a string with the number of entries, their kind, and the list.
+    // Consul: the reply is one string that holds the number of entries, their kind, and the list.
     Ok(encode(&Bytes::from([encode(&0), encode(&kind), list].concat())))
 }
 
-/// Holds a blocking query for its whole wait.
+/// Returns the metadata of a table that is always empty. A blocking query waits for its whole time, since nothing can
+/// change.
 async fn read_empty_table(incoming: &Incoming) -> Meta {
     let ReadOptions { min_index, wait, .. } = incoming.args.options();
     if min_index > 0 {

@@ -24,7 +24,7 @@ struct Arguments {
     id: String,
     #[serde(rename = "Config")]
     config: AutopilotConfiguration,
-    /// Whether the index of `config` is a condition.
+    /// Makes the write a check-and-set on the index in `config`.
     #[serde(rename = "CAS")]
     cas: bool,
 }
@@ -39,7 +39,7 @@ pub(super) async fn peers(_: &Context, incoming: Incoming) -> Answered {
 }
 
 pub(super) async fn raft_configuration(_: &Context, incoming: Incoming) -> Answered {
-    // The backend names the peers to anybody, for `Status.Peers`.
+    // Check the permission here, because the backend returns the peers to anybody, as `Status.Peers` requires.
     incoming.backend.authorizer().await?.require_scope(Scope::Operator, Access::Read).map_err(Error::from)?;
     Ok(encode(&incoming.backend.raft_configuration(incoming.args.options().consistency).await?))
 }
@@ -60,7 +60,7 @@ pub(super) async fn set_autopilot(_: &Context, mut incoming: Incoming) -> Answer
     let Arguments { config, cas, .. } = incoming.take_arguments()?;
     let AutopilotEntry { fields, modify_index: index, .. } = config.into();
     let command = if cas { AutopilotCommand::Cas { fields, index } } else { AutopilotCommand::Set { fields } };
-    // Consul: only the outcome of a condition counts.
+    // Consul: the reply is meaningful only for a check-and-set; an unconditional write replies false.
     Ok(encode(&apply(&incoming.backend, command).await?.unwrap_or(false)))
 }
 
@@ -84,7 +84,8 @@ struct KeyringRequest {
     key: String,
     relay_factor: u8,
     local_only: bool,
-    /// A server of another datacenter asks each one.
+    /// Set when a server of another datacenter sends the operation to each datacenter itself, so that this server must
+    /// not pass it on.
     forwarded: bool,
 }
 

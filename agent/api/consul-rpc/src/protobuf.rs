@@ -1,7 +1,8 @@
-//! The messages of Consul's subscriptions, by their field numbers. An instance is converted from its JSON form.
+//! The protobuf messages of Consul's subscriptions, with their field numbers. An instance is converted from its JSON
+//! form.
 //!
-//! Of the settings of a proxy they have only its destination and its local address. Consul's `int32` is `int64` here,
-//! which is encoded alike and takes every stored number.
+//! Of a proxy's settings, the messages carry only the destination and the local address. Consul's `int32` is `int64`
+//! here, which has the same encoding and holds every stored number.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +60,7 @@ pub(super) struct Event {
 pub(super) enum Payload {
     #[prost(bool, tag = "2")]
     EndOfSnapshot(bool),
-    /// The client forgets what it has.
+    /// Tells the client to discard its state, because a new snapshot follows.
     #[prost(bool, tag = "3")]
     NewSnapshotToFollow(bool),
     #[prost(message, tag = "4")]
@@ -75,7 +76,7 @@ pub(super) struct Batch {
     pub(super) events: Vec<Event>,
 }
 
-/// `op` is 0 for a registration, 1 for a deregistration.
+/// A change of one service instance. `op` is 0 for a registration and 1 for a deregistration.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Update {
     #[prost(int32, tag = "1")]
@@ -351,7 +352,7 @@ pub(super) struct Duration {
     pub(super) nanos: i32,
 }
 
-/// From nanoseconds, or from a text such as `10s`.
+/// Deserializes a duration from a number of nanoseconds, or from a text such as `10s`.
 fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     let value = Value::deserialize(deserializer)?;
     let parsed = || Some(shared_go::duration::to_nanos(shared_go::duration::parse(value.as_str()?).ok()?));
@@ -370,8 +371,8 @@ impl Instance {
     }
 }
 
-/// Compiles only if each field of a record is in its message, or is listed after the semicolon as having another place.
-/// The conversion by JSON would drop a forgotten one in silence.
+/// Compiles only if each field of a record is in its protobuf message, or is listed after the semicolon as handled
+/// elsewhere. The conversion through JSON would otherwise drop a forgotten field silently.
 macro_rules! carries {
     ($message:ident, $record:path: $($field:ident)*; $($elsewhere:ident)*) => {
         const _: fn($record, $message) = |record, message| {
@@ -384,12 +385,12 @@ macro_rules! carries {
 carries!(Node, catalog::Node: id node address datacenter tagged_addresses meta locality; create_index modify_index);
 carries!(Service, NodeService: kind id service tags address tagged_addresses meta port weights proxy connect;
     options create_index modify_index);
-// The numbers of unknown fields are unknown too.
+// `unknown` holds fields that Quorate does not know. Their protobuf numbers are unknown too, so they cannot be sent.
 carries!(Service, ServiceOptions: enable_tag_override ports socket_path locality; unknown);
 carries!(Check, HealthCheck: node check_id name status notes output service_id service_name service_tags kind interval
     timeout definition; create_index modify_index);
 
-/// Protocol buffers have no null.
+/// Removes null fields at any depth, because protocol buffers have no null.
 fn remove_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

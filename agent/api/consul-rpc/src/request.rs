@@ -1,4 +1,5 @@
-//! Writes for HashiCorp's clients. A server that stops refuses them, so that the client asks another one.
+//! Performs writes for Consul clients. A server that is stopping refuses a write, so that the client asks another
+//! server.
 
 use agent_backend::writes::Write;
 use agent_backend::{Backend, Error};

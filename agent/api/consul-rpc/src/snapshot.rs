@@ -1,4 +1,5 @@
-//! `consul snapshot` on one of HashiCorp's clients: a request, and an archive in one of both directions.
+//! Serves `consul snapshot` for a Consul client: a request, followed by an archive that is either downloaded or
+//! uploaded.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ const SAVE: u8 = 0;
 const RESTORE: u8 = 1;
 /// The longest pause while an archive arrives.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// As for archives over HTTP.
+/// The size limit of an uploaded archive, equal to the limit over HTTP.
 const ARCHIVE_BYTES_MAX: u64 = 4 << 30;
 const CHUNK_BYTES: usize = 64 << 10;
 

@@ -29,14 +29,14 @@ macro_rules! methods {
     };
 }
 
-/// These belong to no datacenter.
+/// The methods that belong to no datacenter.
 static GLOBAL: &[(&str, Handler)] = methods![
     "Catalog.ListDatacenters"            => methods::datacenters,
     "Coordinate.ListDatacenters"         => methods::server_coordinates,
     "Status.Ping"                        => methods::nothing,
 ];
 
-/// These may be repeated on their way to another datacenter.
+/// The methods that only read, and so may be retried on their way to another datacenter.
 static READS: &[(&str, Handler)] = methods![
     TokenRead::METHOD                    => reads::acl::token_read,
     TokenList::METHOD                    => reads::acl::token_list,
@@ -143,12 +143,14 @@ const MESH: [&str; 8] = [
     "Internal.GatewayServiceDump",
 ];
 
-/// Whether the audit log has its calls. Coordinates are measurements, which every client sends all the time.
+/// Whether calls of this method go to the audit log. Coordinate updates do not: they are measurements that every client
+/// sends all the time.
 pub(super) fn is_audited(method: &str) -> bool {
     method != "Coordinate.Update" && !GLOBAL.iter().chain(READS).any(|(name, _)| *name == method)
 }
 
-/// The name under which a call is counted. A coordinate is no write of the state.
+/// Returns the name and direction under which a call is counted. A coordinate update does not count as a write, since
+/// it does not change the replicated state.
 pub(super) fn counted_as(method: &str) -> (&'static str, Direction) {
     let find = |table: &[(&'static str, Handler)]| table.iter().map(|(name, _)| *name).find(|name| *name == method);
     match find(WRITES) {
@@ -171,7 +173,8 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
     } else {
         let read = find(READS);
         let options = incoming.args.options();
-        // Another datacenter may have methods that these servers lack. One that blocks is a read.
+        // Another datacenter may know methods that these servers lack. An unknown method counts as a read if it is a
+        // blocking query.
         let is_read = read.is_some() || options.min_index > 0;
         let kind = if is_read { RequestKind::Read(options.consistency) } else { RequestKind::Write };
         if incoming.backend.is_remote() {

@@ -24,7 +24,7 @@ struct Transaction {
     ops: Option<Vec<Operation>>,
 }
 
-/// Each has one of these.
+/// One operation of a transaction. Only one of its fields is set.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Operation {
@@ -54,7 +54,7 @@ pub(super) fn key_fields(verb: &str, entry: KvPair<ByteString>) -> Result<(Value
     Ok((json!({"Verb": verb, "Key": key, "Flags": flags, "Index": index, "Session": session}), entry.value))
 }
 
-/// The operations, or the errors that prevent all of them.
+/// Parses the transaction into its operations, or into the errors that prevent all of them from running.
 fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, MethodError> {
     let Transaction { ops } = incoming.take_arguments()?;
     let fields = |operation: Operation| -> Result<(Value, Bytes), MethodError> {

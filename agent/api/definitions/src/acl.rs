@@ -1,5 +1,5 @@
-//! Turns the token, policy, role or binding rule of a request into its write. An entry without an ID is a new one. The state checks
-//! the rest.
+//! Converts the token, policy, role or binding rule of a request into the command that writes it. An object without an
+//! ID is new. The store performs the remaining checks.
 
 use agent_backend::id::{self, InvalidId};
 use agent_backend::writes::acl::AclSet;
@@ -9,7 +9,7 @@ use shared_api::acl::{Link, Policy, Role, Token};
 use shared_api::login::BindingRule;
 use uuid::Uuid;
 
-/// The texts are those of Consul's servers.
+/// Why an ACL object is refused. The texts are those of Consul's servers.
 #[derive(Debug, thiserror::Error)]
 pub enum AclError {
     #[error("Failed acl token lookup by accessor: {0}")]
@@ -30,7 +30,7 @@ pub fn accessor(text: &str) -> Result<Uuid, AclError> {
     id::parse(text, "acl token").map_err(AclError::Accessor)
 }
 
-/// `is_new`: creates the token even if it has an accessor.
+/// Converts a token to its write. With `is_new`, the token is created even if it already has an accessor ID.
 pub fn token(token: Token, is_new: bool) -> Result<AclSet<AclTokenDraft>, AclError> {
     let Token { accessor_id, description, service_identities, node_identities, templated_policies, .. } = token;
     let is_new = is_new || accessor_id.is_empty();
@@ -38,7 +38,8 @@ pub fn token(token: Token, is_new: bool) -> Result<AclSet<AclTokenDraft>, AclErr
     if !token.rules.is_empty() {
         return Err(AclError::TokenRules);
     }
-    // An update may send back what it has read. The token keeps its auth method.
+    // `AuthMethod` is refused only for a new token. An update may send back what it has read, and the token keeps its
+    // auth method.
     if is_new && !token.auth_method.is_empty() {
         return Err(AclError::AuthMethod);
     }
@@ -67,7 +68,8 @@ pub fn token(token: Token, is_new: bool) -> Result<AclSet<AclTokenDraft>, AclErr
 pub fn policy(policy: Policy) -> Result<AclSet<AclPolicyFields>, AclError> {
     let Policy { id: given, name, description, rules, datacenters, .. } = policy;
     let id = id_or_new(&given, "Policy")?;
-    // Not in the state: servers of different versions could disagree about a text.
+    // The rules are checked here and not in the state machine, where servers of different versions could disagree about
+    // them.
     Rules::parse(&rules)?;
     Ok(set(AclPolicyFields { id, name, description, rules, datacenters }, given.is_empty()))
 }
@@ -100,7 +102,7 @@ fn id_or_new(text: &str, kind: &'static str) -> Result<Uuid, AclError> {
     if text.is_empty() { Ok(Uuid::new_v4()) } else { id::parse(text, kind).map_err(|_| AclError::Id(kind)) }
 }
 
-/// Consul: an ID counts before a name.
+/// Converts links to references. Consul: if a link has both an ID and a name, the ID is used.
 fn references(links: Vec<Link>, kind: &'static str) -> Result<Vec<AclReference>, AclError> {
     let reference = |Link { id, name }| match id::parse(&id, &format!("acl {kind}")) {
         _ if id.is_empty() => Ok(AclReference::Name(name)),

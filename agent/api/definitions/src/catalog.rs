@@ -151,7 +151,8 @@ pub(super) fn service_name_and_id(fields: &Fields) -> Result<(String, String), D
 
 pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError> {
     let (name, id) = service_name_and_id(fields)?;
-    // Over HTTP the decoder has refused these already. HashiCorp's clients pass them on.
+    // Check the range of the ports. Over HTTP the decoder has done so already, but Consul clients pass invalid ports on
+    // by RPC.
     let tagged = fields.object_map("TaggedAddresses").into_iter().map(|(_, at)| at).chain(fields.objects("Ports"));
     let tagged = tagged.map(|at| at.number::<i64>("Port"));
     if let Some(port) = tagged.chain([fields.number::<i64>("Port")]).find(|port| u16::try_from(*port).is_err()) {
@@ -170,7 +171,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
     let address_of = |(tag, at): (String, Fields)| (tag, (at.text("Address"), at.number("Port")));
     let tags = fields.optional_text_list("Tags");
     let meta = fields.optional_text_map("Meta");
-    // Only HashiCorp's clients send such fields. Over HTTP the decoder refuses them.
+    // Keep the fields that the schema does not know. Only Consul clients send them, by RPC; over HTTP the decoder
+    // refuses them.
     let unknown = fields.as_map().iter().filter(|(name, _)| CATALOG_SERVICE.fields.iter().all(|it| it.name != *name));
     let unknown =
         unknown.filter(|(name, value)| is_kept(name, value)).map(|(name, value)| (name.clone(), value.clone()));

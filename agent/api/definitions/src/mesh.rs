@@ -1,5 +1,5 @@
-//! `Kind`, `Proxy` and `Connect` of services. They are stored in Consul's normal form for clients, and have no other
-//! effect, since this agent has no service mesh. Called by everything that registers services.
+//! The fields `Kind`, `Proxy` and `Connect` of services. They are stored in Consul's normal form for clients to read,
+//! and have no other effect, since this agent has no service mesh. Used by everything that registers services.
 
 use agent_store::command::ServiceFields;
 use serde_json::{Value, json};
@@ -110,8 +110,8 @@ pub fn agent_proxy(service: &ServiceFields) -> Option<Value> {
     Some(proxy)
 }
 
-/// Takes the three fields from a service's definition. The default settings become empty texts. Upstreams without a
-/// type get `upstream_type`.
+/// Copies `Kind`, `Proxy` and `Connect` from a service's definition. Default settings are stored as empty texts.
+/// Upstreams without a type get `upstream_type`.
 pub fn apply(given: &Fields, upstream_type: &str, service: &mut ServiceFields) {
     service.kind = given.text("Kind").replace('\0', "");
     let proxy = given.object("Proxy").map(|proxy| normal_form::proxy(proxy.as_map(), upstream_type));

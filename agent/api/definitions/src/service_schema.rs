@@ -8,7 +8,7 @@ use super::mesh::{CONNECT, PROXY};
 
 const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
 
-/// The types of fields that current libraries send, and that may only be empty here.
+/// The types of fields that current client libraries send, but that Quorate accepts only when empty.
 pub const ENTERPRISE: GoType = GoType::Unsupported("it is a feature of Consul Enterprise");
 pub const PEERING: GoType = GoType::Unsupported("cluster peering is not supported");
 pub(super) const MESH: GoType = GoType::Unsupported("the service mesh is not supported");
@@ -53,7 +53,8 @@ pub(super) static CATALOG_SERVICE: Struct = Struct {
         field("Namespace", ENTERPRISE),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
-        // An agent shows its services with these two, and clients put them into a transaction as they are.
+        // An agent shows its services with `ContentHash` and `Datacenter`, and clients put such a service into a
+        // transaction unchanged.
         field("ContentHash", TEXT),
         field("Datacenter", TEXT),
         field("CreateIndex", INDEX),

@@ -89,14 +89,14 @@ pub struct Transaction {
     pub operations: Vec<TxnOp>,
     /// Errors that end the transaction before any operation is tried.
     pub errors: Vec<TxnError>,
-    /// Whether Consul runs it as a query. It then has the query's parameters and answers.
+    /// Whether Consul runs the transaction as a read-only query, with the parameters and response headers of a query.
     pub is_query: bool,
 }
 
 /// An operation, or the error that prevents the whole transaction.
 type Parsed = Result<TxnOp, DefinitionError>;
 
-/// Why a body is no transaction.
+/// Why a request body is not a valid transaction.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     #[error("Failed to parse body: {0}")]
@@ -122,8 +122,8 @@ pub fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, BodyError> {
 }
 
 impl Transaction {
-    /// Adds an operation. `value` is that of its key. Consul: the first part counts, and an operation without any is
-    /// skipped.
+    /// Adds an operation; `value` is the value of its key. Consul: if an operation has several parts, the first is
+    /// used, and an operation without any is skipped.
     pub fn add(&mut self, mut fields: Fields, value: Bytes, datacenter: &str) {
         let (parsed, is_query) = if let Some(kv) = fields.take_object("KV") {
             let verb = kv.str("Verb");
@@ -148,7 +148,7 @@ impl Transaction {
 
 const GET: &str = "get";
 
-/// An operation that always fails, when it is tried.
+/// Returns an operation that fails with `reason` when the transaction reaches it.
 fn invalid(reason: impl Into<String>) -> TxnOp {
     TxnOp::Read(TxnRead::Invalid(reason.into()))
 }

@@ -17,7 +17,7 @@ use tokio_yamux::Control;
 use crate::connection::{Calls, Program, subscribe, with_connection};
 use crate::{COMMON, INSTANCES_PER_NODE, INSTANCES_PER_SERVICE, Shared};
 
-/// Sets the status of the client's last instance.
+/// An order to a client: the check status to set for its last instance.
 pub(crate) type Order = &'static str;
 
 pub(crate) struct Client {
@@ -38,7 +38,8 @@ impl Client {
         format!("client-{:05}", self.number)
     }
 
-    /// The first instance of each node is of one service; the others share theirs with neighbours.
+    /// Returns the service of one of this node's instances. The first instance of every node belongs to the same
+    /// service; the others share a service with neighbouring nodes.
     fn service(&self, instance: u32) -> String {
         match instance {
             0 => "exporter".to_owned(),
@@ -64,7 +65,7 @@ impl Client {
         call
     }
 
-    /// Connects again after each failure, to the next server.
+    /// Runs the client. After each failure it connects to the next server.
     pub(crate) async fn run(self, mut orders: mpsc::Receiver<Order>) {
         let mut rng = SmallRng::seed_from_u64(self.number.into());
         let mut registered = 0;
@@ -105,7 +106,8 @@ impl Client {
         calls.call("Health.NodeChecks", &own).await.map(drop)
     }
 
-    /// `registered` counts the records that the servers have acknowledged: the node, then its instances.
+    /// Registers, watches and takes orders on one connection. `registered` counts the records that the servers have
+    /// acknowledged: the node, then its instances.
     async fn serve(
         &self,
         control: Control,
@@ -137,7 +139,7 @@ impl Client {
         try_join4(common, own, obey, self.idle(&control, seed)).await.map(drop)
     }
 
-    /// Blocking queries as those of consul-template: stale, and the next one at once.
+    /// Watches a service as consul-template does: with stale blocking queries, each sent as soon as the last returns.
     async fn watch(&self, control: &Control, service: &str) -> io::Result<()> {
         let mut calls = Calls::open(control).await?;
         let mut index = 0;
@@ -162,7 +164,7 @@ impl Client {
         let pauses = [coordinate..2.0 * coordinate, 60.0..60.0 + 60.0 * scale, 120.0..180.0];
         let mut rng = SmallRng::seed_from_u64(seed);
         let after = |seconds: f64| clock::now() + Duration::from_secs_f64(seconds / self.shared.speed);
-        // The client is at any point of its rhythm.
+        // Start each periodic call at a random point of its interval, so that the clients do not act in step.
         let mut due = pauses.clone().map(|pause| after(rng.random_range(0.0..f64::midpoint(pause.start, pause.end))));
         let mut calls = Calls::open(control).await?;
         loop {

@@ -13,10 +13,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_yamux::{Config, Control, Session, StreamHandle};
 
-/// The first bytes of the two protocols.
+/// The first byte of a connection to port 8300, which selects the protocol: yamux or gRPC.
 const MULTIPLEXED: u8 = 4;
 const GRPC: u8 = 8;
-/// As in `agent-views`.
+/// The interval of HTTP/2 pings, equal to that of real clients in `agent-views`.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
 async fn connect(from: Ipv4Addr, server: SocketAddr, protocol: u8) -> io::Result<TcpStream> {
@@ -28,7 +28,7 @@ async fn connect(from: Ipv4Addr, server: SocketAddr, protocol: u8) -> io::Result
     Ok(stream)
 }
 
-/// Runs `work` with a new connection, until one of them ends.
+/// Runs `work` with a new connection, until the work or the connection ends.
 pub(crate) async fn with_connection<T, F: Future<Output = io::Result<T>>>(
     from: Ipv4Addr,
     server: SocketAddr,
@@ -107,7 +107,7 @@ pub(crate) async fn subscribe(
 ) -> io::Result<()> {
     /// The last bytes of the event that ends a snapshot: field 2 is true.
     const END_OF_SNAPSHOT: [u8; 2] = [0x10, 1];
-    /// That event has nothing else but its index.
+    /// The largest size of the event that ends a snapshot, which holds nothing else but its index.
     const END_BYTES_MAX: usize = 18;
     let (mut sender, mut connection) =
         h2::client::handshake(connect(from, server, GRPC).await?).await.map_err(io::Error::other)?;
@@ -122,7 +122,7 @@ pub(crate) async fn subscribe(
         out.send_data(message.into(), true)?;
         let mut body = response.await?.into_body();
         let mut received = BytesMut::new();
-        // Our snapshot is one message.
+        // A Quorate snapshot is a single message, so there is no end marker to wait for.
         let mut has_snapshot = program == Program::Quorate;
         while let Some(data) = body.data().await.transpose()? {
             body.flow_control().release_capacity(data.len())?;

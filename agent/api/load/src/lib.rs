@@ -1,9 +1,9 @@
-//! Plays many of HashiCorp's clients against servers of either program, each with a loopback address and a connection
-//! of its own. `assets/bench/record.py` and `watchers.py` drive it.
+//! Simulates many Consul clients against Consul or Quorate servers, each client with its own loopback address and
+//! connection. `assets/bench/record.py` and `watchers.py` drive it.
 //!
-//! A client registers its node with checked instances, compares them with the catalog, and sends coordinates. It watches
-//! two services: a small one that all clients watch, and one of a hundred instances.
-//! Or it only watches one large service, also by the subscription of our own clients.
+//! A client registers its node with checked instances, compares them with the catalog, and sends coordinates. It
+//! watches two services: a small one that all clients watch, and one of a hundred instances. Alternatively a client
+//! only watches one large service, which it can also do by Quorate's own subscription.
 
 mod client;
 mod connection;
@@ -27,14 +27,14 @@ use self::connection::{Calls, Program, with_connection};
 
 pub const INSTANCES_PER_NODE: u32 = 20;
 const INSTANCES_PER_SERVICE: u32 = 100;
-/// The service that all clients watch, and its instances.
+/// The name of the service that all clients watch, and the number of its instances.
 const COMMON: &str = "database";
 const COMMON_INSTANCES: u32 = 3;
-/// The service with an instance on each of many nodes, and how many of those register at once.
+/// The name of the service with an instance on each of many nodes, and how many of those nodes register at once.
 const LARGE: &str = "large";
 const WRITERS: usize = 32;
 const POLL: Duration = Duration::from_millis(100);
-/// No more replies are due after this silence.
+/// A step is complete when no reply has arrived for this long.
 const QUIET: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +54,8 @@ struct Shared {
     seen: Mutex<Seen>,
 }
 
-/// The key is the number of a client, and whether the service is the one that all watch.
+/// The time of an event for each client and service. The key is the client's number, and whether the service is the one
+/// that all watch.
 type Moments = HashMap<(u32, bool), Moment>;
 
 /// The replies and failures since the last step began.
@@ -64,7 +65,7 @@ struct Seen {
     syncs: Moments,
     /// The time at which each watcher last got a new state.
     arrivals: Moments,
-    /// Replies to blocking queries, with a new state or without.
+    /// The number of replies to blocking queries, whether or not the state had changed.
     replies: usize,
     failures: usize,
     last_failure: String,
@@ -101,7 +102,7 @@ pub struct StepResult {
     pub failures: usize,
 }
 
-/// The clients, which end with it. Must be used in a tokio runtime.
+/// The simulated clients, which stop when this value is dropped. Must be used in a tokio runtime.
 pub struct Swarm {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
@@ -113,7 +114,7 @@ pub struct Swarm {
 }
 
 impl Swarm {
-    /// `servers` is not empty. Idle clients send their calls `speed` times as often as HashiCorp's.
+    /// `servers` must not be empty. Idle clients send their calls `speed` times as often as Consul's clients.
     pub fn new(count: u32, servers: Vec<SocketAddr>, speed: f64, step_time_max: Duration) -> Self {
         let shared = Shared {
             count,
@@ -154,12 +155,13 @@ impl Swarm {
         self.until_watching().await
     }
 
-    /// Instead of all that, each client subscribes to one service of a hundred instances.
+    /// An alternative to `register` and `watch`: each client only subscribes to one service of a hundred instances.
     pub async fn subscribe(&mut self) -> Result<StepResult, Error> {
         self.follow("service-0-1", Some(Program::Consul)).await
     }
 
-    /// Instead of all that, registers one large service, to which each client subscribes as ours do.
+    /// An alternative to `register` and `watch`: registers one large service, to which each client subscribes as a
+    /// Quorate client does.
     pub async fn view(&mut self, instances: u32) -> Result<StepResult, Error> {
         self.register_large(instances).await?;
         self.follow(LARGE, Some(Program::Quorate)).await
@@ -231,7 +233,7 @@ impl Swarm {
         timeout(self.shared.step_time_max, with_connection(client.address(), self.shared.server(0), work)).await?
     }
 
-    /// Waits for this many moments, and then until no more follow.
+    /// Waits until `of` has recorded `wanted` times, and then until no more arrive for [`QUIET`].
     async fn until(&self, what: &'static str, wanted: u32, of: fn(&Seen) -> &Moments) -> Result<StepResult, Error> {
         loop {
             sleep(POLL).await;

@@ -1,4 +1,5 @@
-//! `agent-load COUNT SERVER:PORT…` reads the name of a step from each line of its input, and answers with a line of JSON.
+//! `agent-load COUNT SERVER:PORT…` reads the name of a step from each line of its input, and answers with a line of
+//! JSON.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use agent_load::{StepResult, Swarm};
 use serde_json::json;
 
-/// Consul takes seven minutes to register 10,000 clients on two cores.
+/// The time limit of a step. It is long because Consul takes seven minutes to register 10,000 clients on two cores.
 const STEP_TIME_MAX: Duration = Duration::from_secs(600);
 const LARGE_INSTANCES: u32 = 1_000;
 

@@ -1,4 +1,5 @@
-//! Executes prepared queries for the edges: finds the query, reads the service, then selects and orders the instances.
+//! Executes prepared queries for the HTTP API, DNS and RPC: finds the query, reads the service, then selects and orders
+//! the instances.
 
 mod validation;
 
@@ -32,7 +33,8 @@ pub enum Error {
     NotFound,
     #[error("prepared query templates can only be resolved up by name, not by ID")]
     TemplateById,
-    /// Stored templates are valid, so this is one that Consul accepts and this version does not.
+    /// A stored template does not compile. Templates are validated when written, so Consul accepted this one and this
+    /// version does not.
     #[error("{0}")]
     InvalidTemplate(TemplateError),
     #[error(transparent)]
@@ -43,7 +45,8 @@ pub enum Error {
 #[derive(Clone)]
 pub struct PreparedQueries {
     pub backend: Backend,
-    /// The pool with the coordinates of the nodes. None: `Near` only moves the node itself to the front.
+    /// The gossip pool that has the coordinates of the nodes. Without one, `Near` only moves the named node itself to
+    /// the front.
     pub lan: Option<Gossip>,
     /// The name of this agent's node.
     pub node_name: String,
@@ -53,7 +56,7 @@ pub struct PreparedQueries {
 #[derive(Clone, Copy, Debug)]
 pub struct Execution<'a> {
     pub id_or_name: &'a str,
-    /// Replaces the query's own `Near`, unless it is empty.
+    /// Overrides the query's own `Near`; an empty value keeps that.
     pub near: &'a str,
     pub client: IpAddr,
     pub options: ReadOptions,
@@ -64,7 +67,7 @@ pub struct Execution<'a> {
 pub struct Executed {
     pub query: PreparedQuery,
     pub instances: Vec<InstanceHealth>,
-    /// Where the instances were found, after so many failovers.
+    /// The datacenter in which the instances were found, and the number of failovers it took.
     pub datacenter: String,
     pub failovers: u64,
     pub known_leader: bool,
@@ -121,7 +124,7 @@ impl PreparedQueries {
         Box::pin(async move {
             let mut executed = self.find_instances(execution).await?;
             self.backend.translate(&executed.datacenter, &mut executed.instances);
-            // The query's own token may have filtered. A caller without one does not learn that more instances exist.
+            // The query's own token may have hidden instances. A caller without a token must not learn that more exist.
             executed.is_filtered &= !self.backend.secret().is_empty();
             Ok(executed)
         })
@@ -143,7 +146,7 @@ impl PreparedQueries {
             let execution = Execution { id_or_name: &id_or_name, near: &near, client, options: ReadOptions::STALE };
             match queries.execute(execution).await {
                 Err(Error::Backend(error)) => Err(error),
-                // That a query was deleted is a result too.
+                // "Query not found" is cached like any other result, so that a deleted query stops being served.
                 result => Ok(result),
             }
         };
@@ -184,7 +187,7 @@ impl PreparedQueries {
         }
         let resolved = self.resolve(execution.id_or_name, execution.options).await?;
         let service = &resolved.query.fields.service;
-        // There is no service mesh, so that no instance is part of it.
+        // Quorate has no service mesh, so a query for mesh instances finds none.
         if service.connect {
             return Ok(resolved);
         }
@@ -194,7 +197,8 @@ impl PreparedQueries {
         select(service, &mut instances);
         let failover = &service.failover;
         if instances.is_empty() && (failover.nearest_n > 0 || failover.named_datacenters().next().is_some()) {
-            // Only servers have the token of the query.
+            // Only a server can fail over, because the query's token is hidden from clients. A client has a server
+            // execute the query.
             return if self.backend.is_server() {
                 self.fail_over(Executed { is_filtered, ..resolved }, execution.options).await
             } else {
@@ -238,7 +242,7 @@ impl PreparedQueries {
         Ok(executed)
     }
 
-    /// Has a server execute the query. The result has only the fields of the query that clients see.
+    /// Has a server execute the query. The result has only the fields of the query that client agents may see.
     async fn execute_elsewhere(&self, execution: Execution<'_>) -> Result<Executed, Error> {
         let query = QueryExecution {
             id_or_name: execution.id_or_name.to_owned(),

@@ -1,4 +1,4 @@
-//! The style sheet and the scripts. Their address has a hash of their content, so browsers keep them for ever.
+//! The style sheet and the scripts. Their URL contains a hash of their content, so browsers may cache them forever.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::LazyLock;

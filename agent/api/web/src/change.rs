@@ -16,24 +16,24 @@ use shared_i18n::t;
 use super::elements::{marked, text};
 use super::request::PageRequest;
 
-/// The most bytes of an answer to a change. Errors are short.
+/// The most bytes read from the API's answer to a change. The limit is ample, since error texts are short.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// The services, locks or tokens that a dialog names. It counts the others.
+/// How many services, locks or tokens a dialog lists by name. The rest are only counted.
 pub(super) const NAMED_MAX: usize = 20;
 
 /// The result of a change.
 pub(super) enum Outcome {
-    /// Made, maybe with a warning of the agent.
+    /// The change was made. The text is the agent's warning, if it gave one.
     Done(Option<String>),
-    /// Refused, because somebody else changed the key before.
+    /// The change was refused, because somebody else changed the key first.
     Conflict,
-    /// Refused, with the reason.
+    /// The change was refused for this reason.
     Refused(String),
 }
 
 impl Outcome {
-    /// The typed words are not those that the dialog asks for.
+    /// Returns the refusal for a form whose typed words are not those that the dialog asks for.
     pub(super) fn unconfirmed(request: &PageRequest) -> Self {
         Self::Refused(unconfirmed(request))
     }
@@ -76,7 +76,7 @@ pub(super) async fn send(request: &PageRequest, change: &ChangeRequest) -> Outco
     }
 }
 
-/// Calls an endpoint with the token of the reader.
+/// Calls an endpoint of the HTTP API with the signed-in user's token.
 pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body: String) -> Result<Answer, CallError> {
     let mut call = Request::builder().method(method).uri(target);
     if request.reader.is_signed_in() {
@@ -102,7 +102,7 @@ pub(super) fn effects(lines: &[(Mark, String)]) -> Markup {
     html! { @for (mark, line) in lines { p { (marked(*mark, line)) } } }
 }
 
-/// The field for the words that unlock an operation.
+/// The input field for the words that a user must type to confirm an operation.
 pub(super) fn words_field(words: &str) -> Markup {
     html! {
         div .field {
@@ -132,7 +132,7 @@ pub(super) fn is_confirmed(required: &Confirmation, given: &str) -> bool {
     }
 }
 
-/// Cancel comes first, so that it has the focus before the button that changes something.
+/// The buttons of a dialog. Cancel comes first, so that it gets the focus before the button that changes something.
 pub(super) fn buttons(action: &str, back: &str) -> Markup {
     html! {
         div .actions {

@@ -21,7 +21,7 @@ use shared_time::WallTime;
 use super::Context;
 use super::reader::Reader;
 
-/// The term of a cluster's first leader, who ends no outage.
+/// The term of a cluster's first leader. No outage precedes that election, so none is reported for it.
 const FIRST_TERM: u64 = 1;
 
 pub(super) struct Cluster {
@@ -32,17 +32,18 @@ pub(super) struct Cluster {
     pub(super) members: Arc<Vec<MemberState>>,
     pub(super) servers: Vec<ServerRow>,
     pub(super) lost_voters: Option<LostVoters>,
-    /// The protection of this agent, with its certificates.
+    /// This agent's report of its security settings, and the expiry of its certificates.
     pub(super) protection: Option<Protection>,
     pub(super) certificates: Vec<CertificateExpiry>,
 }
 
 impl Cluster {
-    /// Only what the reader may see.
+    /// Collects the current state of the cluster, limited to what the user's token may see.
     pub(super) fn observe(reader: &Reader, now: WallTime) -> Self {
         let agent = &reader.web.agent;
         let mut members = agent.lan.members().borrow().clone();
-        // Readers of the Raft configuration know this server, and that it is up.
+        // Look up this server's ID before the members are filtered: a user who may read the Raft configuration knows
+        // this server anyway.
         let id = own_id(&members, &agent.node_name).unwrap_or_default();
         if !reader.reads_all(Resource::Node) {
             Arc::make_mut(&mut members).retain(|member| reader.reads(Resource::Node, &member.name));
@@ -91,7 +92,7 @@ impl Cluster {
     }
 }
 
-/// This agent's report about itself.
+/// Returns this agent's report of its security settings and the expiry of its certificates, if the user may see them.
 fn protection(reader: &Reader) -> (Option<Protection>, Vec<CertificateExpiry>) {
     let mut protection = None;
     let mut certificates = Vec::new();
@@ -165,7 +166,8 @@ impl Observer<'_> {
         }
     }
 
-    /// Decides from this agent's report alone: the states that it relays stay the same when it is cut off.
+    /// Works out who leads from this agent's own report alone, because the states that it relays from other servers
+    /// stop changing when it is cut off.
     fn leadership(&mut self, events: &[Event], id: String, now: WallTime) {
         let Some(state) = self.state(events) else { return };
         let Context { node_name, server, lan, .. } = self.agent;
@@ -194,12 +196,14 @@ impl Observer<'_> {
         (local.applied, local.snapshot) = (Some(state.applied), Some(state.snapshot));
     }
 
-    /// The state is sent again with each candidacy, so its time is not that of the loss.
+    /// Returns when the leader was lost. The time of the Raft state cannot be used, because the state is sent again
+    /// with each candidacy.
     fn leader_lost_at(&self) -> Option<WallTime> {
         let kinds = ["raft"].into();
         let filter = Filter { kinds, level: Level::Error, node: None, own_only: self.agent.server };
         let mut events = self.agent.events.newest(&filter);
-        // A leader that lost its quorum has lost no leader since its election.
+        // Search back only to the last election: a leader that lost its quorum has seen no `LeaderLost` since it was
+        // elected.
         let is_change = |event: &Event| {
             matches!(event.body, Body::Raft(RaftEvent::LeaderLost { .. } | RaftEvent::LeaderElected { .. }))
         };

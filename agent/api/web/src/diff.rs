@@ -7,7 +7,8 @@ use shared_values::key_value::{self, ValueFormat};
 
 use super::elements::{bytes, text};
 
-/// For the removed lines, and again for the added ones. A page of versions has many diffs.
+/// The most bytes shown of the removed lines, and again of the added ones. The limit is low because a page of versions
+/// has many diffs.
 const SHOWN_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn draw(before: &[u8], after: &[u8]) -> Markup {
@@ -22,12 +23,13 @@ pub(super) fn draw(before: &[u8], after: &[u8]) -> Markup {
     }
 }
 
-/// Stands in the place of a diff.
+/// Draws a note that is shown in place of a diff.
 pub(super) fn note(words: &str) -> Markup {
     html! { p .faint { (words) } }
 }
 
-/// JSON on one line is indented first, so that the diff shows the field that changed.
+/// Whether a value is JSON on one line. Such a value is indented before the comparison, so that the diff shows the
+/// field that changed.
 fn is_compact_json(value: &[u8]) -> bool {
     let is_one_line = value.len() <= SHOWN_BYTES_MAX && !value.trim_ascii().contains(&b'\n');
     is_one_line && ValueFormat::Auto.resolve(value) == ValueFormat::Json

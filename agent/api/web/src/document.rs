@@ -1,4 +1,5 @@
-//! The document around a page: head with the pages, the verdict, the result of a change, and the help.
+//! The HTML document around a page: the header with the navigation and the cluster's verdict, the result of a change,
+//! and the help.
 
 use agent_store::list::HealthCounts;
 use maud::{DOCTYPE, Markup, html};
@@ -22,10 +23,10 @@ pub(super) struct Head<'a> {
     pub(super) links: &'a Links,
     pub(super) cluster: &'a Cluster,
     pub(super) page: Option<&'static Entry>,
-    /// All checks by status. None if the state did not answer.
+    /// The number of checks in each status; `None` if the state could not be read.
     pub(super) problems: Option<HealthCounts>,
     pub(super) notice: Option<Notice>,
-    /// The page answers a form, so that its address shows another one.
+    /// Whether the page answers a submitted form. Fetching its URL again would then show a different page.
     pub(super) is_answer: bool,
     pub(super) language: Language,
 }
@@ -87,7 +88,8 @@ fn document(head: &Head<'_>, shows: &str, title: &str, content: &Markup) -> Mark
     }
 }
 
-/// The address of the live stream. Another one after signing in makes the script connect again, with the token.
+/// Returns the URL of the live stream. The URL changes on signing in, which makes the script connect again with the
+/// token.
 fn stream(head: &Head<'_>) -> String {
     format!("{}live{}", head.links.root, if head.reader.has_cookie { "?signed-in" } else { "" })
 }
@@ -120,8 +122,8 @@ fn slashed(path: &str, address: String) -> String {
     if path == "kv" { format!("{address}/") } else { address }
 }
 
-/// The verdict, the leader, and the number of problems. Screen readers hear changes of the verdict alone: ages change
-/// all the time.
+/// The verdict, the leader, and the number of problems. Screen readers announce only changes of the verdict, because
+/// the ages change all the time.
 fn verdict(head: &Head<'_>) -> Markup {
     let cluster = head.cluster;
     if !head.reader.sees_servers() {
@@ -155,7 +157,8 @@ fn verdict(head: &Head<'_>) -> Markup {
     }
 }
 
-/// The words about the leader, with an age that the script keeps current: a quiet cluster refreshes no page.
+/// Draws the text about the leader. The script keeps the age in it current, because a quiet cluster triggers no refresh
+/// of the page.
 fn leader(cluster: &Cluster, words: &str) -> Markup {
     let since = cluster.raft.leader_info().and_then(|info| info.since);
     let age = since.map(|since| format::age_whole(cluster.now.micros_since(since)));
@@ -171,7 +174,7 @@ fn problems(head: &Head<'_>) -> Markup {
     let links = head.links;
     let cluster = head.cluster;
     let checks = head.problems.unwrap_or_default();
-    // The members that an agent behind a partition calls failed may be running.
+    // An agent behind a partition sees running members as failed, so their numbers are left out.
     let is_partial = cluster.raft.is_view_partial();
     let nodes = |status: MemberStatus| (status.into(), if is_partial { 0 } else { cluster.count(status) });
     let failed = nodes(MemberStatus::Failed);

@@ -15,7 +15,7 @@ use shared_time::WallTime;
 use super::links::{Links, ListAddress, ROWS};
 use super::request::Scene;
 
-/// Text of agents and their users, as it may be shown.
+/// Makes text from agents and their users safe to display, by revealing characters that would hide or reorder it.
 pub(super) fn text(text: &str) -> Cow<'_, str> {
     format::clean(text)
 }
@@ -44,7 +44,7 @@ pub(super) fn marked(mark: Mark, word: &str) -> Markup {
     html! { span .mark .(class) { span .glyph aria-hidden="true" { (glyph) } " " (text(word)) } }
 }
 
-/// The glyph alone, for where the word follows in another form.
+/// Draws only the glyph of a mark, for places where the word follows in another form.
 pub(super) fn glyph(mark: Mark) -> Markup {
     let (class, glyph) = sign(mark);
     html! { span .glyph .(class) aria-hidden="true" { (glyph) } }
@@ -67,7 +67,7 @@ pub(super) fn health(counts: HealthCounts) -> Markup {
     }
 }
 
-/// A time since which something lasts. The script keeps it current.
+/// The time at which a state began, displayed as an age. The page's script keeps the age current.
 pub(super) struct Age {
     pub(super) since: WallTime,
     pub(super) now: WallTime,
@@ -86,7 +86,7 @@ pub(super) struct Clock(pub(super) WallTime);
 impl Render for Clock {
     fn render(&self) -> Markup {
         let text = self.0.to_string();
-        // `2026-11-01T10:55:17.123456Z`
+        // Shorten a time such as `2026-11-01T10:55:17.123456Z` to whole seconds.
         let short = text.get(..19).unwrap_or(&text).replace('T', " ");
         html! { time .clock datetime=(text) { (short) " UTC" } }
     }
@@ -95,7 +95,7 @@ impl Render for Clock {
 /// A column of a table: title, name in `?sort=`, classes.
 pub(super) struct Column {
     pub(super) title: &'static str,
-    /// Empty if the list cannot be sorted by it.
+    /// The column's name in `?sort=`; empty if the list cannot be sorted by this column.
     pub(super) sort: &'static str,
     pub(super) class: &'static str,
 }
@@ -167,13 +167,13 @@ pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -
     total == 0 && is_partial(scene, resources)
 }
 
-/// In the place of an empty list: `none`, unless the token may not read all of these.
+/// Draws the text that replaces an empty list: `none`, or a hint about the token if it may not read all of `resources`.
 pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Markup {
     let text = if is_hidden(scene, resources, total) { t!("none that your token may read") } else { none };
     html! { p .empty { (text) } }
 }
 
-/// Says that a list lacks what the token may not read. Nothing if it may read all of these.
+/// Draws a note that a list lacks what the token may not read. Draws nothing if the token may read all of `resources`.
 pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Markup {
     html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, t!("only what your token may read"))) } } }
 }
@@ -181,7 +181,7 @@ pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Markup {
 /// What the filter of a list understands.
 pub(super) struct FilterHelp {
     pub(super) example: &'static str,
-    /// With blanks between them. One that ends with `.` is a prefix.
+    /// The names of the fields that the filter knows, separated by spaces. A name that ends with `.` is a prefix.
     pub(super) fields: &'static str,
 }
 
@@ -247,7 +247,7 @@ pub(super) fn folders(links: &Links, path: &str) -> Markup {
     }
 }
 
-/// A key or a folder without the folders above it.
+/// Splits a key or folder into the path of its parent folders and its own name.
 pub(super) fn split_key(key: &str) -> (&str, &str) {
     let end = key.strip_suffix('/').unwrap_or(key).rfind('/').map_or(0, |at| at + 1);
     key.split_at(end)

@@ -22,7 +22,7 @@ pub(super) enum Failure {
     Backend(#[from] agent_backend::Error),
 }
 
-/// Something that a token may not see.
+/// A kind of data that a token may be denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hidden {
     /// Leader, elections and events, as the agent observes them.

@@ -1,7 +1,7 @@
-//! Forms of our pages, and the proof that a form came from one of them.
+//! The forms of the web UI, and their protection against cross-site request forgery.
 //!
-//! Each form has a token that only pages of this process contain. Browsers also name the site that a request comes from;
-//! other sites are refused before the form is read.
+//! Each form has a token that only pages of this process contain. Browsers also name the site that a request comes
+//! from; other sites are refused before the form is read.
 
 use axum::body::Bytes;
 use axum::http::HeaderMap;
@@ -9,7 +9,7 @@ use axum::http::header::{HOST, HeaderName, ORIGIN};
 use maud::{Markup, html};
 use rand::{RngCore, TryRngCore};
 
-/// The field that has the token.
+/// The name of the hidden field that holds the anti-forgery token.
 const TOKEN: &str = "token";
 /// The field that names the node whose agent drew the form.
 const AGENT: &str = "agent";
@@ -38,7 +38,7 @@ impl Token {
     }
 }
 
-/// The fields of a submitted form. One may be the secret of a token, so there is no `Debug`.
+/// The fields of a submitted form. There is no `Debug`, because a field may hold the secret of an ACL token.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Fields(Vec<(String, String)>);
 
@@ -61,7 +61,7 @@ impl Fields {
         self.get(TOKEN) == Some(&*token.secret) && self.other_agent(token).is_none()
     }
 
-    /// The node that drew the form, unless it is this one.
+    /// Returns the name of the node whose agent drew the form, if that is not this agent.
     pub(super) fn other_agent(&self, token: &Token) -> Option<&str> {
         self.get(AGENT).filter(|node| *node != token.node)
     }

@@ -1,8 +1,9 @@
 //! The web UI: pages about the cluster that the agent draws itself, on the HTTP port below `ui_content_path`.
 //!
 //! [`pages`] is the table of pages and says how to add one. A page reads state through the backend, gossip and the
-//! event bus, and is drawn by a pure function. Changes go through the endpoints of the HTTP API, with the permissions of the
-//! client. `assets` has the style sheet and the script that keeps pages current; everything works without the script.
+//! event bus, and is drawn by a pure function. Changes go through the endpoints of the HTTP API, with the permissions
+//! of the client. `assets` has the style sheet and the script that keeps pages current; everything works without the
+//! script.
 
 mod assets;
 mod change;
@@ -31,7 +32,7 @@ use agent_stream::Bus;
 
 /// Everything that pages need from the agent.
 pub struct Context {
-    /// With the permissions of the agent. [`reader`] gives pages one with those of the reader.
+    /// The backend with the agent's own permissions. Pages get one with the user's permissions from [`reader`].
     pub backend: Backend,
     pub lan: Gossip,
     pub local: Local,
@@ -44,7 +45,7 @@ pub struct Context {
     pub version: String,
     /// The port on which others reach the pages.
     pub port: u16,
-    /// Whether that port has TLS.
+    /// Whether `port` serves HTTPS.
     pub is_https: bool,
     /// The path of the web UI, with a slash at both ends.
     pub path: String,
@@ -59,7 +60,7 @@ struct Web {
     notices: notices::Notices,
 }
 
-/// Creates the routes of the view, all below its path.
+/// Creates the routes of the web UI, all below its path.
 pub fn routes(agent: Context) -> axum::Router {
     let live = live::Live::new(&agent);
     let web = Arc::new(Web {

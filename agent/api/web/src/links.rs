@@ -75,7 +75,8 @@ impl Links {
     }
 }
 
-/// A parameter, since a path could not tell the key `a/` from the folder.
+/// Returns the query parameter that selects keys. A path would not do, since it could not tell the key `a/` from the
+/// folder.
 fn selection(keys: &Selection) -> (&str, &str) {
     match keys {
         Selection::Key(key) => ("key", key),
@@ -83,7 +84,8 @@ fn selection(keys: &Selection) -> (&str, &str) {
     }
 }
 
-/// Browsers resolve the segments `.` and `..` even if they are escaped, so no link can lead to such a name.
+/// Escapes a text as one path segment. No link can lead to a name `.` or `..`, since browsers resolve those segments
+/// even if they are escaped.
 fn segment(text: &str) -> String {
     url::path(text).replace('/', "%2F")
 }
@@ -94,9 +96,9 @@ pub(super) struct ListAddress {
     pub(super) filter: String,
     /// The name of a column, with a `-` in front to reverse it.
     pub(super) sort: String,
-    /// From 0; in the address from 1.
+    /// The page number, counted from 0. The URL counts from 1.
     pub(super) page: u32,
-    /// Other parameters, which links keep.
+    /// The other query parameters, which links to the same list preserve.
     pub(super) others: Vec<(&'static str, String)>,
 }
 

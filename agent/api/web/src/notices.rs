@@ -1,5 +1,5 @@
-//! Results of changes, shown on the page that follows one. The address has only their number, so nobody can make a page
-//! show a text by a link.
+//! The results of changes, shown on the page that follows a change. The URL holds only a result's random number, so
+//! that nobody can craft a link that makes a page show a text.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use rand::{RngCore, TryRngCore};
 use shared_cluster::mark::Mark;
 
-/// Results kept. Readers see them within seconds.
+/// How many results are kept. A few are enough, since the browser fetches a result within seconds.
 const NOTICES_MAX: usize = 100;
 
 /// A result in the reader's language.

@@ -1,6 +1,7 @@
-//! The reader of a page: the token that the browser keeps or a proxy adds, and what it may see.
+//! The reader of a page, that is its user: the ACL token that the browser keeps or a proxy adds, and what that token
+//! may see.
 //!
-//! Servers filter what they answer by the token. What this agent itself observes, such as members and events, is filtered
+//! Servers filter their answers by the token. What this agent itself observes, such as members and events, is filtered
 //! here by the same rules.
 
 use std::sync::Arc;
@@ -19,18 +20,18 @@ use super::failure::{Failure, Hidden};
 
 /// The cookie that has the token. Scripts cannot read it, and browsers send it with requests of our pages only.
 const TOKEN_COOKIE: &str = "quorate-token";
-/// Longer values are no tokens.
+/// The longest cookie value that is accepted as a token.
 const TOKEN_BYTES_MAX: usize = 1_024;
 
 pub(super) struct Reader {
     pub(super) web: Arc<Web>,
-    /// With the permissions of the token.
+    /// The backend with the permissions of the user's token.
     pub(super) backend: Backend,
-    /// Empty: the request has no token.
+    /// The token's secret; empty if the request has no token.
     secret: String,
-    /// The token is from a sign-in, which counts before a header.
+    /// Whether the token comes from the sign-in cookie, which takes precedence over a header.
     pub(super) has_cookie: bool,
-    /// None: nobody knows the token, or no server answers.
+    /// The token's permissions; `None` if the token is unknown or no server answers.
     token: Option<Arc<Authorizer>>,
 }
 
@@ -53,12 +54,12 @@ impl Reader {
         self.web.agent.backend.with_token(secret).authorizer().await.map(|_| ())
     }
 
-    /// The secret for requests to the API. Empty: none.
+    /// Returns the token's secret for requests to the API; empty if the user has no token.
     pub(super) fn secret(&self) -> &str {
         &self.secret
     }
 
-    /// Empty unless the token is a stored one.
+    /// Returns the token's accessor ID; empty unless the token is stored in the cluster's state.
     pub(super) fn accessor(&self) -> &str {
         self.token.as_ref().and_then(|token| token.token()).map_or("", |token| &token.accessor)
     }
@@ -67,7 +68,7 @@ impl Reader {
         !self.secret.is_empty()
     }
 
-    /// Whether the token exists. Without one, the anonymous token counts.
+    /// Whether the user's token exists. A request without a token uses the anonymous token.
     pub(super) fn is_known(&self) -> bool {
         self.token.is_some()
     }
@@ -80,7 +81,7 @@ impl Reader {
         self.token.as_ref().is_some_and(|token| token.allows(resource, name, Access::Read))
     }
 
-    /// Whether lists of this kind are complete.
+    /// Whether the token may read every resource of this kind, so that lists of them are complete.
     pub(super) fn reads_all(&self, resource: Resource) -> bool {
         self.token.as_ref().is_some_and(|token| token.reads_all(resource))
     }
@@ -94,7 +95,7 @@ impl Reader {
         self.reads(Resource::Agent, &self.web.agent.node_name)
     }
 
-    /// Refuses a page about the servers.
+    /// Fails unless the user may see pages about the servers.
     pub(super) fn require_servers(&self) -> Result<(), Failure> {
         if self.sees_servers() { Ok(()) } else { Err(Failure::Denied(Hidden::Servers)) }
     }
@@ -114,7 +115,8 @@ fn cookie(headers: &HeaderMap) -> Option<String> {
 
 /// The `Set-Cookie` header that keeps a token until the browser is closed, or forgets it if `secret` is empty.
 pub(super) fn set_cookie(secret: &str, path: &str, headers: &HeaderMap) -> String {
-    // Browsers name the scheme of the page that sends a form, also behind a proxy that ends TLS.
+    // Use `Origin` to detect HTTPS: browsers put the scheme of the form's page there, even behind a proxy that
+    // terminates TLS.
     let is_https = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
     let secure = if is_https { "; Secure" } else { "" };
     let age = if secret.is_empty() { "; Max-Age=0" } else { "" };

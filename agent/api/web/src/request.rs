@@ -32,12 +32,12 @@ pub(super) struct PageRequest {
 
 /// The form that a request carries.
 pub(super) enum Submission {
-    /// A request for the page.
+    /// The request only asks for the page, and carries no form.
     None,
-    /// A form of this process: make the change.
+    /// A form that this process drew, so its change may be made.
     Genuine(Fields),
-    /// A form without our token, such as one from before a restart or from another agent. Nothing may change; the
-    /// fields fill a fresh form.
+    /// A form without this process's anti-forgery token, such as one from before a restart or from another agent. Its
+    /// change must not be made; its fields only fill a fresh form.
     Stale(Fields),
 }
 
@@ -59,7 +59,7 @@ pub(super) struct Scene<'a> {
     pub(super) token: &'a Token,
     /// The port on which others reach the pages of this agent, and probably those of other agents too.
     pub(super) port: u16,
-    /// Whether that port has TLS.
+    /// Whether `port` serves HTTPS.
     pub(super) is_https: bool,
     pub(super) has_wan: bool,
 }
@@ -67,7 +67,7 @@ pub(super) struct Scene<'a> {
 /// A page, drawn when the head of the document is known.
 pub(super) struct View {
     pub(super) status: StatusCode,
-    /// The live topics that it shows, separated by blanks.
+    /// The live topics that the page shows, separated by spaces. A change of one refreshes the page.
     pub(super) shows: &'static str,
     pub(super) notice: Option<Notice>,
     pub(super) draw: Box<dyn FnOnce(&Scene<'_>) -> Drawn + Send>,
@@ -81,9 +81,9 @@ pub(super) struct Drawn {
 
 pub(super) enum Reply {
     View(View),
-    /// The page that shows the result of a change.
+    /// A redirect to the page that shows the result of a change.
     SeeOther(String),
-    /// As `SeeOther`, and the browser keeps this token. Empty: it forgets its token.
+    /// Like `SeeOther`, and also stores the token in the browser's cookie. An empty secret deletes the cookie.
     Token {
         to: String,
         secret: String,

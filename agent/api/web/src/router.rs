@@ -1,4 +1,5 @@
-//! The routes of the web UI: finds the page of an address, checks the origin of forms, and adds the headers that protect the pages.
+//! The routes of the web UI: finds the page of an address, checks the origin of forms, and adds the headers that
+//! protect the pages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,8 @@ use super::reader::{Reader, set_cookie};
 use super::request::{Drawn, PageRequest, Reply, Submission, View};
 use super::{Web, assets, document};
 
-/// No request to another host, no script or style in the page, no frame around it.
+/// The Content-Security-Policy of all pages. It forbids requests to other hosts, inline scripts and styles, and
+/// framing.
 const CONTENT_POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; worker-src 'self'; \
      form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
@@ -222,7 +224,7 @@ fn failed(failure: Failure) -> View {
         let content = maud::html! {
             h1 { (heading) }
             p { (super::elements::text(&text)) }
-            // Lists lack what the token may not read.
+            // With ACLs, a missing object may only be hidden, because lists omit what the token may not read.
             @if scene.reader.has_access_control() && status == StatusCode::NOT_FOUND {
                 p .faint { (t!("Or your token may not read it.")) }
             }

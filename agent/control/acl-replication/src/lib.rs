@@ -1,4 +1,5 @@
-//! Copies the policies, the roles and the global tokens of the primary datacenter. The leader of a secondary runs it.
+//! Copies the policies, the roles and the global tokens of the primary datacenter. This runs on the leader of a
+//! secondary datacenter.
 //!
 //! Each table has a loop: wait for the primary's list, fetch what is new or changed, and remove what is gone.
 
@@ -25,15 +26,17 @@ use shared_time::backoff;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-/// A restore at one of HashiCorp's primaries wakes no blocking query.
+/// The wait of a blocking query to the primary. It is short because a snapshot restore at a Consul primary wakes no
+/// blocking query.
 const WAIT: Duration = Duration::from_secs(60);
-/// Between two rounds.
+/// The pause between two rounds of a replication loop.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long tokens and roles wait for the other loops.
+/// How long the replication of tokens and roles waits for the policies and roles that they link to.
 const LINKS_TIME_MAX: Duration = Duration::from_secs(10);
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// In the leader's data directory. Permits to replace the copy by the ACLs of another origin.
+/// A file in the leader's data directory by which an operator permits replacing the replicated ACLs with those of a
+/// different primary cluster.
 const RESET_FILE: &str = "acl-replication-reset";
 
 #[derive(Debug, thiserror::Error)]
@@ -93,7 +96,7 @@ impl Table {
         }
     }
 
-    /// The rows of one command. A policy may have half a megabyte.
+    /// Returns how many rows one command writes. A single policy may be half a megabyte.
     fn batch_size(self) -> usize {
         if self == Self::Policies { 32 } else { 1_024 }
     }
@@ -134,13 +137,13 @@ fn is_global(row: &&AclTokenRow) -> bool {
     !row.token.fields.is_local
 }
 
-/// How far a loop is.
+/// The progress of one table's replication loop.
 #[derive(Default)]
 struct Progress {
     /// The index of the primary's last list.
     index: u64,
     listed: HashMap<Uuid, u64>,
-    /// The last restore in this datacenter.
+    /// The ID of the last snapshot restore in this datacenter.
     restore: Uuid,
 }
 
@@ -156,7 +159,7 @@ struct Replicator<'a> {
     server: &'a LocalServer,
     primary: &'a Primary,
     report: Arc<Mutex<Report>>,
-    /// Held while the origin is compared.
+    /// Held while one loop checks that the primary is still the cluster from which the ACLs were copied.
     origin: tokio::sync::Mutex<()>,
 }
 
@@ -240,7 +243,7 @@ impl Replicator<'_> {
         }
     }
 
-    /// Returns after another restore than `last`. It may have brought back what the primary has revoked.
+    /// Waits for a snapshot restore other than `last`. A restore may bring back ACLs that the primary has revoked.
     async fn until_restored(&self, last: Uuid) {
         let mut changes = self.server.acl_changes();
         while self.server.store().restore_id() == last && changes.changed().await.is_ok() {}
@@ -263,7 +266,7 @@ impl Replicator<'_> {
                 status.last_success = now;
                 gauge("index").set(index as f64);
             }
-            // Consul: it idles.
+            // Consul: without a replication token, replication idles and reports no error.
             Err(Failure::NoToken) => {}
             Err(_) => status.last_error = now,
         }
@@ -283,7 +286,7 @@ impl Replicator<'_> {
         let list = table
             .list(primary, ReadOptions { min_index: progress.index, wait: WAIT, ..ReadOptions::default() })
             .await?;
-        // Waits until this leader knows what an earlier one has copied.
+        // This read returns only once this leader has applied everything that earlier leaders copied.
         self.backend.call(TokenRead::Accessor(ANONYMOUS_TOKEN), ReadOptions::default()).await?;
         let copied = table.copied(&self.server.store());
         let restore = self.server.store().restore_id();
@@ -293,7 +296,7 @@ impl Replicator<'_> {
         let removed: Vec<Uuid> = copied.iter().filter(|id| !list.answer.contains_key(id)).copied().collect();
         let is_changed = |(id, index): &(&Uuid, &u64)| !copied.contains(id) || progress.listed.get(id) != Some(index);
         let mut changed: Vec<Uuid> = list.answer.iter().filter(is_changed).map(|(id, _)| *id).collect();
-        // It marks the first copy as complete.
+        // Write the anonymous token last, because its presence marks the first copy as complete.
         changed.sort_by_key(|id| *id == ANONYMOUS_TOKEN);
         if !(removed.is_empty() && changed.is_empty()) {
             self.check_origin(primary).await?;
@@ -310,7 +313,8 @@ impl Replicator<'_> {
         Ok(())
     }
 
-    /// Returns once the policies and roles of the rows are here. Without one that denies, a token could do too much.
+    /// Waits until the policies and roles that the rows link to have been copied. A token that lacks a denying policy
+    /// could do too much.
     async fn until_linked(&self, rows: &Replicated) {
         let is_linked = |view: &Store| {
             let has = |policies: &[Uuid]| policies.iter().all(|id| view.acl_policy(*id).is_some());
@@ -327,8 +331,8 @@ impl Replicator<'_> {
         }
     }
 
-    /// Refuses a primary that was started empty, whose lists would delete everything here. The anonymous token is created
-    /// once with a cluster, and keeps that time in snapshots and copies.
+    /// Refuses a primary that was started empty, whose lists would delete everything here. The anonymous token is
+    /// created once with a cluster, and keeps that time in snapshots and copies.
     async fn check_origin(&self, primary: &Backend) -> Result<(), Failure> {
         let theirs = primary.call(TokenRead::Accessor(ANONYMOUS_TOKEN), ReadOptions::default()).await?.answer;
         let mut theirs = theirs.ok_or(Failure::Uninitialized)?.token.fields.clone();
@@ -340,7 +344,8 @@ impl Replicator<'_> {
             let file = self.server.data_dir().ok_or(Failure::OtherOrigin)?.join(RESET_FILE);
             tokio::fs::remove_file(file).await.map_err(|_| Failure::OtherOrigin)?;
         } else if self.primary.replicates_tokens {
-            // It comes with the tokens.
+            // With token replication, the anonymous token arrives with the other tokens, so it need not be written
+            // here.
             return Ok(());
         }
         theirs.secret = ANONYMOUS_SECRET.into();

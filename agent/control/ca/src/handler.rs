@@ -25,7 +25,8 @@ struct Ca {
     domain: String,
     /// Held while the CA is changed.
     changing: tokio::sync::Mutex<()>,
-    /// With the index of the CA. Held while it signs, which is all that `CSRMaxConcurrent` can ask for.
+    /// The signer, with the index of the CA that it was made for. The lock is held while signing, which satisfies any
+    /// `CSRMaxConcurrent`.
     signer: Mutex<Option<(u64, Signer)>>,
     next_signature_at: Mutex<Moment>,
 }
@@ -90,14 +91,15 @@ impl Ca {
         let (index, stored) = store.authority();
         let old = stored.map(|stored| Authority::clone(stored)).or_else(|| agent_archive::restored_authority(&store));
         let authority = match (old.clone().map(Authority::sanitized), config) {
-            // The CA of another provider stays with the unused records, for the way back.
+            // Keep the existing CA, provided that this server can sign with it. A restored CA of another provider stays
+            // among the unused records, for a return to Consul.
             (Some(old), None) => Signer::new(&old).map(|_| old),
             (old, config) => {
                 let config = Configuration {
                     cluster_id: self.initial.cluster_id.clone(),
                     ..config.unwrap_or(&self.initial).clone()
                 };
-                // An RSA key takes seconds.
+                // Run on a blocking thread, because generating an RSA key takes seconds.
                 let configure = move || ca::configure(old.as_ref(), config, now);
                 tokio::task::spawn_blocking(configure).await.map_err(AttemptError::refused)?
             }
@@ -131,7 +133,7 @@ impl Ca {
             self.update(server, None).await?;
         }
         self.wait_for_rate_limit(self.with_signer(server, |signer| Ok(signer.settings.pause))?).await?;
-        // Also proves that this server still leads.
+        // Writing to the log yields the certificate's index, and also proves that this server still leads.
         let (index, _) = server.write(Command::Ca(CaCommand::Issue)).await?;
         let issued = self.with_signer(server, |signer| signer.sign(&request, server.datacenter(), clock::wall()))?;
         Ok(IssuedCert { create_index: index, modify_index: index, ..issued })

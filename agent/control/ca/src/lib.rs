@@ -21,7 +21,7 @@ pub use self::leaf_certificates::LeafCertificates;
 /// The refusal of a request for the service mesh, by the setting of `connect.enabled`.
 #[derive(Clone, Copy, Debug, Default, thiserror::Error)]
 pub enum NoMesh {
-    /// Clients look for Consul's words.
+    /// Connect is disabled. The text is Consul's, because clients match it.
     #[default]
     #[error("Connect must be enabled in order to use this endpoint, and Quorate does not support the service mesh")]
     Disabled,
@@ -40,7 +40,7 @@ pub fn stored_roots(backend: &Backend) -> Option<Roots> {
     own.or_else(|| Some(agent_archive::restored_authority(&store)?.public_roots()))
 }
 
-/// The end of the active root in this server's state. Creates no CA.
+/// Returns when the active root in this server's state expires. Creates no CA.
 pub fn root_expiry(backend: &Backend) -> Option<WallTime> {
     let store = backend.local_server()?.store();
     store.authority().1?.active_root()?.not_after.micros().map(WallTime::from_micros)
@@ -66,7 +66,8 @@ async fn read_or_create<T, C: Call<Reply = Option<T>>>(
 /// Changes the configuration, and rotates the root if it names another one.
 pub fn configure(backend: &Backend, config: Configuration) -> BoxFuture<'_, Result<(), Error>> {
     Box::pin(async move {
-        // Also here: HashiCorp's servers would ignore an unknown option, and publish a key beside a certificate.
+        // Validate here as well as on the leader: Consul's servers would ignore an unknown option, and would publish a
+        // key that is given beside a certificate.
         let config = ca::normalize(config).map_err(|error| Error::Refused(error.to_string()))?;
         backend.perform(ConfigureCa(config)).await
     })

@@ -1,4 +1,5 @@
-//! Access control: a new leader creates what every cluster has, then removes tokens whose time is over.
+//! The leader's ACL duties: a new leader creates the built-in policies and tokens, and then keeps deleting expired
+//! tokens.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use agent_store::query::AclTokenRow;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-/// Between two searches for expired tokens. They have no effect from the moment on at which they expire.
+/// The interval between searches for expired tokens. A token stops working when it expires, even before it is deleted.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +23,7 @@ const EXPIRED_MAX: usize = 4_096;
 /// The settings of access control that the leader uses.
 #[derive(Clone)]
 pub struct AccessControl {
-    /// `acl.tokens.master`; empty: none.
+    /// `acl.tokens.master`; empty if none is configured.
     pub master_token: Secret,
 }
 
@@ -37,7 +38,7 @@ impl AccessControl {
                 }
             });
         }
-        // A restored snapshot may have nothing of what every cluster needs.
+        // Initialize again after each restore, because a snapshot may lack the built-in policies and tokens.
         let mut initialized = None;
         let mut is_complete = false;
         loop {
@@ -53,16 +54,17 @@ impl AccessControl {
                     info!(target: "agent.leader", routine = "acl token reaping", "started routine");
                 }
             }
-            // Refused while servers of the last release are left.
+            // `complete` is retried, because it is refused while servers of the previous release remain.
             is_complete = is_complete || complete(backend).await.is_ok();
             reap(backend).await;
         }
     }
 
     async fn initialize(&self, backend: &Backend) -> Result<(), Error> {
-        // Waits until this leader knows everything that an earlier one acknowledged.
+        // This read returns only once this leader has applied everything that earlier leaders acknowledged.
         backend.call(PolicyList, ReadOptions::default()).await?;
-        // Before the built-in entries, of which the archive has its own. `complete` repeats it.
+        // Adopt the archive's ACLs before creating the built-in entries, since the archive has its own. `complete`
+        // retries after a failure.
         if let Err(error) = adopt(backend).await {
             warn!(target: "agent.server", %error, "the ACLs of the restored snapshot do not take effect yet");
         }
@@ -85,7 +87,7 @@ impl AccessControl {
     }
 }
 
-/// Lets the access control of an archive take effect that an earlier version restored without using it.
+/// Activates the ACLs of an archive that an earlier version restored without using them.
 async fn adopt(backend: &Backend) -> Result<(), Error> {
     let Some(adopted) = backend.unused_access_control() else { return Ok(()) };
     let tokens = adopted.tokens.len();
@@ -99,7 +101,7 @@ async fn adopt(backend: &Backend) -> Result<(), Error> {
     Ok(())
 }
 
-/// Adds what only servers of this version read.
+/// Adds the built-in entries that only servers of this version can read.
 async fn complete(backend: &Backend) -> Result<(), Error> {
     add(backend, AclBuiltin::ReadOnlyPolicy).await?;
     adopt(backend).await

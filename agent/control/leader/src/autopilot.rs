@@ -1,5 +1,5 @@
-//! Keeps the Raft configuration in step with the servers in the pool while this server leads, and publishes their
-//! health.
+//! Keeps the Raft configuration in step with the servers in the pool while this server leads, and publishes the
+//! servers' health.
 //!
 //! `voters` plans the changes and `health` assesses the servers. One task carries out one change at a time.
 
@@ -32,8 +32,8 @@ pub struct Autopilot {
     pub raft: Raft,
     pub lan: Gossip,
     pub wan: Option<Gossip>,
-    /// From the agent's configuration. The first leader of a cluster writes it to the store, whose settings apply from
-    /// then on.
+    /// The autopilot settings from the agent's configuration. The first leader of a cluster writes them to the store,
+    /// whose settings apply from then on.
     pub initial_config: AutopilotFields,
     /// `bootstrap` is set on this server.
     pub bootstrap: bool,
@@ -56,7 +56,7 @@ impl Autopilot {
         }
     }
 
-    /// Returns only when gossip or Raft ends.
+    /// Runs autopilot for one leadership. Returns only when gossip or Raft ends.
     pub(super) async fn run(&self, duties: &Duties, inherited_peers: Vec<RaftPeer>) {
         let mut members = duties.members.clone();
         let mut state = duties.raft.clone();
@@ -93,7 +93,8 @@ impl Autopilot {
         }
     }
 
-    /// Reads the settings from the store with the index of the answer, after writing the initial ones if there are none.
+    /// Reads the settings from the store with the index of the answer, after writing the initial ones if there are
+    /// none.
     async fn stored_config(&self, backend: &Backend) -> (u64, AutopilotConfig) {
         loop {
             let failure = match read_config(backend, 0).await {
@@ -212,7 +213,7 @@ impl Autopilot {
             tracing::warn!(target: "agent.server.autopilot", %name, ?error, "failed to force the removed server out of the pool");
         }
         if let Some(wan) = &self.wan {
-            // Fails for a server that has never been in the WAN pool.
+            // The error is ignored, because the server may never have been in the WAN pool.
             let _ = wan.force_leave(format!("{name}.{datacenter}"), false).await;
         }
     }
@@ -229,11 +230,11 @@ async fn next_config(backend: &Backend, index: u64) -> (u64, AutopilotConfig) {
     }
 }
 
-/// A blocking query: returns the same settings if they have not changed until its time is over.
+/// Reads the autopilot settings with a blocking query. Returns the unchanged settings if the query times out.
 async fn read_config(backend: &Backend, index: u64) -> Result<Option<(u64, AutopilotConfig)>, Error> {
     let options = ReadOptions { min_index: index, ..ReadOptions::default() };
     let reply = backend.call(AutopilotGet, options).await?;
-    // Not the entry's own index, which is lower after a restore: the next query would not wait.
+    // Return the reply's index. The entry's own index is lower after a restore, so the next query would not wait.
     Ok(reply.answer.map(|entry| (reply.index, to_config(&entry.fields))))
 }
 

@@ -18,19 +18,20 @@ pub struct PlanContext {
     pub datacenter: String,
     /// The leader's own node, which it never deregisters.
     pub node_name: String,
-    /// The names, in lower case, of members that this leader has seen. If one is missing now, it is gone.
+    /// The lower-case names of the members that this leader has seen. Such a member counts as gone once gossip no
+    /// longer lists it.
     pub seen_members: BTreeSet<String>,
-    /// All agents had the time to join: any other node of the catalog is gone.
+    /// Whether all agents have had time to join, so that a node of the catalog that is not a member counts as gone.
     pub knows_all_members: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// Alive, and missing in the catalog or different there.
+    /// The member is alive, and its node is missing from the catalog or differs there.
     Joined,
     Failed,
     Left,
-    /// No longer a member. Gossip forgets members some time after they failed or left.
+    /// The node is no longer a member. Gossip forgets members some time after they failed or left.
     Reaped,
 }
 
@@ -41,7 +42,7 @@ pub struct Step {
     pub command: Command,
 }
 
-/// Returns no step for members that the catalog has as they are.
+/// Returns the steps that make the catalog match the members. A member whose node is already correct needs none.
 pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealth]) -> Vec<Step> {
     let nodes: BTreeMap<String, &NodeHealth> =
         catalog.iter().map(|health| (fold_name(&health.node.fields.name), health)).collect();
@@ -66,9 +67,9 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
     steps
 }
 
-/// Chooses the members that decide about a node. Gossip tells `HOST` from `host`, and the catalog does not.
+/// Chooses the members that determine a node, since gossip distinguishes `HOST` from `host` and the catalog does not.
 ///
-/// The first is the member that the node belongs to. If that one has stopped, a running one follows, for which the
+/// The first is the member that the node belongs to. If that member has stopped, a running one follows, for which the
 /// store frees the name once the node is critical or gone.
 fn representatives<'a>(
     namesakes: &[&'a MemberState],
@@ -134,7 +135,8 @@ fn register_alive(context: &PlanContext, member: &MemberState, node: Option<&Nod
     if !id.is_empty() {
         fields.id = id.to_owned();
     }
-    // The agent may register a new node before this command is applied, and must keep its metadata then.
+    // A node that is not in the catalog yet is created but never overwritten: its agent may register it before this
+    // command is applied, and its metadata must then be kept.
     let skip_node_update = is_same_node || node.is_none();
     Some(Registration { node: fields, skip_node_update, service, checks: vec![check] }.into())
 }

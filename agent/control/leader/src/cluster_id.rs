@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs while this server leads, and never returns.
+/// Assigns the cluster ID if it is missing. Runs while this server leads, and never returns.
 pub(super) async fn assign(backend: &Backend) {
     while let Some(server) = backend.local_server().filter(|server| server.store().cluster_id().is_none()) {
-        // Like every command, it is refused while a server cannot read it.
+        // Like every command, this one is refused while some server is too old to read it.
         if let Err(failure) = server.write(Command::AssignClusterId(AssignClusterId(Uuid::new_v4()))).await {
             tracing::trace!(target: "agent.server", ?failure, "cannot assign the cluster ID yet");
             tokio::time::sleep(RETRY_INTERVAL).await;

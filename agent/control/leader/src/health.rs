@@ -1,7 +1,7 @@
-//! PURE: the health of each server in the Raft configuration by autopilot's rules, and since when it is so.
+//! PURE: the health of each server in the Raft configuration by autopilot's rules, and the time of its last change.
 //!
-//! `autopilot` assesses it while this server leads and publishes the result. `voters` promotes only servers that have
-//! been healthy for long enough.
+//! `autopilot` assesses the health while this server leads, and publishes the result. `voters` promotes only servers
+//! that have been healthy for long enough.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +12,13 @@ use shared_events::{MemberState, RaftPeer};
 use shared_go::duration;
 use shared_time::{Moment, WallTime};
 
-/// Without an answer for this long, and for [`MISSED_HEARTBEATS_MAX`], a server's log position is unknown.
+/// A server's log position counts as unknown once it has been silent both for this long and for
+/// [`MISSED_HEARTBEATS_MAX`] heartbeats.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
-/// A follower is silent between two heartbeats, and this assessment may run late.
+/// How many heartbeat intervals a follower may be silent. One is normal between two heartbeats, and the assessment may
+/// run late.
 const MISSED_HEARTBEATS_MAX: u32 = 3;
-/// Go's zero time, by which Consul shows that there is none.
+/// Go's zero time, which Consul shows when there is no time to report.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 /// Consul's `autopilot` settings.
@@ -35,7 +37,7 @@ pub struct AutopilotConfig {
 }
 
 impl Default for AutopilotConfig {
-    /// Consul: its defaults.
+    /// Returns Consul's default autopilot settings.
     fn default() -> Self {
         Self {
             cleanup_dead_servers: true,
@@ -61,12 +63,12 @@ pub struct LeaderView<'a> {
     pub last_log: u64,
     pub heartbeat: Duration,
     pub peers: &'a [RaftPeer],
-    /// By server ID.
+    /// The replication progress of each follower, by server ID.
     pub followers: &'a BTreeMap<String, FollowerProgress>,
 }
 
 impl LeaderView<'_> {
-    /// A follower whose last answer is older counts as silent.
+    /// Returns how old a follower's last answer may be before the follower counts as silent.
     pub(crate) fn contact_age_max(&self) -> Duration {
         CONTACT_AGE_MAX.max(self.heartbeat * MISSED_HEARTBEATS_MAX)
     }
@@ -125,13 +127,13 @@ impl HealthHistory {
     }
 }
 
-/// The member that is the server with this ID in the Raft configuration, where it has `address`.
+/// Finds the member that is the server with this ID and `address` in the Raft configuration.
 ///
-/// Two members have one ID if a data directory was copied. Then it is the living one, and of two living ones the one at
-/// the configured address.
+/// Two members have one ID if a data directory was copied. A living member is preferred then, and among living ones the
+/// member at the configured address.
 pub fn server_of<'a>(members: &'a [MemberState], id: &str, address: &str) -> Option<ConsulServer<'a>> {
     let servers = members.iter().filter_map(ConsulServer::from_member).filter(|server| server.tags.id == id);
-    // `max_by_key` returns the last of equals: reversed, the first.
+    // `max_by_key` returns the last of equal items, so reverse the order to get the first.
     servers.rev().max_by_key(|server| (server.is_alive(), server.rpc_address() == address))
 }
 
@@ -174,7 +176,7 @@ fn server_health(
     }
 }
 
-/// Consul: without fractions of a second.
+/// Formats a time without fractions of a second, as Consul does.
 fn format_seconds(at: WallTime) -> String {
     let text = at.to_string();
     format!("{}Z", text.split('.').next().unwrap_or_default())

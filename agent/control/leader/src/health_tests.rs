@@ -1,4 +1,4 @@
-//! The health of servers, since when it is so, and the failure tolerance.
+//! Tests of the servers' health, the time of its last change, and the failure tolerance.
 
 use shared_events::{MemberStatus, Pool};
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 use agent_backend::Backend;
 use agent_runtime::clock;
 
-/// A version outlives its age limit by this much while the servers run.
+/// The interval between searches for old versions, and so the most by which a version outlives its age limit while the
+/// servers run.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs while this server leads.
+/// Drops old versions periodically. Runs while this server leads.
 pub(super) async fn expire_versions(backend: &Backend) {
     let Some(server) = backend.local_server() else { return };
     let mut counted_until = clock::now();

@@ -1,7 +1,7 @@
 //! The duties of the leader: it keeps the catalog and the Raft configuration in step with the members of the pool.
 //!
-//! The root starts them on every server, and they pause while another server leads. Gossip and Raft come as watches.
-//! Nothing here knows HTTP, DNS or elections.
+//! The agent starts the duties on every server, and they pause while another server leads. The state of gossip and Raft
+//! arrives through watch channels. Nothing here knows HTTP, DNS or elections.
 
 mod acl;
 mod autopilot;
@@ -40,8 +40,9 @@ pub use self::autopilot::Autopilot;
 /// Consul: how often members and catalog are compared if no member changes.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a leader keeps its duties without the answers of a majority. They start from the beginning with each
-/// leadership, so a short gap must not end them. With Raft's lease this is about Consul's 2.5 seconds.
+/// How long a leader keeps its duties without answers from a majority. The duties start from scratch with each
+/// leadership, so a short interruption must not end them. Together with Raft's lease this is about Consul's 2.5
+/// seconds.
 const UNCONFIRMED_TIME_MAX: Duration = Duration::from_millis(1_500);
 
 /// The pause after a failed comparison.
@@ -58,9 +59,9 @@ pub struct Duties {
     pub raft: watch::Receiver<RaftState>,
     /// The LAN pool.
     pub members: watch::Receiver<Arc<Vec<MemberState>>>,
-    /// `None` in tests, to leave the Raft configuration alone.
+    /// The autopilot; `None` in tests, to leave the Raft configuration alone.
     pub autopilot: Option<Autopilot>,
-    /// `None` if it is switched off.
+    /// The leader's ACL settings; `None` if ACLs are disabled.
     pub acl: Option<AccessControl>,
 }
 
@@ -79,7 +80,7 @@ impl Duties {
         });
     }
 
-    /// Returns when Raft or gossip ends.
+    /// Performs the duties during each leadership of this server. Returns when Raft or gossip ends.
     async fn run(self) {
         let mut raft = self.raft.clone();
         let mut announced = None;
@@ -169,7 +170,7 @@ impl Duties {
         }
     }
 
-    /// Returns only when gossip ends.
+    /// Keeps the catalog in step with the members of the pool. Returns only when gossip ends.
     async fn reconcile_catalog(&self) {
         let mut context = PlanContext {
             datacenter: self.datacenter.clone(),
@@ -195,8 +196,8 @@ impl Duties {
                     RETRY_INTERVAL
                 }
             };
-            // The next pass deregisters these members if gossip has forgotten them by then. After a failure it still
-            // has to do so for earlier ones.
+            // Remember the present members, so that the next pass deregisters those that gossip has forgotten by then.
+            // After a failed pass, keep the earlier members too, since they may still need that.
             if pause == RECONCILE_INTERVAL {
                 context.seen_members.clear();
             }

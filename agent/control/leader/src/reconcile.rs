@@ -15,8 +15,8 @@ use super::server_grace::ServerGrace;
 /// The time that agents have to join the pool before their nodes are removed, with their services and locks.
 const JOIN_TIME: Duration = Duration::from_secs(60);
 
-/// Counts [`JOIN_TIME`] from the start of a leadership, and again from each restore: new servers restore the nodes
-/// before they join the pool of their agents.
+/// Counts [`JOIN_TIME`] from the start of a leadership, and again from each restore, because new servers restore the
+/// nodes before they join the pool of those nodes' agents.
 pub(super) struct JoinPeriod {
     start: Moment,
     restore_index: u64,
@@ -35,8 +35,8 @@ impl JoinPeriod {
     }
 }
 
-/// Compares once. A command that the store refuses is logged and left to the next comparison; any other failure ends
-/// this one.
+/// Compares members and catalog once, and writes the differences. A command that the store refuses is logged and left
+/// to the next pass; any other failure ends this pass.
 pub(super) async fn reconcile(
     backend: &Backend,
     context: &mut PlanContext,
@@ -45,7 +45,7 @@ pub(super) async fn reconcile(
     members: &[MemberState],
 ) -> Result<(), Error> {
     let catalog = backend.call(NodeDump, ReadOptions::default()).await?.answer;
-    // After the read, which may have seen a restore.
+    // Decide this after reading the catalog, because that read may have seen a restore, which restarts the period.
     context.knows_all_members = join_period.is_over(clock::now(), backend.restore_index());
     for Step { member, reason, command } in plan(context, members, &catalog) {
         match reason {

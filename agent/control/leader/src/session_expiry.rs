@@ -15,9 +15,9 @@ use tracing::{debug, info, warn};
 /// The pause after a failed attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs while this server leads.
+/// Destroys sessions as their TTLs expire. Runs while this server leads.
 pub(super) async fn expire_sessions(backend: &Backend, timers: &SessionTimers) {
-    // Before the sessions are read, so that no session is created in between without a timer.
+    // Start the timers before reading the sessions, so that a session created in between also gets a timer.
     let timers = timers.begin();
     loop {
         match backend.call(SessionList, ReadOptions::default()).await {

@@ -125,7 +125,7 @@ async fn a_session_ends_after_twice_its_ttl() {
         assert_eq!(soon(backend.write(command)).await.expect("created").1, Outcome::Done);
         id
     };
-    // One that exists before the duties start, and one that is created later.
+    // Test both a session that exists before the duties start and one that is created later.
     let earlier = create(1, "100ms").await;
     let long = create(2, "1h").await;
     duties.start(&server.tasks);

@@ -13,10 +13,10 @@ use shared_time::Moment;
 
 use super::health::{AutopilotConfig, HealthHistory, LeaderView, server_of};
 
-/// A server is removed once it has been dead for this long, so that one that is restarted keeps its place.
+/// A server is removed once it has been dead for this long, so that a restarted server keeps its place.
 ///
-/// Consul looks every ten seconds and removes what is dead by then. As it notices deaths and elections late, that
-/// leaves a killed server 5 to 27 seconds. Here both are noticed at once.
+/// Consul checks every ten seconds and removes the servers that are dead by then. Since it notices deaths and elections
+/// late, a killed server has 5 to 27 seconds there. Quorate notices both at once, and so needs an explicit delay.
 const DEAD_TIME_BEFORE_REMOVAL: Duration = Duration::from_secs(30);
 /// A server that has left by gossip and still answers Raft keeps its place for this long. The rumour may be about its
 /// predecessor, as when new servers join the clients of the old ones, and is refuted then.
@@ -26,14 +26,14 @@ const REFUTATION_TIME_MAX: Duration = Duration::from_secs(5);
 const READD_DELAY: Duration = Duration::from_secs(60);
 /// When to plan again while a server waits for its promotion or removal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Two members with one ID are a copy if that lasts for longer. A server that was killed and came back under another
-/// name is listed twice until its death is noticed.
+/// Two members with one ID count as a copied data directory after this time. The delay is needed because a server that
+/// was killed and came back under another name is listed twice until its death is noticed.
 const DUPLICATE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A change of the Raft configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Learners receive the log and do not vote.
+    /// Adds a server as a learner, which receives the log and does not vote.
     AddLearner {
         id: String,
         name: String,
@@ -61,45 +61,45 @@ pub enum RemovalReason {
     Left,
     /// A voter has lost its log. It is added again as a new server.
     LostLog,
-    /// Another server has its name or address now.
+    /// Another server now has this server's name or address.
     Replaced,
-    /// It has failed for [`DEAD_TIME_BEFORE_REMOVAL`].
+    /// The server has been failed for [`DEAD_TIME_BEFORE_REMOVAL`].
     Dead,
-    /// Gossip has not known it for [`DEAD_TIME_BEFORE_REMOVAL`].
+    /// Gossip has not known the server for [`DEAD_TIME_BEFORE_REMOVAL`].
     Unknown,
 }
 
 /// Plans the changes of one leadership.
 #[derive(Debug, Default)]
 pub struct VoterPlanner {
-    /// By server ID.
+    /// Since when each server has been dead, by server ID.
     dead_since: BTreeMap<String, Moment>,
     /// When servers were removed by something else than this planner: they are leaving, or an operator removed them.
     removed_by_others: BTreeMap<String, Moment>,
     /// When Raft last refused to add each server.
     postponed: BTreeMap<String, Moment>,
-    /// The configuration of the last call.
+    /// The Raft configuration that the previous plan was made for.
     peers: Vec<RaftPeer>,
     /// The server whose removal was planned last.
     removing: Option<String>,
     /// Members with the ID of another server, by address, and since when.
     duplicates: BTreeMap<String, Moment>,
-    /// The last warning about each subject, which is not repeated.
+    /// The last warning about each subject, so that the same warning is not logged twice in a row.
     warned: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     pub change: Option<Change>,
-    /// To be logged.
+    /// The warnings for the caller to log.
     pub warnings: Vec<String>,
     /// When to plan again if neither members nor configuration change.
     pub retry_in: Option<Duration>,
 }
 
 impl VoterPlanner {
-    /// Takes the configuration from before the election. A leader that leaves has its successor remove it before the
-    /// first plan, and must not be taken for a new server.
+    /// Creates a planner that starts from the Raft configuration of before the election. A leaving leader has its
+    /// successor remove it before the first plan, and must not be mistaken for a new server then.
     pub fn new(inherited_peers: Vec<RaftPeer>) -> Self {
         Self { peers: inherited_peers, ..Self::default() }
     }
@@ -129,7 +129,8 @@ impl VoterPlanner {
             Some(Change::Remove { id, .. }) => Some(id.clone()),
             _ => None,
         };
-        // A new leader has no answers yet, and nothing else may wake the caller when they arrive.
+        // Plan again soon while waiting for followers: a new leader has no answers yet, and their arrival may not wake
+        // the caller.
         let is_waiting = !has_majority(leader, leader.peers.iter())
             || leader.followers.values().any(|follower| follower.has_lost_log)
             || leader.peers.iter().any(|peer| !peer.voter)
@@ -201,8 +202,8 @@ impl VoterPlanner {
         }
     }
 
-    /// A voter without its log cannot vote safely and holds up the others. It is removed if they have a majority
-    /// without it.
+    /// Plans the removal of a voter that has lost its log, if the others have a majority without it. Such a voter
+    /// cannot vote safely, and holds up the others.
     fn remove_voter_without_log(&mut self, leader: &LeaderView<'_>, warnings: &mut Vec<String>) -> Option<Change> {
         let has_lost_log = |id: &str| leader.followers.get(id).is_some_and(|follower| follower.has_lost_log);
         let peer = leader.peers.iter().find(|peer| peer.voter && has_lost_log(&peer.id))?;
@@ -220,7 +221,7 @@ impl VoterPlanner {
         None
     }
 
-    /// Removes a server that left or was replaced, or one that is dead if few enough are.
+    /// Plans the removal of a server that left or was replaced, or of a dead one if few enough servers are dead.
     fn remove_gone(
         &mut self,
         now: Moment,
@@ -232,7 +233,8 @@ impl VoterPlanner {
         let mut dead = Vec::new();
         for peer in leader.peers.iter().filter(|peer| peer.id != leader.server_id) {
             let server = servers.iter().find(|server| server.id == peer.id);
-            // A server that is in the configuration itself has only moved to that address.
+            // Only a server outside the configuration can replace a peer. One that is in the configuration has merely
+            // moved to that address.
             let is_new = |s: &Server<'_>| s.is_alive && !leader.peers.iter().any(|other| other.id == s.id);
             let replaces_peer = |s: &Server<'_>| is_new(s) && (s.address == peer.address || s.name == peer.node);
             let since = self.dead_since.get(&peer.id).copied().unwrap_or(now);
@@ -273,9 +275,9 @@ impl VoterPlanner {
         has_majority(leader, others).then(|| removal(peer, *reason))
     }
 
-    /// Notes members with the ID of another server. The first keeps its place in the configuration. The other stays a
-    /// duplicate for as long as it lives, even if the first is gone: it does not know what the first has voted and
-    /// acknowledged since the copy.
+    /// Records members that have the ID of another server. The original keeps its place in the configuration. The copy
+    /// stays a duplicate for as long as it lives, even if the original is gone, because it does not know what the
+    /// original has voted for and acknowledged since the copying.
     fn update_duplicates(&mut self, now: Moment, servers: &[Server<'_>], warnings: &mut Vec<String>) {
         let mut duplicates = BTreeMap::new();
         for Server { id, name, address, duplicate_of, .. } in servers.iter().filter(|server| server.is_alive) {
@@ -302,7 +304,7 @@ impl VoterPlanner {
         let removed = self.peers.iter().filter(|old| !leader.peers.iter().any(|peer| peer.id == old.id));
         let by_others = removed.filter(|old| self.removing.as_ref() != Some(&old.id));
         self.removed_by_others.extend(by_others.map(|old| (old.id.clone(), now)));
-        // A server that has left or stopped is added as soon as it is back.
+        // Forget the removal of a server that is no longer alive, so that it is added again as soon as it is back.
         let is_alive = |id: &str| servers.iter().any(|server| server.id == id && server.is_alive);
         self.removed_by_others.retain(|id, at| now.since(*at) < READD_DELAY && is_alive(id));
         self.peers = leader.peers.to_vec();
@@ -329,14 +331,15 @@ struct Server<'a> {
     is_quorate: bool,
     state_format: u32,
     cluster: Option<&'a str>,
-    /// The cluster at the join addresses of a server that has none.
+    /// For a server that has no cluster yet, the cluster that it found at its join addresses.
     joins: Option<&'a str>,
     /// The name of the member that holds this ID in the Raft configuration, if that is another one.
     duplicate_of: Option<&'a str>,
 }
 
 impl<'a> Server<'a> {
-    /// `None` for clients, for servers of other datacenters and for those without an ID.
+    /// Converts a member to a server. Returns `None` for clients, for servers of other datacenters and for servers
+    /// without an ID.
     fn from_member(leader: &LeaderView<'_>, members: &'a [MemberState], member: &'a MemberState) -> Option<Self> {
         let server = ConsulServer::from_member(member)?;
         let tags = server.tags;
@@ -363,7 +366,7 @@ impl<'a> Server<'a> {
     }
 }
 
-/// Why a server must not be added, if so.
+/// Returns the reason why a server must not be added to Raft, if there is one.
 fn refusal(leader: &LeaderView<'_>, servers: &[Server<'_>], server: &Server<'_>) -> Option<String> {
     let name = server.name;
     if !server.is_quorate {

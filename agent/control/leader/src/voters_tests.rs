@@ -162,7 +162,7 @@ fn a_copied_server_is_never_added_and_warned_of_once() {
     let mut world = World::of(&[1, 2, 3]);
     let mut copy = member(4, MemberStatus::Alive);
     copy.tags.insert("id".into(), id(3));
-    // Sorts before the original.
+    // Give the copy a name that sorts before the original's.
     copy.name = "a".into();
     world.members.insert(0, copy);
     let plan = world.plan(0);

@@ -13,11 +13,11 @@ pub enum Binding {
     Node(String),
     Role(String),
     Policy(String),
-    /// The template, and its variable.
+    /// A templated policy: the template's name and the value of its variable.
     TemplatedPolicy(String, String),
 }
 
-/// The texts are Consul's.
+/// Why a binding rule is invalid. The texts are Consul's.
 #[derive(Debug, thiserror::Error)]
 pub enum RuleError {
     #[error("invalid Binding Rule: Selector is invalid: {0}")]
@@ -60,11 +60,12 @@ impl Validator {
         let value = |name: &str| self.variable(name, claims).map(str::to_lowercase);
         let invalid = |name: &str| LoginError::BindName(rule.bind_type.clone(), name.to_owned());
         match binding(rule, value) {
-            // Consul: a claim cannot supply the slash, with which it would reach the policies of other teams.
+            // Consul: a slash in a policy's name must come from the rule, not from a claim, which could otherwise reach
+            // the policies of other teams.
             Ok(Binding::Policy(name)) if name.contains('/') && !rule.bind_name.contains('/') => Err(invalid(&name)),
             Ok(binding) if binding.is_valid() => Ok(Some(binding)),
             Ok(binding) => Err(invalid(binding.name())),
-            // A type of a later Consul, from an archive.
+            // A rule with an unknown bind type grants nothing. Such a rule comes from an archive of a later Consul.
             Err(RuleError::BindType(_)) => Ok(None),
             Err(_) => Err(invalid(&rule.bind_name)),
         }
@@ -80,7 +81,8 @@ impl Validator {
         interpolate(&method.token_name_format, &value).map_err(|_| MethodError::TokenNameFormat)
     }
 
-    /// None if the method has no such variable, and empty if the bearer token lacks its claim.
+    /// Returns the value of a variable: `None` if the auth method has no such variable, and empty if the bearer token
+    /// lacks its claim.
     fn variable<'a>(&self, name: &str, claims: &'a Claims) -> Option<&'a str> {
         let claim = match name.split_once('.') {
             Some((map, key)) => &claims.0[map][key],

@@ -12,13 +12,14 @@ use shared_x509::verifier::Verifier;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const ANSWER_TIME_MAX: Duration = if cfg!(test) { Duration::from_secs(1) } else { Duration::from_secs(5) };
-/// A set of a hundred keys with their certificates has a third of it.
+/// The size limit of a provider's response. A set of a hundred keys with their certificates takes a third of it.
 const BODY_BYTES_MAX: usize = 1 << 20;
 const REDIRECTS_MAX: usize = 3;
-/// Logins that wait for the provider of one auth method.
+/// The most logins that may wait for the provider of one auth method.
 const WAITING_MAX: usize = 512;
 
-/// No text quotes an answer: anybody may cause these errors.
+/// Why a request to a provider failed. No text quotes the response, because anybody can cause these errors and read
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
     #[error("it is no URL that begins with http:// or https://")]
@@ -59,7 +60,8 @@ pub(super) fn url(text: &str) -> Result<Url, FetchError> {
     Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(FetchError::Url)
 }
 
-/// The `jwks_uri` of an issuer. Over HTTP, anybody on the path could supply the keys.
+/// Parses the `jwks_uri` that an issuer names. An HTTPS issuer must not name plain HTTP, where anybody on the network
+/// path could supply the keys.
 pub(super) fn jwks_url(issuer: &Url, text: &str) -> Result<Url, FetchError> {
     let url = url(text)?;
     let is_downgrade = issuer.scheme() == "https" && url.scheme() != "https";
@@ -67,7 +69,7 @@ pub(super) fn jwks_url(issuer: &Url, text: &str) -> Result<Url, FetchError> {
 }
 
 impl Provider {
-    /// Without a CA certificate, those of the host count.
+    /// Creates a client that trusts `ca_certificate`, or the host's CA certificates if there is none.
     pub(super) fn new(url: &Url, ca_certificate: Option<&str>) -> Result<Self, FetchError> {
         let verifier = match ca_certificate
             .map(|pem| CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect::<Vec<_>>())
@@ -84,7 +86,7 @@ impl Provider {
         Self::build(Some(url), verifier, redirects)
     }
 
-    /// For answers that are trusted because of the host that was asked.
+    /// Creates a client that follows no redirects, for responses that are trusted because of the host that was asked.
     pub(super) fn without_redirects(url: Option<&Url>) -> Result<Self, FetchError> {
         Self::build(url, Verifier::system(), redirect::Policy::none())
     }
@@ -92,7 +94,7 @@ impl Provider {
     fn build(url: Option<&Url>, verifier: Verifier, redirects: redirect::Policy) -> Result<Self, FetchError> {
         let builder = Client::builder().redirect(redirects).user_agent("Quorate");
         let builder = builder.tls_backend_preconfigured(Arc::new(verifier).into_config().with_no_client_auth());
-        // Go sends nothing for loopback to a proxy.
+        // Bypass any proxy for loopback addresses, as Go does.
         let host = url.and_then(Url::host_str).unwrap_or_default().trim_matches(['[', ']']);
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
         let client = if is_loopback { builder.no_proxy() } else { builder }.build();

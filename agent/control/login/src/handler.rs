@@ -1,4 +1,5 @@
-//! Logins, and the writes of auth methods and binding rules: what the leader does before the state gets them.
+//! The leader's part of logins and of writes to auth methods and binding rules: the checks that precede the write to
+//! the log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,20 +22,21 @@ use uuid::Uuid;
 
 use crate::{Binding, Claims, Validator};
 
-/// A login needs no token. This is above a large deployment in which every task starts at once.
+/// The rate limit of logins, which anybody can attempt without a token. It is above the needs of a large deployment in
+/// which every task starts at once.
 const RATE: RateLimit = RateLimit { per_second: Some(2_000.0), burst: 10_000 };
-/// A JWT with a thousand groups has half of it.
+/// The size limit of a bearer token. A JWT with a thousand groups takes half of it.
 const BEARER_TOKEN_BYTES_MAX: usize = 64 << 10;
-/// It is stored in the description of the token.
+/// The size limit of a login's metadata, which is stored in the description of the token.
 const META_BYTES_MAX: usize = 4 << 10;
-/// Claims in the name of a token are cut, since it is stored.
+/// The length at which a token's name is cut. The name is stored, and may contain claims of any length.
 const NAME_CHARS_MAX: usize = 1_024;
 
 /// A validator, and the version of the method that it was made for.
 type Known = (Arc<AuthMethod>, Arc<Validator>);
 
 struct Logins {
-    /// By the name of the method. They keep the keys that they have fetched.
+    /// The validators, by name of the auth method. They are kept because they cache the keys that they have fetched.
     validators: Mutex<HashMap<String, Known>>,
     rate: Mutex<TokenBucket>,
 }
@@ -119,7 +121,8 @@ impl Logins {
         {
             method.kind.clone_from(&old.kind);
         }
-        // The state refuses the others, with Consul's text for the first fault.
+        // Skip the validation for an invalid name or a changed type. The store refuses those, with Consul's text for
+        // the first fault.
         if shared_acl::is_method_name(&method.name) && old.is_none_or(|old| old.kind == method.kind) {
             let validator = Validator::new(&method).map_err(invalid_method)?;
             validator.token_name(&method, &Claims::default()).map_err(invalid_method)?;

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use shared_x509::verifier::is_signed_by;
 use shared_x509::{Certificate, encode};
 
-/// The name, the identifier, and for ECDSA the length of each of a signature's two numbers. None has a shared secret:
-/// a public key must never serve as one.
+/// The JWT algorithms: name, identifier, and for ECDSA the length of each of a signature's two numbers. Algorithms with
+/// a shared secret are left out, so that a public key can never serve as one.
 pub(super) const ALGORITHMS: [(&str, AlgorithmIdentifier, Option<usize>); 10] = [
     ("RS256", alg_id::RSA_PKCS1_SHA256, None),
     ("RS384", alg_id::RSA_PKCS1_SHA384, None),
@@ -48,7 +48,7 @@ impl<'a> Jws<'a> {
         let (signed, signature) = text.trim().rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header: Value = serde_json::from_slice(&decode(header)?).ok()?;
-        // RFC 7515: it names extensions that a verifier must know.
+        // RFC 7515: the header `crit` names extensions that a verifier must understand, and none is supported here.
         if header.get("crit").is_some() {
             return None;
         }
@@ -90,10 +90,11 @@ impl Key {
         shared_x509::key::is_usable(&self.der)
     }
 
-    /// None for a key of another type or use.
+    /// Reads a public key from a JWK. Returns `None` for a key of an unsupported type, or one that is not for
+    /// signatures.
     pub(super) fn from_jwk(key: &Value) -> Option<Self> {
         let part = |name: &str| decode(key[name].as_str()?);
-        // An uncompressed point.
+        // An elliptic-curve key is encoded as an uncompressed point: the byte 4, then x and y.
         let point = || Some([vec![4], part("x")?, part("y")?].concat());
         let (algorithm, bits) = match (key["kty"].as_str()?, key["crv"].as_str().unwrap_or_default()) {
             _ if !is_for_signatures(key) => return None,
@@ -108,7 +109,7 @@ impl Key {
     }
 }
 
-/// RFC 7517 has three optional ways to say what a key is for.
+/// Whether a JWK may verify signatures. RFC 7517 has three optional ways to say what a key is for.
 fn is_for_signatures(jwk: &Value) -> bool {
     let permits =
         |field: &str, is_right: fn(&Value) -> bool| jwk[field].is_null() || jwk[field] == "" || is_right(&jwk[field]);

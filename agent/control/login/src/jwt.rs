@@ -34,10 +34,11 @@ pub(super) struct Jwt {
     algorithms: Vec<String>,
     issuer: Option<String>,
     audiences: Vec<String>,
-    /// From a claim, or a JSON pointer to one, to its name in rules.
+    /// Maps a claim, or a JSON pointer to one, to the name that binding rules use for it.
     values: BTreeMap<String, String>,
     lists: BTreeMap<String, String>,
-    /// In seconds. The first two stand in for an `exp` or `nbf` that a token lacks.
+    /// The leeways in seconds. Those for expiration and for "not before" are used to derive an `exp` or `nbf` that a
+    /// token lacks.
     expiration_leeway: f64,
     not_before_leeway: f64,
     clock_skew: f64,
@@ -45,7 +46,7 @@ pub(super) struct Jwt {
 
 enum Keys {
     Given(Vec<Key>),
-    /// With the option that has its URL.
+    /// Keys that are fetched from a provider, with the name of the option that holds their URL.
     Remote(&'static str, Box<KeySet>),
 }
 
@@ -86,7 +87,8 @@ impl Jwt {
         let keys = Keys::new(options)?;
         let all = ALGORITHMS.map(|(name, ..)| name.to_owned());
         let algorithms = match options.texts("JWTSupportedAlgs")? {
-            // Consul: its default counts for discovery alone.
+            // Consul: the default algorithm RS256 applies only with OIDC discovery; otherwise all algorithms are
+            // accepted by default.
             none if none.is_empty() && keys.discovered_issuer().is_some() => vec!["RS256".to_owned()],
             none if none.is_empty() => all.to_vec(),
             given => given,
@@ -100,7 +102,7 @@ impl Jwt {
             let repeated = mappings.values().find(|name| !names.insert(*name)).cloned();
             repeated.map_or(Ok(mappings), |name| Err(MethodError::Mapping(key, name)))
         };
-        // Consul: 0 means the default, and less means none.
+        // Consul: a leeway of 0 selects the default, and a negative one means no leeway.
         let leeway = |key, default: f64| {
             options.duration(key).map(|nanos| nanos.filter(|it| *it != 0).map_or(default, |it| it.max(0) as f64 / 1e9))
         };
@@ -120,7 +122,8 @@ impl Jwt {
     pub(super) async fn check(&self) -> Result<(), MethodError> {
         match &self.keys {
             Keys::Remote(key, set) => set.refresh().await.map_err(|error| MethodError::Checking(key, error)),
-            // Not in `new`: a stored method keeps working with its other keys.
+            // Unusable keys are refused here and not in `new`, so that a method that is already stored keeps working
+            // with its other keys.
             Keys::Given(keys) => {
                 keys.iter().position(|key| !key.is_usable()).map_or(Ok(()), |at| Err(MethodError::UnusableKey(at)))
             }
@@ -169,7 +172,7 @@ impl Jwt {
         refuse_if(now - self.clock_skew > ends, "validation failed, token is expired (exp)")?;
         let audiences = one_or_many(&claims["aud"]);
         if self.audiences.is_empty() {
-            // Consul: with discovery, any audience will do then.
+            // Consul: if no audiences are bound, a token that names one is refused, except with OIDC discovery.
             return refuse_if(
                 !audiences.is_empty() && discovered.is_none(),
                 "audience claim found in JWT but no audiences are bound",

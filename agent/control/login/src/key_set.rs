@@ -1,6 +1,6 @@
 //! The keys of an identity provider, from a JWKS or by OIDC discovery.
 //!
-//! They are fetched again when they are old, and for a token whose key is not among them. Anybody can send such a
+//! The keys are fetched again when they are old, and for a token whose key is not among them. Anybody can send such a
 //! token, so fetches are a second apart, and logins with known keys do not wait for those.
 
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use super::fetch::{self, FetchError, Provider};
 use super::jws::{Jws, Key};
 
 const FETCH_PAUSE: Duration = Duration::from_secs(1);
-/// After this time a key that the provider has withdrawn is refused.
+/// How long fetched keys are used before they are fetched again, and so how long a withdrawn key stays valid.
 const AGE_MAX: Duration = Duration::from_secs(300);
-/// A token without a key ID is tried with each.
+/// The most keys in a set. The number is limited because a token without a key ID is tried with each key.
 const KEYS_MAX: usize = 256;
 
 pub(super) struct KeySet {
@@ -26,9 +26,9 @@ pub(super) struct KeySet {
     /// With OIDC discovery: the issuer, whose document at `url` names the JWKS.
     pub(super) issuer: Option<String>,
     provider: Provider,
-    /// With the time of the last attempt. While fetches fail, the keys stay.
+    /// The keys, with the time of the last attempt to fetch them. The old keys stay in use while fetches fail.
     keys: Mutex<(Arc<[Key]>, Option<Moment>)>,
-    /// The start and the result of the last fetch. Locked during one.
+    /// The start time and the result of the last fetch. The lock is held during a fetch.
     last_fetch: tokio::sync::Mutex<Option<(Moment, Result<(), FetchError>)>>,
 }
 
@@ -70,7 +70,8 @@ impl KeySet {
             Some((began, _)) => tokio::time::sleep((*began + FETCH_PAUSE).since(clock::now())).await,
             None => {}
         }
-        // Counts also if the caller goes away.
+        // Record the attempt before fetching, so that it counts for the pause between fetches even if the caller is
+        // cancelled.
         let (began, result) = last.insert((clock::now(), Err(FetchError::TimedOut)));
         let fetched = self.fetch().await;
         let mut keys = self.keys.lock();

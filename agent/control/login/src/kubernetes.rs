@@ -18,7 +18,7 @@ const CAUSE_CHARS_MAX: usize = 512;
 
 pub(super) struct Kubernetes {
     host: Url,
-    /// The token with which this server asks.
+    /// The service account token with which this server calls the Kubernetes API.
     reviewer: String,
     provider: Provider,
 }
@@ -61,7 +61,8 @@ impl Kubernetes {
         Ok(json!({"serviceaccount": {"namespace": namespace, "name": name, "uid": status["user"]["uid"]}}))
     }
 
-    /// The API's text on one line, without a part of either token: it is logged, and shown to anybody.
+    /// Returns the API's error text on one line, with every part of both tokens hidden, because the text is logged and
+    /// shown to anybody.
     fn cause(&self, error: &Value, token: &str) -> String {
         let text = error.as_str().map_or_else(|| error.to_string(), str::to_owned);
         let parts = self.reviewer.split('.').chain(token.trim().split('.')).filter(|part| !part.is_empty());

@@ -35,7 +35,7 @@ pub use self::binding::{Binding, RuleError};
 pub use self::fetch::FetchError;
 pub use self::handler::install;
 
-/// Creates a token for what the bearer token proves. The token of the backend does not count.
+/// Creates an ACL token for the identity that the bearer token proves. The backend's own token is ignored.
 pub fn login(backend: &Backend, login: Login) -> BoxFuture<'_, Result<AclTokenRow, Error>> {
     Box::pin(async move { backend.with_sent_token("").perform(LogIn(login)).await })
 }
@@ -162,7 +162,7 @@ impl Validator {
     }
 }
 
-/// A key with a typing error, such as `BoundAudience`, would leave a check out.
+/// Refuses unknown options, because a misspelt one, such as `BoundAudience`, would silently disable a check.
 fn refuse_unknown(options: &Options, known: &[&str]) -> Result<(), MethodError> {
     let is_unknown = |key: &&String| !known.iter().any(|known| known.eq_ignore_ascii_case(key));
     options.0.keys().find(is_unknown).map_or(Ok(()), |key| Err(MethodError::UnknownKey(key.clone())))

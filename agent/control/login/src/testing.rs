@@ -39,7 +39,7 @@ impl Issuer {
         self.sign_as("ES256", claims)
     }
 
-    /// The same, with any algorithm in its header.
+    /// Like [`Self::sign`], but names `algorithm` in the header, whatever the key's real algorithm.
     pub fn sign_as(&self, algorithm: &str, mut claims: Value) -> String {
         if claims.get("iat").is_none() {
             claims["iat"] = (agent_runtime::clock::wall().micros() / 1_000_000).into();

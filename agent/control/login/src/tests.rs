@@ -1,4 +1,4 @@
-//! Logins that are taken and refused, with providers on loopback.
+//! Tests of accepted and refused logins, with providers on loopback.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ async fn refusal(validator: &Validator, token: &str) -> String {
     validator.verify(token).await.err().map(|error| error.to_string()).unwrap_or_default()
 }
 
-/// Answers each path with its text; never if that is `hang`, and with 403 if it is `forbid`.
+/// A provider that answers each path with a configured text. The text `hang` makes it never answer, and `forbid` makes
+/// it answer 403.
 #[derive(Clone, Default)]
 struct Server {
     answers: Arc<Mutex<Value>>,

@@ -20,16 +20,16 @@ const EXPIRED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionDeadlines {
-    /// This server leads.
+    /// Whether this server leads, and so tracks deadlines.
     is_active: bool,
     queue: BTreeSet<(Moment, Uuid)>,
     deadlines: HashMap<Uuid, Moment>,
-    /// Being ended now. They cannot be renewed.
+    /// The sessions that are being destroyed now, and so cannot be renewed.
     expiring: BTreeSet<Uuid>,
 }
 
 impl SessionDeadlines {
-    /// Begins a leadership: from now on it follows [`Self::apply`]. The caller adds the existing sessions.
+    /// Begins a leadership, from which on [`Self::apply`] tracks new sessions. The caller adds the existing sessions.
     pub(crate) fn begin(&mut self) {
         *self = Self { is_active: true, ..Self::default() };
     }
@@ -42,7 +42,7 @@ impl SessionDeadlines {
         *self = Self::default();
     }
 
-    /// Adds sessions that existed before.
+    /// Adds the sessions that existed before this leadership.
     pub(crate) fn add_existing<'a>(&mut self, now: Moment, sessions: impl Iterator<Item = &'a Session>) {
         for session in sessions {
             if !self.deadlines.contains_key(&session.fields.id) {
@@ -70,7 +70,8 @@ impl SessionDeadlines {
         self.next().is_some_and(|next| before.is_none_or(|before| next < before))
     }
 
-    /// False when the session is being ended: it was not renewed in time.
+    /// Restarts a session's TTL. Returns false if the renewal is too late, because the session is already being
+    /// destroyed.
     pub(crate) fn renew(&mut self, now: Moment, session: &Session) -> bool {
         if self.expiring.contains(&session.fields.id) {
             return false;

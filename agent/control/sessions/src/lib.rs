@@ -19,14 +19,14 @@ use uuid::Uuid;
 
 use self::deadlines::SessionDeadlines;
 
-/// Clones share the deadlines.
+/// A handle to the deadlines of the sessions. Clones share them.
 #[derive(Clone, Default)]
 pub struct SessionTimers(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
     deadlines: Mutex<SessionDeadlines>,
-    /// The next deadline is earlier than before.
+    /// Notified when the next deadline has moved to an earlier time.
     is_earlier: Notify,
 }
 
@@ -60,7 +60,7 @@ impl SessionTimers {
         self.0.deadlines.lock().renew(clock::now(), session)
     }
 
-    /// The sessions with a TTL, at the leader.
+    /// Returns the number of sessions with a running timer, which is 0 unless this server leads.
     pub fn count(&self) -> usize {
         self.0.deadlines.lock().count()
     }
@@ -74,8 +74,8 @@ impl SessionTimers {
 
 impl Handler<RenewSession> for SessionTimers {
     async fn handle(&self, RenewSession(id): &RenewSession, invocation: Invocation<'_>) -> Attempted<RenewSession> {
-        // A deposed leader must not promise anything: its successor counts from its election, and may have ended the
-        // session. The lease does not rule out a successor, so a quorum confirms the leadership.
+        // A deposed leader must not acknowledge a renewal: its successor counts the TTL from its own election, and may
+        // have ended the session. The lease does not rule out a successor, so a quorum confirms the leadership.
         invocation.until_consistent(Consistency::Consistent).await?;
         Ok(invocation.server.store().session(*id).filter(|session| self.renew(session)))
     }
@@ -116,7 +116,7 @@ impl ActiveTimers {
         }
     }
 
-    /// The sessions have ended.
+    /// Forgets the expired sessions that the caller has destroyed.
     pub fn finish(&self, ids: &[Uuid]) {
         self.0.0.deadlines.lock().finish(ids);
     }

@@ -19,11 +19,11 @@ use crate::{SnapshotReader, save};
 
 /// How often the role is read and the age reported.
 const TICK: Duration = Duration::from_secs(1);
-/// The end of the command's output, for the log.
+/// How much of the end of the backup command's output is logged.
 const OUTPUT_BYTES_MAX: usize = 400;
 
 pub struct Backups {
-    /// Acts as the agent, which needs no token on the leader.
+    /// The backend with the agent's own permissions, which need no token on the leader.
     pub backend: Backend,
     pub datacenter: String,
     pub settings: Settings,
@@ -89,7 +89,7 @@ impl Source for Backups {
 
     fn ship<'a>(&'a self, command: &'a str, file: &'a Path) -> BoxFuture<'a, Result<(), Cause>> {
         Box::pin(async move {
-            // Not `SHELL`, which is `nologin` for the user of a service.
+            // Use `/bin/sh` and not `$SHELL`, which is `nologin` for the user of a service.
             let words = &["/bin/sh", "-c", command].map(str::to_owned);
             let environment = &[("QUORATE_FILE", file.display().to_string())];
             let program = Program { words, environment, descriptors: self.descriptors, ..Program::default() };
@@ -114,7 +114,8 @@ fn report(result: Result<Option<PathBuf>, shared_backup::Error>) {
     }
 }
 
-/// Runs beside the schedule, so that the age grows while a disk or the command hangs.
+/// Reports the age of the last good backup. Runs beside the schedule, so that the age keeps growing while a disk or the
+/// command hangs.
 async fn report_age(last_good: &Mutex<Option<WallTime>>) {
     loop {
         if let Some(at) = *last_good.lock() {

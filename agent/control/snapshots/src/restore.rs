@@ -19,7 +19,8 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-/// Protects the memory of the servers: a small archive can unpack to a huge state.
+/// The size limit of the unpacked state. It protects the servers' memory, since a small archive can unpack to a huge
+/// state.
 pub const STATE_BYTES_MAX: u64 = 4 << 30;
 /// The format of the state that servers must read for the records of a restore.
 const PIECE_FORMAT: u32 = 4;
@@ -54,14 +55,14 @@ pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Unused,
         let is_tagged = format.is_some();
         let begin = match contents.access_control {
             _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) },
-            // Servers of format 2 restore an archive without access control.
+            // An archive without ACLs uses the old command, so that servers that read only format 2 can restore it.
             0 => RestoreCommand::Begin { id },
             _ => RestoreCommand::BeginFormat { id, format: 3 },
         };
         write_step(backend, begin).await?;
         let restored = restore_pieces(backend, id, archive, contents.clone(), is_tagged).await;
         if restored.is_err() {
-            // The servers drop the pieces anyway after some time.
+            // A failed abort is harmless, because the servers drop the pieces after some time anyway.
             let _ = backend.write(Command::Restore(RestoreCommand::Abort { id })).await;
         }
         let switched_off = if backend.has_access_control() { 0 } else { contents.access_control };
@@ -122,7 +123,7 @@ async fn restore_pieces(
         }
         Ok::<_, RestoreError>((number, checksum.finalize()))
     };
-    // If one of them fails, the other is not needed any more.
+    // If either the reading or the writing fails, the other is cancelled.
     let (_, (pieces, checksum)) = tokio::try_join!(reading, writing)?;
     write_step(backend, RestoreCommand::Commit { id, pieces, checksum, last_index }).await?;
     Ok(())
@@ -139,7 +140,8 @@ async fn write_step(backend: &Backend, step: RestoreCommand) -> Result<(), Error
         };
         let may_succeed = match error.origin() {
             Error::OutcomeUnknown(_) => true,
-            // Before anything was written, the client learns at once that there is no leader.
+            // The first step is not retried for a missing leader or a rate limit, so that the client learns of it at
+            // once, while nothing is written yet.
             Error::NoLeader
             | Error::NoServers
             | Error::NotLeader

@@ -20,7 +20,7 @@ pub fn save(backend: &Backend, consistency: Consistency) -> BoxFuture<'_, Result
 /// Reads the archive of a server's state.
 pub enum SnapshotReader {
     Quorate(ChunkReader),
-    /// From one of HashiCorp's servers.
+    /// The archive comes from a Consul server.
     Consul(ArchiveStream),
 }
 
@@ -36,7 +36,7 @@ impl SnapshotReader {
     }
 }
 
-/// Reads the archive of one of our servers, be it this one, in chunks that can be read again.
+/// Reads the archive of a Quorate server, which may be this one, in chunks that can be requested again.
 pub struct ChunkReader {
     backend: Backend,
     opened: OpenedSnapshot,

@@ -1,7 +1,7 @@
 //! Health checks: runs each check at its interval and reports its status.
 //!
 //! `runner` has one task for each check, `probes` connect to the target, and `status` derives the check's status from
-//! the results. The definitions are those of `agent_config`. The root connects reports to `agent_local`, which starts
+//! the results. The definitions are those of `agent_config`. The agent connects reports to `agent_local`, which starts
 //! and stops the checks. Only alias checks read the catalog.
 
 mod probes;
@@ -36,11 +36,11 @@ pub struct Settings {
     pub script_descriptors: Option<u64>,
     /// Where Docker's API is, as in the environment variable `DOCKER_HOST`.
     pub docker_host: Option<String>,
-    /// For `enable_agent_tls_for_checks`.
+    /// The agent's certificates, which checks use with `enable_agent_tls_for_checks`.
     pub certificates: Certificates,
-    /// For aliases of services on other nodes.
+    /// The backend from which alias checks read services on other nodes.
     pub backend: Backend,
-    /// For aliases of services on this node.
+    /// The local state from which alias checks read services on this node.
     pub local: LocalChecks,
     pub report: Report,
 }
@@ -48,7 +48,7 @@ pub struct Settings {
 /// The services and checks of this node.
 #[derive(Clone)]
 pub struct LocalChecks {
-    /// Counts changes.
+    /// A counter that grows with each change of this node's services and checks.
     pub changes: watch::Receiver<u64>,
     pub read: Arc<dyn Fn() -> NodeChecks + Send + Sync>,
 }
@@ -66,7 +66,7 @@ struct Inner {
 
 #[derive(Default)]
 struct RunningChecks {
-    /// By their IDs.
+    /// The running checks, by ID.
     checks: BTreeMap<String, Running>,
     /// Counts starts, for [`Running::run`].
     started: u64,
@@ -78,7 +78,7 @@ struct Running {
     stop: CancellationToken,
     kind: &'static str,
     output_max: usize,
-    /// For TTL checks.
+    /// The timer of a TTL check; `None` for other kinds.
     ttl: Option<watch::Sender<TtlTimer>>,
 }
 

@@ -77,7 +77,7 @@ async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStat
     }
 }
 
-/// Consul: its log lines.
+/// Logs the effect of a result, with Consul's log lines.
 fn log_decision(id: &str, status: CheckStatus, decision: Decision) {
     let name = status.as_str();
     match (decision, status) {
@@ -149,7 +149,7 @@ async fn follow_remote_alias(node: &str, service: &str, backend: &Backend, task:
             }
             Err(problem) => {
                 debug!(target: "agent", check = %task.id, error = %problem, "failed to read the aliased service, trying again");
-                // Consul: one failure is forgiven.
+                // Consul: the alias turns critical only at the second failed read in a row.
                 if has_failed {
                     last = None;
                     task.report(CheckStatus::Critical, format!("Failure checking aliased node or service: {problem}"));

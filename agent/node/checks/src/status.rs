@@ -35,7 +35,7 @@ pub enum Decision {
 }
 
 impl Thresholds {
-    /// Values below 1 mean 1. Consul: the first result counts at once.
+    /// Creates the counters. A threshold below 1 means 1. Consul: the first result counts at once.
     pub fn new(success_before_passing: i64, failures_before_warning: i64, failures_before_critical: i64) -> Self {
         let [successes, warning, failures] =
             [success_before_passing, failures_before_warning, failures_before_critical]
@@ -50,7 +50,7 @@ impl Thresholds {
         }
     }
 
-    /// Consul: a warning counts as a success.
+    /// Counts a result and decides what to report. Consul: a warning counts as a success.
     pub fn decide(&mut self, result: CheckStatus) -> Decision {
         if result == CheckStatus::Critical {
             (self.successes, self.failures) = (0, self.failures.saturating_add(1));
@@ -89,12 +89,12 @@ impl TtlTimer {
         output.clone_into(&mut self.last_output);
     }
 
-    /// `None` if the time is over.
+    /// Returns when the check will turn critical, or `None` if it has expired already.
     pub fn due(&self) -> Option<Moment> {
         (!self.is_expired).then_some(self.due)
     }
 
-    /// Returns the output of the critical check, once, when the time is over.
+    /// Returns the output for the critical check when the TTL has run out, and only the first time.
     pub fn expire(&mut self, now: Moment) -> Option<String> {
         if self.is_expired || now < self.due {
             return None;

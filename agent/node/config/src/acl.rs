@@ -1,6 +1,6 @@
 //! The ACL settings: the block `acl` and its names before Consul 1.4.
 //!
-//! `builder` calls [`read`]. The root checks the policies with [`Acl::policies`], as late as Consul does.
+//! `builder` calls [`read`]. The agent checks the policies with [`Acl::policies`], as late as Consul does.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use super::values::Values;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acl {
     pub enabled: bool,
-    /// As given; see [`Self::policies`].
+    /// The default policy as configured, not yet validated; see [`Self::policies`].
     pub default_policy: String,
-    /// As given; see [`Self::policies`].
+    /// The down policy as configured, not yet validated; see [`Self::policies`].
     pub down_policy: String,
-    /// How long a client remembers what a token may do: the shorter one counts.
+    /// How long a client caches what a token may do. The TTLs of policies and roles can shorten that time.
     pub token_ttl: Duration,
     pub policy_ttl: Duration,
     pub role_ttl: Duration,
-    /// Listing keys then needs `list` on the whole prefix.
+    /// Whether listing keys needs the permission `list` on the whole prefix.
     pub enable_key_list_policy: bool,
-    /// Keeps the tokens that requests set in the data directory.
+    /// Whether tokens that are set through the API are saved in the data directory.
     pub enable_token_persistence: bool,
     pub enable_token_replication: bool,
     pub tokens: AclTokens,
@@ -50,7 +50,7 @@ impl Acl {
     }
 }
 
-/// Reads the settings. The new name of a key counts before the old one.
+/// Reads the settings. The new name of a key takes precedence over the old one.
 pub(super) fn read(v: &mut Values<'_>) -> Acl {
     // Consul: the old key for the datacenter enables ACLs; in 1.21 even beside `acl.enabled = false`.
     let is_on_by_datacenter = v.text_if_set("acl_datacenter").is_some();

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use super::{Host, Interface, sockaddr};
 
-/// Consul's texts, without the key.
+/// Why a text is not a usable address. The texts are Consul's, without the name of the key.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AddressError {
     #[error("error parsing {text:?}: {cause}")]
@@ -25,7 +25,7 @@ pub(super) enum DetectionError {
 }
 
 impl DetectionError {
-    /// Lists the candidates, which Consul's text does not. Empty if there are none.
+    /// Lists the candidate addresses, which Consul's error text omits. Empty if there are none.
     pub(super) fn candidates(&self) -> String {
         let Self::Several { found, .. } = self else { return String::new() };
         let each: Vec<_> = found.iter().map(|one| format!("{} ({})", one.addr, one.name)).collect();
@@ -88,7 +88,7 @@ fn is_public_v6(addr: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// `name=address` each; a name that ends in `-` is down.
+    /// Creates a host from `name=address` pairs. An interface whose name ends in `-` is down.
     fn host(addrs: &str) -> Host {
         let interface = |word: &str| {
             let (name, addr) = word.split_once('=').expect("name=addr");

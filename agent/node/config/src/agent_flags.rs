@@ -98,7 +98,7 @@ pub(super) const OTHER_FLAGS: &[Flag] = &[
     Flag::new("hcl", flags::Kind::List, "Configuration text in HCL. Can be repeated."),
 ];
 
-/// The flag that Consul's help lists with those of other commands.
+/// The flag `-datacenter`, which Consul's help lists apart, among the HTTP API options.
 static SHARED: LazyLock<Vec<Flag>> = LazyLock::new(|| setting_flags(|name| name == "datacenter"));
 static OWN: LazyLock<Vec<Flag>> = LazyLock::new(|| setting_flags(|name| name != "datacenter"));
 

@@ -12,7 +12,7 @@ const KEY: &str = "audit.sink";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// Empty: the audit log is off.
+    /// The destinations of the audit log; empty if it is off.
     pub sinks: Vec<Sink>,
     pub records_rpc: bool,
 }
@@ -58,7 +58,7 @@ pub(super) fn read(v: &mut Values<'_>) -> Settings {
     Settings { sinks, records_rpc: v.bool("audit.rpc_enabled") }
 }
 
-/// HCL writes a block as a list of maps.
+/// Returns the fields of a block, which HCL represents as a list of maps.
 fn fields(block: &Value) -> BTreeMap<&str, &Value> {
     let maps = block.as_array().map_or(std::slice::from_ref(block), Vec::as_slice);
     let pairs = maps.iter().filter_map(Value::as_object).flatten().filter(|(_, value)| !value.is_null());

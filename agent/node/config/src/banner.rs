@@ -1,6 +1,7 @@
 //! The banner that an agent prints on start, and the warnings at the start of its log.
 //!
-//! Both have the lines of Consul 1.8.7, and a few later ones. The root prints them; `validate` prints the warnings too.
+//! Both have the lines of Consul 1.8.7, and a few later ones. The agent prints them; `validate` prints the warnings
+//! too.
 
 use super::{Config, Loaded};
 
@@ -9,7 +10,7 @@ use super::{Config, Loaded};
 pub struct Warning {
     pub logger: &'static str,
     pub message: String,
-    /// Every start of a server has it, or it repeats another warning.
+    /// Whether the warning is routine: every start of a server has it, or it repeats another warning.
     pub is_routine: bool,
 }
 
@@ -50,7 +51,7 @@ pub fn banner(config: &Config, node_id: &str, version: &str) -> String {
         (
             "Encrypt",
             format!(
-                // Both directions are those of port 8300, whichever key has set them.
+                // The banner shows the TLS verification of port 8300, whichever keys have set it.
                 "Gossip: {}, TLS-Outgoing: {}, TLS-Incoming: {}, Auto-Encrypt-TLS: {}",
                 config.encrypt.is_some(),
                 config.tls.rpc.verify_outgoing,

@@ -20,7 +20,7 @@ use super::*;
 
 /// Stands in for an address that was refused; such a configuration is never used.
 const PLACEHOLDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-/// No pool has more members, and gossip reserves memory for this many.
+/// The upper limit of `gossip_nodes`. No pool has more members, and gossip reserves memory for the configured number.
 const GOSSIP_NODES_MAX: u32 = 1 << 17;
 
 /// Returns the configuration, everything that is wrong with it, and notices for the log.
@@ -38,7 +38,8 @@ pub(super) fn build(settings: &Settings, dev: bool, host: &Host) -> (Config, Vec
     (config, values.problems, values.notices)
 }
 
-/// Without services, checks and the gossip key. Problems are reported in the order of these fields.
+/// Reads the configuration except for services, checks and the gossip key. Problems are reported in the order of these
+/// fields.
 fn config(v: &mut Values<'_>) -> Config {
     let server = v.bool("server");
     let datacenter = v.text("datacenter").to_lowercase();
@@ -133,7 +134,7 @@ fn unix_sockets(v: &Values<'_>) -> UnixSockets {
     UnixSockets { user, group, mode }
 }
 
-/// Consul: errors of watches are reported later, when they are started.
+/// Logs the warnings of the watch definitions. Their errors are reported only when the watches start, as in Consul.
 fn warn_of_watches(v: &mut Values<'_>, watches: &[Value]) {
     for (index, watch) in watches.iter().enumerate() {
         for warning in agent_watch::definition::parse(watch).into_iter().flat_map(|parsed| parsed.warnings) {
@@ -225,7 +226,7 @@ fn ports(v: &mut Values<'_>) -> Ports {
 
 fn required_port(v: &mut Values<'_>, key: &str) -> u16 {
     v.port(key).unwrap_or_else(|| {
-        // Consul 1.8.7 panics here, and 1.21 refuses it too.
+        // A required port cannot be disabled. Consul 1.8.7 panics in that case, and 1.21 refuses it too.
         v.refuse_listed(key, format!("{key} cannot be disabled"));
         0
     })
@@ -265,7 +266,7 @@ impl Addresses {
     }
 }
 
-/// Consul reports an invalid bind address as empty. The reason below its text says what is wrong.
+/// Reads the bind address. Consul reports an invalid one as empty, so a line below its text says what is really wrong.
 fn bind_addr(v: &mut Values<'_>) -> Option<IpAddr> {
     let text = v.text("bind_addr");
     if text.starts_with("unix:") || text.starts_with('/') {
@@ -317,7 +318,7 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
         dns_tls: at(&dns_tls, ports.dns_tls),
         dns_https: at(&dns_https, ports.dns_https),
         http: at(&http, ports.http),
-        // Consul: the port switches these off too.
+        // Consul: disabling the HTTP port disables its Unix sockets too.
         http_sockets: if ports.http.is_some() { http_sockets } else { Vec::new() },
         https: at(&https, ports.https),
         https_sockets: if ports.https.is_some() { https_sockets } else { Vec::new() },
@@ -360,7 +361,8 @@ fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<Strin
 /// How to join one pool; its keys end in `suffix`.
 fn join(v: &mut Values<'_>, suffix: &str) -> Join {
     let key = |name: &str| format!("{name}{suffix}");
-    // Without its entry, such a server would found a second cluster after it has lost its data.
+    // A server that elects itself needs every join entry to be valid: with one left out, it would found a second
+    // cluster after losing its data.
     let needs_all = suffix.is_empty() && (v.bool("bootstrap") || v.int("bootstrap_expect") == 1);
     let mut retry = Vec::new();
     for key in ["retry_join", "start_join"].map(key) {
@@ -378,7 +380,8 @@ fn join(v: &mut Values<'_>, suffix: &str) -> Join {
                 Err(error) if needs_all => {
                     v.refuse(&key, format!("{key} cannot be {:?}: {error}", without_secrets(text)))
                 }
-                // Consul: the other entries, or the members from before a restart, may find the pool.
+                // Consul: an invalid entry is only a warning, since the other entries, or the members from before a
+                // restart, may find the pool.
                 Err(error) => v.warn_secret(&key, &format!("{:?} is left out: {error}", without_secrets(text))),
             }
         }
@@ -394,7 +397,7 @@ fn join(v: &mut Values<'_>, suffix: &str) -> Join {
 
 fn protocol(v: &mut Values<'_>) -> u8 {
     match v.int("protocol") {
-        // Consul: 0 and less mean the default.
+        // Consul: a protocol version of 0 or less means the default.
         ..=0 | 2 => 2,
         3 => 3,
         other => {
@@ -578,7 +581,7 @@ impl Default for HttpLimits {
     }
 }
 
-/// The value of a key that has a few. An empty one is the first.
+/// Reads a key that must have one of `values`. An empty text means the first of them.
 fn one_of(v: &mut Values<'_>, key: &str, values: &[&'static str]) -> &'static str {
     let given = v.text(key);
     let found = values.iter().find(|value| given.is_empty() || **value == given);
@@ -596,7 +599,8 @@ fn request_limits(v: &mut Values<'_>) -> Option<RequestLimits> {
     (mode != "disabled").then_some(RequestLimits { is_enforced: mode == "enforcing", read_rate, write_rate })
 }
 
-/// HashiCorp's Helm chart writes an empty region where it finds none.
+/// Reads the block `locality`. An empty region is tolerated, because HashiCorp's Helm chart writes one where it finds
+/// none.
 fn locality(v: &Values<'_>) -> Option<Locality> {
     let locality = Locality { region: v.text("locality.region"), zone: v.text("locality.zone") };
     (locality != Locality::default()).then_some(locality)
@@ -606,7 +610,7 @@ fn limits(v: &mut Values<'_>) -> Limits {
     let grpc_connections = "limits.grpc_max_conns_per_client";
     Limits {
         request_limits: request_limits(v),
-        // Consul: 0 means no limit.
+        // In Consul a handshake timeout of 0 means no limit. Here it selects the default.
         rpc_handshake_timeout: v.duration_or_default("limits.rpc_handshake_timeout"),
         http_max_conns_per_client: v.limit("limits.http_max_conns_per_client"),
         https_handshake_timeout: v.duration("limits.https_handshake_timeout"),

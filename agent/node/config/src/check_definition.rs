@@ -30,7 +30,7 @@ pub struct Check {
     pub id: String,
     pub name: String,
     pub notes: String,
-    /// Empty for a check of the node.
+    /// The ID of the check's service; empty for a check of the node.
     pub service_id: String,
     /// The status until the first result.
     pub status: Option<CheckStatus>,
@@ -44,12 +44,12 @@ pub struct Check {
     pub tls_skip_verify: bool,
     pub tcp: String,
     pub udp: String,
-    /// `host:port/service`
+    /// The target of a gRPC check: `host:port/service`.
     pub grpc: String,
     pub grpc_use_tls: bool,
-    /// Empty for this node.
+    /// The node that an alias check follows; empty for this node.
     pub alias_node: String,
-    /// The ID of a service.
+    /// The ID of the service that an alias check follows.
     pub alias_service: String,
     pub interval: Duration,
     pub timeout: Duration,
@@ -60,7 +60,7 @@ pub struct Check {
     /// Successive results that are needed to change the status; values below 1 mean 1.
     pub success_before_passing: i64,
     pub failures_before_critical: i64,
-    /// 0: as many as before it turns critical.
+    /// The successive failures after which the check warns; 0 means as many as before it turns critical.
     #[serde(skip_serializing_if = "is_default")]
     pub failures_before_warning: i64,
     #[serde(skip_serializing_if = "is_default")]
@@ -71,10 +71,10 @@ pub struct Check {
     pub tcp_use_tls: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub h2ping: String,
-    /// Consul: the ping uses TLS unless that is turned off.
+    /// Whether an HTTP/2 ping goes without TLS. Consul: the ping uses TLS unless that is turned off.
     #[serde(skip_serializing_if = "is_default")]
     pub h2ping_is_plain: bool,
-    /// Writes the check to the catalog. Empty: a token of the agent does.
+    /// The token that writes the check to the catalog; if empty, a token of the agent is used.
     #[serde(skip_serializing_if = "Secret::is_empty")]
     pub token: Secret,
 }
@@ -105,7 +105,7 @@ pub enum Probe {
         target: String,
         tls: Option<Tls>,
     },
-    /// Requests report the status; without one in time it is critical.
+    /// The application reports the status by requests. The check turns critical if none arrives within the TTL.
     Ttl {
         ttl: Duration,
     },
@@ -123,14 +123,14 @@ pub struct Http {
     pub method: String,
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
-    /// For `https`.
+    /// The TLS settings for an `https` URL.
     pub tls: Tls,
     pub disable_redirects: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// Empty: the host of the target.
+    /// The name to verify in the server's certificate; empty means the host of the target.
     pub server_name: String,
     pub skip_verify: bool,
 }
@@ -168,7 +168,7 @@ impl Check {
         *self == Self::default()
     }
 
-    /// Consul: why the definition is invalid.
+    /// Returns why the definition is invalid, by Consul's rules.
     pub fn fault(&self) -> Option<CheckError> {
         let connects =
             [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping].iter().any(|target| !target.is_empty());
@@ -209,8 +209,8 @@ impl Check {
         }
     }
 
-    /// If fields of several types are given, the first of these counts. Consul has the same order, but `args` before
-    /// `h2ping`.
+    /// Returns how the check is performed. If fields of several types are given, the first in the order below wins.
+    /// Consul has the same order, except that `args` comes before `h2ping`.
     pub fn probe(&self) -> Probe {
         let tls = || Tls { server_name: self.tls_server_name.clone(), skip_verify: self.tls_skip_verify };
         if !self.ttl.is_zero() {
@@ -257,8 +257,8 @@ impl Check {
         }
     }
 
-    /// Durations that were probably given as a number without a unit. Consul: these are nanoseconds. Returns the field,
-    /// the number and the duration that was probably meant.
+    /// Finds durations that were probably given as a number without a unit, which Consul reads as nanoseconds. Returns
+    /// the field, the number and the duration that was probably meant.
     pub fn durations_without_unit(&self) -> Vec<(&'static str, u128, Duration)> {
         let fields = [
             ("TTL", self.ttl),
@@ -266,7 +266,7 @@ impl Check {
             ("Timeout", self.timeout),
             ("DeregisterCriticalServiceAfter", self.deregister_critical_service_after),
         ];
-        // A duration below a millisecond is a missing unit.
+        // Nobody means a duration below a millisecond, so such a value indicates a missing unit.
         let is_bare = |(_, given): &(_, Duration)| !given.is_zero() && *given < Duration::from_millis(1);
         let meant = |(field, given): (_, Duration)| {
             let number = given.as_nanos();

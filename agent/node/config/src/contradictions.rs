@@ -1,13 +1,13 @@
-//! Finds files that contradict each other where the loser would go unnoticed: about the cluster that the agent belongs
-//! to, or about anything in the file of `secure init`. Other keys are overridden on purpose.
+//! Finds configuration files that contradict each other where the overridden value would go unnoticed: in the keys that
+//! select the agent's cluster, and in any key of the file from `secure init`. Other keys are overridden on purpose.
 
 use super::settings::{Setting, Settings};
 
 const CLUSTER_KEYS: [&str; 4] = ["datacenter", "domain", "encrypt", "primary_datacenter"];
-/// Their keys override those of the same name at the top level, in whichever file.
+/// The blocks whose keys override the top-level keys of the same name, in whichever file.
 const TLS_BLOCKS: [&str; 3] = ["tls.defaults.", "tls.internal_rpc.", "tls.https."];
 
-/// Returns a warning for each contradiction. It has no values, since some are secrets.
+/// Returns a warning for each contradiction. The warnings quote no values, since some are secrets.
 pub fn contradictions(settings: &Settings) -> Vec<String> {
     let replaced = settings.replaced().filter_map(|(path, loser)| {
         let winner = settings.get(path)?;

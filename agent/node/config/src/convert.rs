@@ -74,7 +74,7 @@ fn to_kind(kind: Kind, value: &Value, path: &str, format: Format) -> Result<Valu
         (Kind::Bool, Value::Bool(_))
         | (Kind::Text | Kind::Duration | Kind::Address | Kind::Addresses, Value::String(_))
         | (Kind::Float, Value::Number(_)) => Ok(value.clone()),
-        // Consul turns 1.5 into 1, with which each server elects itself.
+        // A fraction is refused for `bootstrap_expect`: Consul turns 1.5 into 1, with which each server elects itself.
         (Kind::Int, _) if has_fraction(value) && path.eq_ignore_ascii_case("bootstrap_expect") => wrong("int"),
         (Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Uint64, Value::Number(n)) => match to_integer(n) {
             n if n < 0 && kind != Kind::Int => Err(vec![format!("cannot parse '{path}', {n} overflows uint")]),

@@ -1,7 +1,7 @@
 //! Builds `DebugConfig` of `/v1/agent/self`, with every key of Consul 1.8.7, and the later ones that apply.
 //!
-//! `debug_config.json` has all keys, with Consul's types. The values of this agent replace them here.
-//! Secrets are shown as `hidden`, as in Consul. The root calls this at the start and after a reload.
+//! `debug_config.json` has all keys, with Consul's types. The values of this agent replace them here. Secrets are shown
+//! as `hidden`, as in Consul. The agent calls this at the start and after a reload.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const RAFT_TIMEOUT: Duration = Duration::from_millis(300);
 /// Leader lease of `raft` for `raft_multiplier = 1`.
 const RAFT_LEASE: Duration = Duration::from_millis(600);
 
-/// `node_id` is the ID in use, `version` the Consul version that clients see.
+/// Builds `DebugConfig`. `node_id` is the ID in use, and `version` is the Consul version that clients see.
 pub fn debug_config(config: &Config, node_id: &str, version: &str) -> Value {
     let mut shown: Map<String, Value> = serde_json::from_str(include_str!("debug_config.json"))
         .expect("debug_config.json is an object; a test reads it");
@@ -77,7 +77,7 @@ fn identity(c: &Config) -> Shown {
     ]
 }
 
-/// `debug_config.json` has the tokens: always `hidden`.
+/// Returns the ACL keys except the tokens, which `debug_config.json` always shows as `hidden`.
 fn access_control(c: &Config) -> Shown {
     let acl = &c.acl;
     vec![
@@ -182,7 +182,7 @@ fn joining(c: &Config) -> Shown {
     shown
 }
 
-/// Without the secrets of providers.
+/// Returns the entries of `retry_join`, without the secrets of providers.
 fn targets(join: &Join) -> Value {
     json!(join.retry.iter().map(ToString::to_string).collect::<Vec<_>>())
 }
@@ -209,7 +209,8 @@ fn consensus(c: &Config) -> Shown {
         ("RaftSnapshotInterval", time(c.raft.snapshot_interval)),
         ("RaftSnapshotThreshold", json!(c.raft.snapshot_threshold)),
         ("RaftTrailingLogs", json!(c.raft.trailing_logs)),
-        // Unset means that it depends on the quorum. Show Consul's default then.
+        // When unset, leaving on an interrupt depends on the quorum, which this field cannot express. Show Consul's
+        // default then.
         ("SkipLeaveOnInt", json!(c.skip_leave_on_interrupt.unwrap_or(c.server))),
     ]
 }
@@ -269,7 +270,7 @@ fn http(c: &Config) -> Shown {
     ]
 }
 
-/// Consul 1.8.7 has one set of certificates. Shows that of the RPC port.
+/// Returns the TLS keys. Consul 1.8.7 has only one set of certificates, so that of the RPC port is shown.
 fn tls(c: &Config) -> Shown {
     let tls = &c.tls;
     let rpc = &c.tls.rpc;

@@ -21,7 +21,7 @@ use crate::service_definition::{
     PortsError, ServiceDefinition, WeightError, validate_ports, validate_weights, with_ip_family_tags,
 };
 
-/// Consul's text.
+/// Consul's error text for a script check in a file while scripts are disabled.
 const NO_LOCAL_SCRIPTS: &str = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or \
                                 'enable_local_script_checks' to true";
 

@@ -13,7 +13,7 @@ use super::table::NO_MESH;
 
 /// The key under which all service definitions are collected, also those written as `service`.
 pub(super) const SERVICES: &str = "services";
-/// The same for checks that are defined outside of services.
+/// The key under which all checks that are defined outside of services are collected.
 pub(super) const CHECKS: &str = "checks";
 
 #[rustfmt::skip]
@@ -122,7 +122,7 @@ const OLD_NAMES: &[(&str, &str)] = &[
 
 /// The known key of a definition that is most similar to an unknown one.
 fn nearest(name: &str) -> Option<&'static str> {
-    // The command line of a check before Consul 1.1.
+    // Before Consul 1.1, `script` held the command line of a check, which `args` holds now.
     if name == "script" {
         return Some("args");
     }

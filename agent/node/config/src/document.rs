@@ -96,7 +96,7 @@ impl Reader<'_> {
     fn merge_entries(&mut self, key: &'static Key, path: &str, entries: Vec<Value>) {
         let lines = self.outline.entry_lines(path);
         let line_of_key = self.outline.line(path);
-        // A repeated key may have replaced earlier entries.
+        // If the key is repeated, its earlier entries were replaced, so skip their line numbers.
         let replaced = lines.len().saturating_sub(entries.len());
         for (index, entry) in entries.into_iter().enumerate() {
             self.merge(key, Value::Array(vec![entry]), lines.get(replaced + index).copied().unwrap_or(line_of_key));
@@ -117,7 +117,7 @@ enum SyntaxError<'a> {
     Hcl(shared_hcl::SyntaxError),
     #[error("{}", json_error(.text, .cause))]
     Json { text: &'a str, cause: serde_json::Error },
-    /// Has the JSON type of the document.
+    /// The document is not a JSON object. Holds the JSON type that it has instead.
     #[error("json: cannot unmarshal {0} into Go value of type map[string]interface {{}}")]
     NotObject(&'static str),
 }
@@ -141,7 +141,7 @@ fn parse(document: &Document) -> Result<Map<String, Value>, SyntaxError<'_>> {
     }
 }
 
-/// Consul: the escape of half a surrogate pair is U+FFFD. All positions stay the same.
+/// Replaces each escape of half a surrogate pair with U+FFFD, as Consul does. All positions in the text stay the same.
 fn without_lone_surrogates(text: &str) -> Cow<'_, str> {
     static ESCAPES: LazyLock<Regex> = LazyLock::new(|| {
         let escapes = r"\\\\|\\u[dD][89abAB]\w\w\\u[dD][c-fC-F]\w\w|(\\u[dD][89a-fA-F][0-9a-fA-F]{2})";

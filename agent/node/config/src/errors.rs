@@ -12,9 +12,9 @@ use super::lookup;
 /// How Consul prints a single problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// `==> TEXT`
+    /// Printed as `==> TEXT`.
     Bare,
-    /// `==> 1 error occurred:` and `* TEXT`, for values that cannot be converted.
+    /// Printed as `==> 1 error occurred:` and `* TEXT`, the form for values that cannot be converted.
     Listed,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct BadFile {
     pub types: Vec<(String, String)>,
     /// Unknown keys, each with the most similar known one.
     pub unknown: Vec<(String, Option<&'static str>)>,
-    /// Keys whose number has lost its fraction. They are no errors.
+    /// Keys whose number has lost its fraction. These cause a warning, not an error.
     pub truncated: Vec<String>,
     /// The line of each key in `types` and `unknown`.
     lines: BTreeMap<String, usize>,
@@ -82,7 +82,7 @@ impl BadFile {
             all.push(format!("failed to parse {}: {syntax}", self.name));
         }
         if !self.types.is_empty() {
-            // Consul sorts them.
+            // Consul prints type errors sorted by their text.
             let mut types: Vec<_> = self.types.iter().collect();
             types.sort_by(|a, b| a.1.cmp(&b.1));
             let lines: String = types.iter().map(|(_, text)| format!("\n* {text}")).collect();

@@ -11,7 +11,8 @@ use shared_text::encoding;
 use super::convert::Format;
 use super::document::Document;
 
-/// Far above the size of any real configuration, to refuse files that were named by mistake.
+/// The size limit of a configuration file. It is far above any real configuration, and refuses files that were named by
+/// mistake.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const WANTED: &str = "must be .hcl or .json, or config format must be set";
 /// The directory for certificates beside the configuration. The command `secure init` makes it.
@@ -43,7 +44,7 @@ pub(super) fn read(paths: &[String], format: Option<Format>) -> Files {
     files
 }
 
-/// Consul's text.
+/// Returns Consul's error text for a file that cannot be opened.
 fn open_error(path: &str, error: &std::io::Error) -> String {
     format!("config: Open failed on {path}. open {path}: {}", os::error_text(error))
 }
@@ -62,7 +63,7 @@ fn read_directory(path: &str, format: Option<Format>, files: &mut Files) {
         let inner = entry.to_string_lossy();
         match std::fs::metadata(&entry) {
             Ok(metadata) if metadata.is_file() => read_entry(&entry, format, files),
-            // Consul would read it, which can block the start for ever.
+            // Do not read a special file such as a pipe. Consul would, which can block the start forever.
             Ok(metadata) if !metadata.is_dir() && format_of_target(&entry).is_some() => {
                 files
                     .errors
@@ -78,7 +79,7 @@ fn read_directory(path: &str, format: Option<Format>, files: &mut Files) {
             Err(error) if error.kind() != ErrorKind::NotFound || entry.is_symlink() => {
                 files.errors.push(open_error(&inner, &error));
             }
-            // Removed after the directory was listed.
+            // The entry was removed after the directory was listed.
             Err(_) => {}
         }
     }
@@ -92,12 +93,13 @@ fn format_of_name(path: &Path) -> Option<Format> {
     }
 }
 
-/// Follows symbolic links.
+/// Returns the format that a file's extension implies, after following symbolic links.
 fn format_of_target(path: &Path) -> Option<Format> {
     format_of_name(&std::fs::canonicalize(path).unwrap_or_else(|_| path.into()))
 }
 
-/// A file that was named is never skipped: it may be the one that turns ACLs on.
+/// Reads a file that was named explicitly. An unknown extension is an error and not a reason to skip it, since the file
+/// may be the one that turns ACLs on.
 fn read_named(path: &Path, format: Option<Format>, files: &mut Files) {
     match format.or_else(|| format_of_name(path)).or_else(|| format_of_target(path)) {
         Some(format) => read_file(path, format, files),
@@ -105,7 +107,7 @@ fn read_named(path: &Path, format: Option<Format>, files: &mut Files) {
     }
 }
 
-/// Consul: in a directory, the extension of a link's target counts.
+/// Reads a file that was found in a directory. Consul: for a symbolic link, the extension of the target counts.
 fn read_entry(path: &Path, format: Option<Format>, files: &mut Files) {
     if let Some(format) = format.or_else(|| format_of_target(path)) {
         return read_file(path, format, files);
@@ -130,7 +132,7 @@ fn read_file(path: &Path, format: Format, files: &mut Files) {
     }
 }
 
-/// Consul: in JSON, each byte that is not UTF-8 is U+FFFD.
+/// Decodes UTF-8 and replaces each invalid byte with U+FFFD, as Consul does for JSON.
 fn with_replacements(mut bytes: Vec<u8>) -> String {
     encoding::strip_mark(&mut bytes);
     let mut text = String::new();

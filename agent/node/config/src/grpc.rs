@@ -12,10 +12,10 @@ use super::Config;
 use super::table::NO_MESH;
 use super::values::Values;
 
-/// Consul's minimum.
+/// The shortest keepalive interval, as in Consul.
 const KEEPALIVE_MIN: Duration = Duration::from_secs(1);
 
-/// Consul: 0 disables the port.
+/// Reads a gRPC port, which only servers open. Consul: 0 disables the port.
 pub(super) fn port(v: &mut Values<'_>, key: &str) -> Option<u16> {
     let port = v.port(key).filter(|port| *port != 0)?;
     if !v.bool("server") {

@@ -6,7 +6,7 @@ use nix::sys::socket::SockaddrStorage;
 
 use crate::{Host, Interface};
 
-/// Interfaces that cannot be read are left out.
+/// Reads this machine's name and interfaces. Interfaces that cannot be read are left out.
 pub fn host() -> Host {
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let default = default_interface();

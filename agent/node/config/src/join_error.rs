@@ -4,7 +4,7 @@ use super::join_provider;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinTargetError {
-    /// `after` is the key of the last valid pair.
+    /// The text is not a `key=value` pair. `after` is the key of the last valid pair.
     #[error(
         "{}: expected key=value; a value with spaces needs double quotes",
         .after.as_ref().map_or_else(|| "at the beginning".to_owned(), |key| format!("after {key}=…"))
@@ -24,7 +24,7 @@ pub enum JoinTargetError {
     UnknownArgument { provider: &'static str, name: String, known: Vec<&'static str> },
     #[error("the provider {provider} has no setting {name}: did you mean {similar}?")]
     MisspelledArgument { provider: &'static str, name: String, similar: &'static str },
-    /// `pair` is `name=value`, with a secret hidden.
+    /// An argument has an invalid value. `pair` is `name=value`, with a secret value hidden.
     #[error("{pair}: {cause}")]
     InvalidArgument { pair: String, cause: ArgumentError },
     #[error("provider={provider} needs {}=…", .names.join("=… and "))]

@@ -1,7 +1,8 @@
 //! PURE: the providers that find members for `retry_join`, with their arguments. `configuration.md` lists the same; a
 //! test compares them. `agent_discovery` has the code of each.
 //!
-//! Names, defaults and values are those of Consul's cloud auto-join. `endpoint` and its kin are ours for most providers.
+//! Names, defaults and values are those of Consul's cloud auto-join. For most providers, `endpoint` and similar
+//! arguments are Quorate's additions.
 
 use shared_go::duration;
 
@@ -11,7 +12,8 @@ use super::lookup;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Provider {
     pub name: &'static str,
-    /// The name for people. `provider=google` is answered with the provider that has this word in its title.
+    /// The provider's name for people. An unknown name such as `provider=google` gets as a hint the provider with that
+    /// word in its title.
     pub title: &'static str,
     pub arguments: &'static [Argument],
 }
@@ -24,7 +26,7 @@ pub struct Argument {
     pub kind: Kind,
     pub is_required: bool,
     pub default: &'static str,
-    /// Environment variables that replace a missing argument, first one first.
+    /// The environment variables that supply a missing argument, in order of precedence.
     pub variables: &'static [&'static str],
     pub meaning: &'static str,
 }
@@ -47,7 +49,7 @@ const fn text(name: &'static str, meaning: &'static str) -> Argument {
     Argument { name, alias: "", kind: Kind::Text, is_required: false, default: "", variables: &[], meaning }
 }
 
-/// The first value is the default.
+/// Defines an argument that takes one of `values`. The first value is the default.
 const fn one_of(name: &'static str, values: &'static [&'static str], meaning: &'static str) -> Argument {
     Argument { kind: Kind::OneOf(values), default: values[0], ..text(name, meaning) }
 }
@@ -390,7 +392,8 @@ impl Kind {
     }
 }
 
-/// Whether the values of this argument are never printed. Goes by the name, because a mistyped one may have a secret.
+/// Whether the values of this argument must never be printed. This is judged by the name alone, so that a mistyped
+/// argument's secret is hidden too.
 pub(super) fn is_secret(name: &str) -> bool {
     let lower = name.to_lowercase();
     let is_public = matches!(lower.as_str(), "tag_key" | "label_key" | "key_id" | "access_key_id");

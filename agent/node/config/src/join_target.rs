@@ -129,12 +129,13 @@ impl JoinTarget {
                 Err(cause) => return Err(invalid(cause)),
             }
         }
-        // Consul: ECS falls back to the default.
+        // Consul: ECS supports only private IPv4 addresses, so another `addr_type` falls back to that default.
         if entry.value("service") == Some("ecs") && entry.value("addr_type").is_some_and(|it| it != "private_v4") {
             entry.values.retain(|(name, _)| *name != "addr_type");
             ignored.push(JoinTargetError::EcsAddressType);
         }
-        // A misspelled filter would select more than was meant.
+        // Refuse an entry with a misspelled argument unless the intended one is set too: an ignored filter would select
+        // more hosts than was meant.
         let hides_argument = |error: &JoinTargetError| match error {
             JoinTargetError::MisspelledArgument { similar, .. } => entry.value(similar).is_none(),
             _ => false,
@@ -161,7 +162,7 @@ pub(super) fn without_secrets(text: &str) -> String {
         Ok(pairs) => {
             let provider = pairs.iter().find(|(name, _)| name == "provider").map_or("", |(_, value)| value);
             let provider = join_provider::find(provider).ok();
-            // The name of a secret may be mistyped.
+            // Hide the values of unknown arguments, since one may be a secret with a mistyped name.
             let is_known = |name: &str| name == "provider" || provider.is_some_and(|it| it.argument(name).is_some());
             let hidden = |name: &str| format!("{name}=hidden");
             let pairs =
@@ -202,7 +203,7 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, JoinTargetError> {
         let unclosed = || JoinTargetError::UnclosedQuote(key.clone());
         let (value, after) = match value.chars().next() {
             Some('"') => unquote(&value[1..]).ok_or_else(unclosed)?,
-            // Consul's documentation recommends them for Azure.
+            // Single quotes are accepted because Consul's documentation recommends them for Azure.
             Some('\'') => {
                 value[1..].split_once('\'').map(|(text, rest)| (text.to_owned(), rest)).ok_or_else(unclosed)?
             }

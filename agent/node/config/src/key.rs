@@ -24,7 +24,7 @@ pub(super) enum Kind {
     TextMap,
     /// A block or list whose contents are not checked against the table.
     Block,
-    /// As `Block`, several of them.
+    /// A list of blocks whose contents are not checked against the table.
     Blocks,
 }
 
@@ -41,9 +41,9 @@ pub(super) enum Support {
     Full,
     /// Accepted without effect, and nothing is lost. A notice gives the reason.
     Unneeded(&'static str),
-    /// As `Unneeded`. Consul itself warns that this key needs Consul Enterprise.
+    /// Accepted without effect, like `Unneeded`. Consul itself warns that this key needs Consul Enterprise.
     Enterprise,
-    /// As `Unneeded`. Consul itself warns that this key is deprecated.
+    /// Accepted without effect, like `Unneeded`. Consul itself warns that this key is deprecated.
     Deprecated,
     /// Accepted, but the requested feature is missing. A warning gives the reason.
     Ignored(&'static str),
@@ -62,9 +62,9 @@ pub(super) struct Key {
     pub default: &'static str,
     /// The default with `-dev`, where it differs.
     pub dev_default: Option<&'static str>,
-    /// A changed value takes effect on reload. All others need a restart.
+    /// Whether a changed value takes effect on reload. Other keys need a restart.
     pub is_reloadable: bool,
-    /// One sentence. Empty for keys without effect.
+    /// What the key does, in one sentence. Empty for keys without effect.
     pub meaning: &'static str,
 }
 

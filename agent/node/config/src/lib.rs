@@ -1,7 +1,7 @@
 //! The agent's configuration: flags and files are merged, checked once, and become one immutable [`Config`].
 //!
-//! Precedence, lowest first: defaults, defaults of `-dev`, files in order, flags. The root calls [`load`].
-//! `table.rs` lists every key with its type, default and meaning. All files but `files.rs` are pure.
+//! Precedence, lowest first: defaults, defaults of `-dev`, files in order, flags. The agent calls [`load`]. `table.rs`
+//! lists every key with its type, default and meaning. All files but `files.rs` are pure.
 
 mod acl;
 mod addresses;
@@ -81,7 +81,8 @@ pub const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The name and interfaces of this machine. An argument, because this module reads nothing from the system.
+/// The name and interfaces of this machine. They are passed in, so that building a configuration reads nothing from the
+/// system.
 #[derive(Debug, Clone, Default)]
 pub struct Host {
     pub hostname: String,
@@ -128,7 +129,7 @@ impl Interface {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     pub node_name: String,
-    /// None: use the ID in the data directory, or create one.
+    /// The configured node ID. With `None`, the ID in the data directory is used, or one is created.
     pub node_id: Option<uuid::Uuid>,
     pub datacenter: String,
     pub primary_datacenter: String,
@@ -141,7 +142,7 @@ pub struct Config {
     pub bootstrap_snapshot: Option<PathBuf>,
     pub backup: Option<Backup>,
     pub dev: bool,
-    /// None only if `dev` is set.
+    /// The data directory; `None` only if `dev` is set.
     pub data_dir: Option<PathBuf>,
     pub pid_file: Option<PathBuf>,
     /// Reload when a configuration file changes.
@@ -149,7 +150,7 @@ pub struct Config {
     pub disable_host_node_id: bool,
     pub node_meta: BTreeMap<String, String>,
     pub locality: Option<shared_api::service_options::Locality>,
-    /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4` (or `_ipv6`) and configured ones.
+    /// The node's tagged addresses: `lan`, `lan_ipv4`, `wan`, `wan_ipv4` (or `_ipv6`), and configured ones.
     pub tagged_addresses: BTreeMap<String, String>,
     pub translate_wan_addrs: bool,
 
@@ -167,14 +168,14 @@ pub struct Config {
     pub rejoin_after_leave: bool,
     /// Consul's protocol version that this agent announces, 2 or 3.
     pub protocol: u8,
-    /// Zero: the gossip pool's default.
+    /// How long a failed member of the LAN pool is kept; zero selects the pool's default.
     pub reconnect_timeout_lan: Duration,
     pub reconnect_timeout_wan: Duration,
     /// How long the others keep this client once it has failed. Zero: their `reconnect_timeout`.
     pub advertise_reconnect_timeout: Duration,
     /// A server that was down for longer does not start. Zero: no limit.
     pub server_rejoin_age_max: Duration,
-    /// Only decides about the text that refuses requests for the service mesh.
+    /// `connect.enabled`. It only selects the text with which requests for the service mesh are refused.
     pub connect_enabled: bool,
     /// The configuration of a new CA. None: this server makes none.
     pub authority: Option<shared_api::ca::Configuration>,
@@ -187,7 +188,8 @@ pub struct Config {
     pub disable_coordinates: bool,
 
     pub leave_on_terminate: bool,
-    /// None: unset, and an interrupt leaves if the other servers keep a quorum.
+    /// Whether an interrupt stops the agent without leaving. If unset, the agent leaves provided that the other servers
+    /// keep a quorum.
     pub skip_leave_on_interrupt: Option<bool>,
     pub acl: Acl,
     pub performance: Performance,
@@ -205,7 +207,7 @@ pub struct Config {
     pub services: Vec<ServiceDefinition>,
     /// Checks defined outside of services. They may still belong to one.
     pub node_checks: Vec<Check>,
-    /// Not checked yet: `watch::definition` parses them.
+    /// The watches, not yet validated: `watch::definition` parses them.
     pub watches: Vec<serde_json::Value>,
 
     pub default_query_time: Duration,
@@ -213,7 +215,7 @@ pub struct Config {
     pub session_ttl_min: Duration,
     pub discovery_max_stale: Duration,
     pub use_streaming_backend: bool,
-    /// `rpc.enable_streaming`
+    /// Whether this server serves subscriptions (`rpc.enable_streaming`).
     pub enable_streaming: bool,
     pub enable_debug: bool,
     pub disable_remote_exec: bool,
@@ -239,7 +241,7 @@ pub struct Listen {
     pub rpc_advertise: SocketAddr,
     pub serf_lan_bind: SocketAddr,
     pub serf_lan_advertise: SocketAddr,
-    /// None: the WAN pool is disabled.
+    /// The bind address of the WAN pool; `None` if that pool is disabled.
     pub serf_wan_bind: Option<SocketAddr>,
     pub serf_wan_advertise: Option<SocketAddr>,
 }

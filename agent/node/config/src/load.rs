@@ -28,7 +28,7 @@ pub struct Loaded {
     pub notices: Vec<Notice>,
     /// The files and directories that were named by flags.
     pub paths: Vec<String>,
-    /// The state of these files before they were read.
+    /// The state of the configuration files just before they were read, to detect later changes.
     pub stamps: FileStamps,
     /// `bootstrap_expect = 1` was set, for which Consul has its own warning.
     pub(super) expects_one: bool,
@@ -69,7 +69,8 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
         flags.settings.merge(key, true.into(), "validate");
     }
     let loaded = load_flags(flags, host)?;
-    // The agent reports a wrong watch when it starts, as Consul does.
+    // Check the watches here too. `load` does not, because the agent reports a wrong watch only when it starts it, as
+    // Consul does.
     let mut values = Values::new(&loaded.settings, host, false);
     for (index, watch) in loaded.config.watches.iter().enumerate() {
         if let Err(error) = agent_watch::definition::parse(watch) {
@@ -137,7 +138,7 @@ fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
     if !refusal.is_empty() {
         return Err(Errors::Refused(Refusal { skipped: files.skipped, ..refusal }));
     }
-    // Before the flags, which override files on purpose.
+    // Look for contradictions before merging the flags, which override files on purpose.
     let of_files = files.repaired.into_iter().chain(contradictions(&settings));
     let of_files = of_files.map(|text| Notice { is_warning: true, text });
     settings.merge_flags(&flags.settings);

@@ -13,7 +13,7 @@ use super::key::Support;
 use super::settings::Settings;
 use super::{Host, builder, files, lookup};
 
-/// Fails if a path cannot be read, or if there is no configuration file.
+/// Reviews configuration files and directories. Fails if a path cannot be read, or if there is no configuration file.
 pub fn review_files(paths: &[String]) -> Result<Review, Errors> {
     let files = files::read(paths, None);
     let mut refusal = Refusal::default();
@@ -24,7 +24,7 @@ pub fn review_files(paths: &[String]) -> Result<Review, Errors> {
     if refusal.is_empty() { Ok(review(&files.documents)) } else { Err(Errors::Refused(refusal)) }
 }
 
-/// `settings` are as in a JSON file.
+/// Reviews settings that have the form of a JSON configuration file.
 pub fn review_settings(settings: &Value) -> Review {
     review(&[Document { name: "API".to_owned(), format: Format::Json, text: settings.to_string() }])
 }
@@ -35,7 +35,7 @@ fn review(documents: &[Document]) -> Review {
     if let Some(key) = lookup::key("server") {
         settings.merge(key, true.into(), "-server");
     }
-    // A flag of the server may allow them.
+    // Assume that script checks are allowed, since a flag of the reviewed server may allow them.
     if let Some(key) = lookup::key("enable_local_script_checks") {
         settings.merge(key, true.into(), "-enable-local-script-checks");
     }

@@ -10,7 +10,7 @@ use shared_go::network::Network;
 
 use super::JoinTarget;
 
-/// None: disabled. `Some(0)`: any free port.
+/// The ports of the agent. `None` disables a port, and `Some(0)` selects any free one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports {
     pub dns: Option<u16>,
@@ -28,11 +28,11 @@ pub struct Ports {
 /// How to join one gossip pool on start.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Join {
-    /// Retried until one answers.
+    /// The addresses and providers that are retried until one member answers.
     pub retry: Vec<JoinTarget>,
     /// Longest pause between two attempts.
     pub retry_interval: Duration,
-    /// 0: no limit.
+    /// The most attempts to join; 0 means no limit.
     pub retry_max: u32,
     /// Networks whose nodes may be members. Empty: all.
     pub allowed: Vec<Network>,
@@ -69,7 +69,7 @@ impl std::fmt::Debug for EncryptKey {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Performance {
-    /// 1 to 10.
+    /// The factor for Raft's timeouts, from 1 to 10.
     pub raft_multiplier: u32,
     pub leave_drain_time: Duration,
     pub rpc_hold_timeout: Duration,
@@ -99,9 +99,9 @@ pub struct Autopilot {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dns {
-    /// With the final dot, as in `consul.`.
+    /// The DNS domain with its final dot, as in `consul.`.
     pub domain: String,
-    /// With the final dot.
+    /// A second DNS domain, with its final dot.
     pub alt_domain: Option<String>,
     /// `host:port` or an address, in the order in which they are asked.
     pub recursors: Vec<String>,
@@ -110,11 +110,11 @@ pub struct Dns {
     pub has_random_recursors: bool,
     pub allow_stale: bool,
     pub max_stale: Duration,
-    /// 0: no limit.
+    /// The most A or AAAA records in a response; 0 means no limit.
     pub a_record_limit: usize,
     pub udp_answer_limit: usize,
     pub node_ttl: Duration,
-    /// By service name. `*` and `prefix*` match several services.
+    /// The TTL of DNS records by service name. `*` and `prefix*` match several services.
     pub service_ttl: BTreeMap<String, Duration>,
     pub only_passing: bool,
     pub disable_compression: bool,
@@ -125,7 +125,7 @@ pub struct Dns {
     pub soa: Soa,
 }
 
-/// Seconds.
+/// The timers of the SOA record, in seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Soa {
     pub refresh: u32,
@@ -150,12 +150,13 @@ pub struct Http {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HttpLimits {
     pub max_header_bytes: usize,
-    /// Counts from the first byte. A new connection has as long for that byte.
+    /// The time limit for a request's headers, counted from their first byte. A new connection has the same time to
+    /// send that byte.
     pub read_header_timeout: Duration,
     pub read_timeout: Duration,
     pub write_timeout: Option<Duration>,
-    /// Long by default: clients pool idle connections for minutes (OkHttp 5, the JDK 20), and may lose a request if the
-    /// server closes one. TCP keepalive ends dead connections.
+    /// How long an idle connection stays open. The default is long because clients pool idle connections for minutes
+    /// (OkHttp 5, the JDK 20), and may lose a request if the server closes one. TCP keepalive ends dead connections.
     pub idle_timeout: Duration,
 }
 
@@ -165,7 +166,7 @@ pub struct Limits {
     pub https_handshake_timeout: Duration,
     pub rpc_handshake_timeout: Duration,
     pub rpc_max_conns_per_client: usize,
-    /// None: as for RPC.
+    /// The most gRPC connections from one address; `None` applies the limit for RPC.
     pub grpc_max_conns_per_client: Option<usize>,
     /// Requests per second. None: no limit.
     pub rpc_rate: Option<f64>,
@@ -174,17 +175,17 @@ pub struct Limits {
     /// Refreshes per second of an entry of the agent cache. None: no limit.
     pub cache_fetch_rate: Option<f64>,
     pub cache_fetch_max_burst: usize,
-    /// Bytes.
+    /// The size limit of a KV value, in bytes.
     pub kv_max_value_size: usize,
     pub txn_max_req_len: usize,
-    /// None: disabled.
+    /// The server's rate limits; `None` if they are disabled.
     pub request_limits: Option<RequestLimits>,
 }
 
 /// Requests per second that a server takes. None: no limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RequestLimits {
-    /// False: requests beyond the limits are only counted.
+    /// Whether requests beyond the limits are refused. If false, they are only counted.
     pub is_enforced: bool,
     pub read_rate: Option<f64>,
     pub write_rate: Option<f64>,
@@ -207,7 +208,7 @@ pub struct Log {
     pub rotate_duration: Duration,
     pub rotate_max_files: i64,
     pub syslog: bool,
-    /// Name and number.
+    /// The name and number of the syslog facility.
     pub syslog_facility: (String, u8),
 }
 

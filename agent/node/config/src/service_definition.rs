@@ -14,7 +14,8 @@ use crate::check_definition::Check;
 pub struct ServiceDefinition {
     pub fields: ServiceFields,
     pub checks: Vec<Check>,
-    /// Writes the service to the catalog, and removes it from there. Empty: the agent's `default` token does.
+    /// The token that writes the service to the catalog and removes it from there. If empty, the agent's `default`
+    /// token is used.
     pub token: Secret,
 }
 

@@ -87,7 +87,8 @@ impl Settings {
         };
         match (&mut before.value, later.value) {
             (Value::Array(list), Value::Array(more)) => {
-                // Drops the source of an empty list.
+                // An earlier empty list has a source but no entry. Drop that source, so that sources and entries stay
+                // aligned.
                 before.sources.truncate(list.len());
                 list.extend(more);
             }

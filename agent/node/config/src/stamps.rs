@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Path, inode, size and modification time of each file. Differs after a file was written, added or removed.
+/// Path, inode, size and modification time of each file. The list differs after a file was written, added or removed.
 pub type FileStamps = Vec<(PathBuf, u64, u64, (i64, i64))>;
 
 /// Stamps the files at `paths` and in the directories at `paths`.
@@ -31,12 +31,12 @@ pub struct LastRead {
     pub stamps: FileStamps,
     /// The settings that were read, and take effect after a restart.
     pub pending_restart: Vec<String>,
-    /// The error of the last reload since then.
+    /// The error of the latest reload, if one has failed since these files were read.
     pub failed_reload: Option<String>,
 }
 
 impl LastRead {
-    /// The files that were written, added or removed since. Blocks.
+    /// Returns the files that were written, added or removed since they were read. Blocks on the file system.
     pub fn changed_files(&self) -> Vec<String> {
         let now = file_stamps(&self.paths);
         let [now, read]: [BTreeSet<_>; 2] = [&now, &self.stamps].map(|stamps| stamps.iter().collect());

@@ -5,7 +5,7 @@ use super::values::Values;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Telemetry {
-    /// Addresses as given; empty: nothing is sent there.
+    /// The addresses of the metric sinks, as configured. An empty one disables its sink.
     pub statsd_address: String,
     pub statsite_address: String,
     pub dogstatsd_addr: String,
@@ -14,9 +14,9 @@ pub struct Telemetry {
     pub metrics_prefix: String,
     /// Leaves the host's name out of the names of gauges.
     pub disable_hostname: bool,
-    /// `prefix_filter`, without `+`.
+    /// The prefixes that `prefix_filter` allows, without their `+`.
     pub allowed_prefixes: Vec<String>,
-    /// `prefix_filter`, without `-`.
+    /// The prefixes that `prefix_filter` blocks, without their `-`.
     pub blocked_prefixes: Vec<String>,
     /// Whether metrics are kept that no prefix matches.
     pub filter_default: bool,

@@ -1,7 +1,8 @@
-//! The TLS settings: those of the RPC port and those of HTTPS, from Consul's keys and from the blocks of later releases.
+//! The TLS settings: those of the RPC port and those of HTTPS, from Consul's keys and from the blocks of later
+//! releases.
 //!
-//! `ca_file` and the other keys of Consul 1.8.7 apply to both. `tls.defaults` overrides them, and `tls.internal_rpc` and
-//! `tls.https` override that for their interface. `agent_tls::Certificates` reads the files.
+//! `ca_file` and the other keys of Consul 1.8.7 apply to both. `tls.defaults` overrides them, and `tls.internal_rpc`
+//! and `tls.https` override that for their interface. `agent_tls::Certificates` reads the files.
 
 use std::path::PathBuf;
 
@@ -43,7 +44,7 @@ const CURVES: [(&str, u16); 4] = [("X25519MLKEM768", 4588), ("X25519", 29), ("P-
 pub(super) fn tls(v: &mut Values<'_>) -> Tls {
     let mut rpc = interface(v, "internal_rpc", Some("verify_incoming_rpc"));
     let auto_encrypt = auto_encrypt(v);
-    // The request for the certificate has a token.
+    // `auto_encrypt` implies verifying the server, because the request for the certificate carries a token.
     rpc.verify_outgoing |= auto_encrypt.tls;
     let https = interface(v, "https", Some("verify_incoming_https"));
     let min_version = v.text_if_filled("tls_min_version").unwrap_or_else(|| "tls12".to_owned());
@@ -69,7 +70,7 @@ pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     ];
     for (key, _) in ports.into_iter().filter(|(_, is_open)| *is_open) {
         config.tls.needs_certificate = true;
-        // Consul: the port is open, so that a reload can bring the first certificate.
+        // Consul: the port opens even without a certificate, so that a reload can supply the first one.
         if !has_certificate {
             v.warn(key, "each handshake fails without a certificate: set cert_file and key_file, and reload");
         }
@@ -83,7 +84,7 @@ fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
     for text in v.texts("auto_encrypt.ip_san") {
         match text.parse() {
             Ok(address) => ip_san.push(address),
-            // Templates leave empty entries.
+            // An invalid entry is only a warning, because templated configurations often leave empty entries.
             Err(_) => v.warn("auto_encrypt.ip_san", &format!("{text:?} is no IP address, and is left out")),
         }
     }
@@ -93,10 +94,11 @@ fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
     AutoEncrypt { tls, allow_tls, dns_san, ip_san }
 }
 
-/// The first two texts are Consul's.
+/// Checks that the `auto_encrypt` settings fit the agent's role and TLS settings. The first two error texts are
+/// Consul's.
 pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &mut Config) {
     if config.tls.auto_encrypt.tls {
-        // Servers would refuse the whole request.
+        // Drop an invalid name, for which the servers would refuse the whole certificate request.
         config.tls.auto_encrypt.dns_san.retain(|name| {
             let checked = check_dns_name(name, &config.dns.domain);
             checked.map_err(|error| v.warn("auto_encrypt.dns_san", &format!("a name is left out: {error}"))).is_ok()
@@ -140,17 +142,17 @@ pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
         Err(CaError::Provider(_)) => {
             v.warn("connect.ca_provider", "only the built-in provider, consul, signs certificates");
         }
-        // Consul refuses it too.
+        // An invalid cluster ID is an error on a server, as in Consul.
         Err(error @ CaError::ClusterId) if is_enabled && v.bool("server") => {
             v.refuse_secret(key, format!("{key}: {error}"));
         }
-        // A CA that exists has its configuration in the state.
+        // Other errors are only warnings, because an existing CA takes its configuration from the replicated state.
         Err(error) => v.warn_secret(key, &format!("a new CA would not sign: {error}")),
     }
     is_enabled.then_some(config)
 }
 
-/// The keys that can hold a setting of an interface, the strongest first.
+/// Returns the keys that can hold a setting of an interface, in order of precedence.
 fn keys(block: &str, name: &str) -> [String; 3] {
     [format!("tls.{block}.{name}"), format!("tls.defaults.{name}"), name.to_owned()]
 }
@@ -160,7 +162,8 @@ fn reports(block: &str, key: &str) -> bool {
     block == "internal_rpc" || key.starts_with(&format!("tls.{block}."))
 }
 
-/// `verify_incoming` is the key that Consul 1.8.7 has for this interface alone.
+/// Reads the TLS settings of one interface. `verify_incoming` names the key that Consul 1.8.7 has for this interface
+/// alone.
 pub(super) fn interface(v: &mut Values<'_>, block: &str, verify_incoming: Option<&str>) -> TlsInterface {
     let path = |name: &str| keys(block, name).iter().find_map(|key| v.path(key));
     let ca_file = path("ca_file");
@@ -199,12 +202,12 @@ fn key_pair(v: &mut Values<'_>, block: &str) -> (Option<PathBuf>, Option<PathBuf
     (None, None)
 }
 
-/// The strongest key with a text, and the text.
+/// Returns the key of highest precedence that has a text, and that text.
 fn text(v: &Values<'_>, block: &str, name: &str) -> Option<(String, String)> {
     keys(block, name).into_iter().find_map(|key| v.text_if_filled(&key).map(|text| (key, text)))
 }
 
-/// Whether the lowest permitted version is TLS 1.3. Lower ones than 1.2 are not spoken.
+/// Whether the lowest permitted version is TLS 1.3. Versions below 1.2 are never supported.
 fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
     let Some((key, text)) = text(v, block, "tls_min_version") else { return false };
     let is_first = reports(block, &key);
@@ -224,7 +227,8 @@ fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
     false
 }
 
-/// Consul: an empty text in the block of an interface permits all again.
+/// Reads the permitted key exchange groups. Consul: an empty text in the block of an interface permits all groups
+/// again.
 fn curves(v: &mut Values<'_>, block: &str) -> Vec<u16> {
     let Some(key) = keys(block, "tls_ecdh_curves").into_iter().find(|key| v.is_set(key)) else { return Vec::new() };
     let text = v.text(&key);

@@ -95,7 +95,7 @@ fn names(v: &mut Values<'_>, config: &Config) {
     }
 }
 
-/// Refuses an address and port that two listeners share. Consul has the same names for them.
+/// Refuses an address and port that two listeners share. The error names the listeners as Consul does.
 fn address_conflicts(v: &mut Values<'_>, config: &Config) {
     let listen = &config.listen;
     let mut uses: Vec<(&str, &str, SocketAddr)> = Vec::new();
@@ -154,7 +154,7 @@ pub fn metadata_error(meta: &BTreeMap<String, String>) -> Option<MetadataError> 
     check_metadata(meta, false)
 }
 
-/// The same for metadata to filter by, which may have the keys that Consul reserves.
+/// Like [`metadata_error`], for metadata to filter by, which may have the keys that Consul reserves.
 pub fn metadata_filter_error(meta: &BTreeMap<String, String>) -> Option<MetadataError> {
     check_metadata(meta, true)
 }

@@ -24,7 +24,7 @@ const NOTHING_FOUND: &str = "the template finds no address on this host";
 pub(super) struct Values<'a> {
     pub settings: &'a Settings,
     pub host: &'a Host,
-    /// With `-dev` some defaults differ.
+    /// Whether `-dev` was given, which changes some defaults.
     pub is_dev: bool,
     pub problems: Vec<Problem>,
     pub notices: Vec<Notice>,
@@ -178,7 +178,8 @@ impl<'a> Values<'a> {
         })
     }
 
-    /// A count for which 0 means the default, as in Consul. So does a negative one, with a warning.
+    /// Reads a count for which 0 means the default, as in Consul. A negative count also means the default, with a
+    /// warning.
     pub(super) fn count_or_default<T: TryFrom<i64> + FromStr + Default>(&mut self, key: &str) -> T {
         if self.int(key) < 0 {
             self.warn(key, "it is negative, the default is used");
@@ -186,7 +187,7 @@ impl<'a> Values<'a> {
         if self.int(key) > 0 { self.count(key) } else { self.default(key) }
     }
 
-    /// A limit; 0 means no limit. Consul: so does a negative number.
+    /// Reads a limit, for which 0 means no limit. Consul: a negative number means no limit too.
     pub(super) fn limit(&mut self, key: &str) -> usize {
         if self.int(key) < 0 { 0 } else { self.count(key) }
     }
@@ -212,7 +213,7 @@ impl<'a> Values<'a> {
 
     /// A duration that is set, and above 0.
     pub(super) fn duration_if_positive(&self, key: &str) -> Option<Duration> {
-        // `builder` reports invalid durations of all keys.
+        // A parse error is ignored here, because `builder` reports the invalid durations of all keys.
         duration::parse_signed(&self.text_if_set(key)?).ok().filter(|duration| !duration.is_zero())
     }
 
@@ -254,7 +255,7 @@ impl<'a> Values<'a> {
         let (sockets, words): (Vec<_>, Vec<_>) =
             self.words(key)?.into_iter().partition(|word| word.starts_with(SOCKET_SCHEME));
         match (key, sockets.is_empty()) {
-            // [`Self::unix_sockets`] reads these.
+            // Unix sockets are allowed for HTTP and HTTPS, and [`Self::unix_sockets`] reads them.
             (_, true) | ("addresses.http" | "addresses.https", _) => {}
             ("addresses.dns", _) => self.refuse(key, "DNS address cannot be a unix socket"),
             _ => self.refuse_listed(key, format!("{key} cannot be a unix socket")),
@@ -265,7 +266,7 @@ impl<'a> Values<'a> {
 
     /// The paths of the Unix sockets among the addresses of a key.
     pub(super) fn unix_sockets(&self, key: &str) -> Vec<PathBuf> {
-        // [`Self::addresses`] reports errors.
+        // An error is ignored here, because [`Self::addresses`] reports it.
         let words = addresses::words(&self.text(key), self.host).unwrap_or_default();
         words.iter().filter_map(|word| word.strip_prefix(SOCKET_SCHEME)).map(PathBuf::from).collect()
     }

@@ -16,9 +16,10 @@ use uuid::Uuid;
 
 use crate::error::Error;
 
-/// Hexadecimal digits. The tags of a member have 512 bytes in all.
+/// The length of a fingerprint in hexadecimal digits. It is short because it is gossiped, and all tags of a member
+/// share 512 bytes.
 const FINGERPRINT_DIGITS: usize = 16;
-/// Leaves room for all later entries.
+/// The highest index that an archive may have, which leaves room for all later log entries.
 const INDEX_MAX: u64 = 1 << 62;
 
 pub(crate) struct Archive {
@@ -34,7 +35,7 @@ impl Archive {
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         let unreadable = |source| Error::ReadArchive { file: path.to_owned(), source };
         let invalid = |source| Error::InvalidArchive { file: path.to_owned(), source };
-        // A pipe would block, and cannot be read twice.
+        // Only a regular file will do: a pipe would block, and cannot be read twice.
         if !path.metadata().map_err(unreadable)?.is_file() {
             return Err(unreadable(io::Error::other("not a regular file")));
         }

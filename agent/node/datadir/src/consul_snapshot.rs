@@ -13,8 +13,8 @@ use shared_snapshot::Metadata;
 
 use crate::archive::Archive;
 
-/// A server without a stable store begins at term 0. With the archive's term, a server that has only this snapshot would
-/// win elections against those with later entries.
+/// The term written into the snapshot. A server without a stable store begins at term 0. With the archive's own term, a
+/// server that has only this snapshot would win elections against servers with later entries.
 const TERM: u64 = 1;
 /// Go's `crc64.ECMA`.
 static CRC_64: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);

@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 use crate::{COPY, DATACENTER, FORMAT};
 
-/// Nothing was changed, except by a step that ends in [`Self::Unusable`], which can be repeated.
+/// Why a data directory cannot be used. Nothing was changed, except by a step that fails with [`Self::Unusable`], and
+/// such a step can be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("data directory {0} is not a directory")]
@@ -96,7 +97,7 @@ pub enum Error {
     Copy { path: PathBuf },
 }
 
-/// One start as root leaves files that the service's user cannot open.
+/// Returns a hint for a permission error. A single start as root leaves files that the service's user cannot open.
 fn advice(error: &io::Error) -> &'static str {
     if error.kind() == io::ErrorKind::PermissionDenied { " (the agent's user must own all its files)" } else { "" }
 }

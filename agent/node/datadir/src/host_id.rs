@@ -4,7 +4,8 @@ use agent_config::Config;
 use sha2::{Digest, Sha512};
 use uuid::Uuid;
 
-/// Consul: the first readable one counts. Only root may read the first, and the last changes at each boot.
+/// The files with the host's ID. Consul uses the first readable one. Only root may read the first file, and the last
+/// changes at each boot.
 const HOST_ID_FILES: [&str; 3] =
     ["/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id"];
 

@@ -1,5 +1,5 @@
 //! Opens the data directory: takes its lock, checks its format and its datacenter, and reads or creates the node ID.
-//! The root does this first; Raft and gossip keep their files in subdirectories. If opening fails, no file is changed.
+//! The agent does this first; Raft and gossip keep their files in subdirectories. If opening fails, no file is changed.
 //! The guards of Raft data apply only to servers: a client neither reads that data nor changes its records.
 //!
 //! `takeover` starts a server from a snapshot, also on the directory of a HashiCorp server, and `unpack` hands it back.
@@ -43,7 +43,8 @@ const SMALL_FILE_BYTES_MAX: u64 = 256;
 const WAN_SNAPSHOT_BYTES_MAX: u64 = 4 << 20;
 const DATACENTER: &str = "datacenter";
 const NODE_ID: &str = "node-id";
-/// Marks the directory of a server as a copy of another's. Its original may be down at the next start.
+/// The file that marks a server's directory as a copy of another server's. It is needed because the original may be
+/// down at the next start.
 const COPY: &str = "copy";
 
 /// An open data directory. It stays locked until this is dropped.
@@ -53,7 +54,8 @@ pub struct DataDir {
     previous_datacenter: Option<String>,
     origin: Origin,
     warnings: Vec<String>,
-    /// The kernel releases the lock when the process ends, even after a crash. None on a file system without locks.
+    /// The locked file; `None` on a file system without locks. The kernel releases the lock when the process ends, even
+    /// after a crash.
     _lock: Option<File>,
 }
 
@@ -61,7 +63,8 @@ impl DataDir {
     /// Opens the directory, and creates it if it does not exist.
     pub fn open(path: &Path, config: &Config) -> Result<Self, Error> {
         let path = path.to_path_buf();
-        // Only a directory that was ours before has a log to read. Others get no file before the snapshot is verified.
+        // Lock early only if the directory has a Quorate log, which is read next. Any other directory gets no file
+        // before the snapshot is verified.
         let early_lock = (config.server && has_raft_log(&path)).then(|| lock(&path)).transpose()?;
         let format = if path.is_dir() { read_format(&path)? } else { None };
         let origin = takeover::examine(&path, config)?;
@@ -105,7 +108,8 @@ impl DataDir {
                 written => written?,
             }
         }
-        // Before any other file gets the new format, so that an earlier version refuses the directory.
+        // Raise the format number before any other file is written in the new format, so that an earlier version
+        // refuses the directory.
         if format != Some(FORMAT) {
             write_format(&path).map_err(|source| unusable(&path, "write its format", source))?;
         }
@@ -117,7 +121,8 @@ impl DataDir {
         Ok(Self { path, node_id, previous_datacenter, origin, warnings, _lock: lock })
     }
 
-    /// The troubles that did not prevent the start. The log opens only after the directory.
+    /// The problems that did not prevent the start. They are kept for the caller, because the log opens only after the
+    /// directory.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -201,7 +206,7 @@ fn read_format(path: &Path) -> Result<Option<u32>, Error> {
     }
 }
 
-/// `raft/` may be another file system.
+/// Returns a warning if the data directory or `raft/`, which may be another file system, cannot sync directories.
 fn missing_sync_warning(path: &Path) -> Option<String> {
     let directory =
         [path.to_owned(), path.join("raft")].into_iter().find(|it| shared_files::lacks_directory_sync(it))?;
@@ -212,7 +217,7 @@ fn missing_sync_warning(path: &Path) -> Option<String> {
     ))
 }
 
-/// Returns the node ID, and records it for the next start. The configured ID counts before the recorded one.
+/// Returns the node ID, and records it for the next start. The configured ID takes precedence over the recorded one.
 fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut Vec<String>) -> Result<Uuid, Error> {
     let stored = match stored_id(path) {
         Err(_) if config.node_id.is_some() => None,
@@ -222,7 +227,8 @@ fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut 
     if config.server {
         check_raft_owner(path, stored, given)?;
     } else if has_raft_log(path) && !path.join(server_id::NAME).exists() {
-        // A later server would take a new `node-id` for the owner of this log.
+        // Do not invent an ID here: a later server would take a new `node-id` file for the owner of the existing Raft
+        // log.
         return given.ok_or_else(|| Error::UnknownId { path: path.to_path_buf() });
     }
     let id = given.or(restored).unwrap_or_else(|| new_node_id(config));
@@ -243,7 +249,7 @@ fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut 
 fn check_raft_owner(path: &Path, stored: Option<Uuid>, given: Option<Uuid>) -> Result<(), Error> {
     let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
     let has_log = has_raft_log(path);
-    // Early releases wrote no `server-id`.
+    // Early releases wrote no `server-id`, so the stored node ID stands for the owner of their log.
     let owner = if has_log { server.or(stored) } else { server };
     let path = path.to_path_buf();
     match (owner, given) {
@@ -275,8 +281,9 @@ fn recorded_datacenter(path: &Path) -> Result<Option<String>, Error> {
     Ok(text.map(|text| text.trim().to_lowercase()).filter(|name| !name.is_empty()))
 }
 
-/// Earlier releases and Consul record no datacenter, but a server is `NODE.DATACENTER` among its WAN members.
-/// The catalog is no evidence: a restored snapshot may be that of another datacenter.
+/// Infers the directory's datacenter from the saved WAN members, among which a server is `NODE.DATACENTER`; earlier
+/// releases and Consul record no datacenter. The catalog is no evidence, since a restored snapshot may come from
+/// another datacenter.
 fn datacenter_in_wan_pool(path: &Path, config: &Config) -> Option<String> {
     let snapshot = read_at_most(&path.join("serf/remote.snapshot"), WAN_SNAPSHOT_BYTES_MAX).ok()??;
     let prefix = format!("{}.", config.node_name);
@@ -285,7 +292,7 @@ fn datacenter_in_wan_pool(path: &Path, config: &Config) -> Option<String> {
         Some((datacenter.to_owned(), address))
     };
     let mut namesakes: Vec<_> = snapshot_format::ever_alive(&snapshot).filter_map(datacenter_of).collect();
-    // Other datacenters may have a node of this name.
+    // Other datacenters may have a node of the same name, so prefer the member with this agent's WAN address.
     let is_own = |(_, address): &(String, SocketAddr)| Some(*address) == config.listen.serf_wan_advertise;
     if namesakes.iter().any(is_own) {
         namesakes.retain(is_own);

@@ -1,4 +1,5 @@
-//! `raft/`, where the data of HashiCorp's server and ours can lie side by side: each ignores the other's files.
+//! The directory `raft/`, where the data of a Consul server and of a Quorate server can lie side by side: each ignores
+//! the other's files.
 //!
 //! Data is set aside file by file and within `raft/`, which may be a mount point. An interrupted move can be repeated.
 
@@ -19,18 +20,18 @@ use crate::error::{Error, unusable};
 
 const SET_ASIDE: &str = "set-aside";
 const HANDBACK: &str = "handback.json";
-/// Has the fingerprint of the `bootstrap_snapshot` of the last start without state.
+/// The file that holds the fingerprint of the `bootstrap_snapshot` with which the server last started without state.
 const ATTEMPT: &str = "bootstrap-snapshot";
 const CONSUL_LOGS: [&str; 2] = ["wal", "raft.db"];
-/// BoltDB locks the files that it has open.
+/// The BoltDB files of Consul. BoltDB locks them while they are open, which reveals a running Consul.
 const CONSUL_LOCKS: [&str; 2] = ["wal/wal-meta.db", "raft.db"];
 
-/// The record of `snapshot unpack`. It stays until the directory is ours again.
+/// The record that `snapshot unpack` leaves in the directory. It stays until Quorate uses the directory again.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Handback {
     pub(crate) fingerprint: String,
     pub(crate) index: u64,
-    /// The place of our data, relative to `raft/`. None if there was no state.
+    /// Where Quorate's Raft data was moved, relative to `raft/`; `None` if there was no state.
     pub(crate) folder: Option<PathBuf>,
     /// False while files are moved, in either direction.
     pub(crate) is_complete: bool,
@@ -83,7 +84,7 @@ impl RaftDir {
         Ok(())
     }
 
-    /// Returns the new place of Consul's data, if there was any.
+    /// Moves Consul's Raft data aside. Returns its new place, if there was any data.
     pub(crate) fn set_consul_aside(&self) -> io::Result<Option<PathBuf>> {
         if !self.has_consul_data() {
             return Ok(None);
@@ -91,7 +92,7 @@ impl RaftDir {
         let last = self.path.join(numbered(self.last_number(), "consul"));
         let is_interrupted = last.exists() && !has_consul_log(&last);
         let folder = if is_interrupted { last } else { self.path.join(numbered(self.last_number() + 1, "consul")) };
-        // The log goes last: without it, Consul would start from an old snapshot and report nothing.
+        // Move the log last: without its log, Consul would start from an old snapshot and report nothing.
         let snapshots = self.consul_snapshots().into_iter().map(|name| Path::new("snapshots").join(name));
         let logs = CONSUL_LOGS.into_iter().map(PathBuf::from).filter(|name| self.path.join(name).exists());
         for name in snapshots.chain(logs) {
@@ -125,7 +126,8 @@ impl RaftDir {
         atomic_file::remove(&self.data_dir.join(server_id::NAME))
     }
 
-    /// Removes the remains of a start that got no state: an empty log, an agreement, and copies of Consul's registrations.
+    /// Removes the remains of a start that got no state: an empty log, an agreement, and copies of Consul's
+    /// registrations.
     pub(crate) fn discard_attempt(&self) -> io::Result<()> {
         if self.has_own_state() {
             return Ok(());
@@ -202,7 +204,7 @@ fn has_consul_log(dir: &Path) -> bool {
     CONSUL_LOGS.iter().any(|name| dir.join(name).exists())
 }
 
-/// Consul names a snapshot `TERM-INDEX-MILLISECONDS`.
+/// Returns the index in the name of a Consul snapshot, which is `TERM-INDEX-MILLISECONDS`.
 fn snapshot_index(name: &str) -> Option<u64> {
     name.split('-').nth(1)?.parse().ok()
 }

@@ -1,7 +1,7 @@
 //! Starts a server from `bootstrap_snapshot`, on an empty directory or on that of a HashiCorp server.
 //!
-//! [`examine`] only reads, and [`begin`] touches only our own files, so Consul can still run here afterwards. Raft calls
-//! [`complete`] when the cluster forms or adds this server.
+//! [`examine`] only reads, and [`begin`] touches only our own files, so Consul can still run here afterwards. Raft
+//! calls [`complete`] when the cluster forms or adds this server.
 
 use std::io;
 use std::path::Path;
@@ -22,11 +22,12 @@ use crate::{consul_log, read_format, stored_id, write_id};
 /// The place from which a server gets its state.
 #[derive(Default)]
 pub enum Origin {
-    /// There is no `bootstrap_snapshot`, or the directory has state.
+    /// The server uses its data directory, because there is no `bootstrap_snapshot` or the directory already has state.
     #[default]
     Directory,
     Snapshot(Box<BootstrapSnapshot>),
-    /// The file was deleted after its use, and the directory emptied later.
+    /// The server gets its state from the leader: the snapshot file was deleted after its use, and the directory was
+    /// emptied later.
     Leader,
 }
 
@@ -53,7 +54,8 @@ pub struct BootstrapSnapshot {
     pub implied_expect: Option<u32>,
 }
 
-/// Refuses Consul's data to a server without a current snapshot.
+/// Decides where the server's state comes from, without changing anything. A directory with Consul's data is refused
+/// unless there is a current snapshot.
 pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error> {
     let raft = RaftDir::of(data_dir);
     if !config.server {
@@ -77,11 +79,12 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error>
     }
     raft.check_consul_stopped()?;
     let archive = Archive::open(file)?;
-    // Consul was started over our state. That is given up only for a later one.
+    // Consul was started on a directory that has Quorate's state. That state is given up only for a snapshot with a
+    // later index.
     if has_state && raft.own_index().is_ok_and(|own| archive.index() <= own) {
         return Err(Error::BothKinds { path });
     }
-    // Consul's first leader adds an entry to the snapshot that it was given.
+    // Allow for one more index if Consul has run: its first leader adds an entry to the snapshot that it was given.
     let handed_back = handback.as_ref().map_or(0, |handback| handback.index + u64::from(raft.has_consul_log()));
     archive.check_current(data_dir, handed_back.max(raft.consul_index()))?;
     let switched_off = if config.acl.enabled { 0 } else { archive.contents.access_control };
@@ -94,7 +97,7 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error>
             store.apply(archive.index() + 1, clock::wall(), HistoryCommand::Enable { prefix, limits }.into());
         }
     }
-    // With a new ID, this agent could not register under the name of its restored node.
+    // Reuse the ID of the restored node with this name: with a new ID, this agent could not register under that name.
     let namesake = store.node_health(&config.node_name).and_then(|health| health.node.fields.id.parse().ok());
     let configured_id = config.node_id;
     Ok(Origin::Snapshot(Box::new(BootstrapSnapshot {
@@ -107,7 +110,8 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error>
     })))
 }
 
-/// Checks what is known before Consul has stopped and the snapshot is saved. It only reads.
+/// Makes the checks of a takeover that are possible before Consul has stopped and the snapshot is saved. Changes
+/// nothing.
 pub fn check_takeover(data_dir: &Path, config: &Config) -> Result<(), Error> {
     let raft = RaftDir::of(data_dir);
     let path = data_dir.to_owned();
@@ -125,10 +129,10 @@ pub fn check_takeover(data_dir: &Path, config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a snapshot after which Consul has taken writes. Returns a warning if this server cannot tell.
+/// Refuses a snapshot after which Consul has accepted more writes. Returns a warning if this server cannot tell.
 ///
-/// The log does not say which entries were committed. Those that were under way when the quorum ended are harmless: a
-/// follower got them before the snapshot was saved. The server that saved it went on writing its terms.
+/// The log does not say which entries were committed. Entries that were under way when the quorum ended are harmless: a
+/// follower received them before the snapshot was saved. The server that saved the snapshot went on writing its terms.
 fn check_consul_log(raft: &RaftDir, archive: &Archive) -> Result<Option<String>, Error> {
     let tail = match consul_log::tail(&raft.path, archive.index()) {
         Ok(tail) if tail.writes == 0 => return Ok(None),
@@ -156,7 +160,7 @@ fn check_without_snapshot(raft: &RaftDir, is_handed_back: bool) -> Result<(), Er
         return Ok(());
     }
     let has_state = raft.has_own_state();
-    // Earlier releases started beside a WAL.
+    // Earlier releases started beside Consul's WAL, so a WAL beside Quorate's state is only a leftover.
     let is_leftover = !raft.path.join("raft.db").exists() && has_state;
     if is_leftover {
         return Ok(());
@@ -164,7 +168,8 @@ fn check_without_snapshot(raft: &RaftDir, is_handed_back: bool) -> Result<(), Er
     Err(if has_state { Error::BothKinds { path } } else { Error::HashiCorp { path } })
 }
 
-/// Operators often remove `bootstrap_expect` once a cluster has formed.
+/// Derives the number of servers to expect from the archive, because operators often remove `bootstrap_expect` once a
+/// cluster has formed.
 fn implied_expect(data_dir: &Path, config: &Config, archive: &Archive) -> Result<Option<u32>, Error> {
     if config.bootstrap || config.bootstrap_expect > 0 {
         return Ok(None);
@@ -177,7 +182,8 @@ fn implied_expect(data_dir: &Path, config: &Config, archive: &Archive) -> Result
     Ok(u32::try_from(servers.len()).ok())
 }
 
-/// Clears the way for a new log. A restart with the same file keeps its agreement and its vote.
+/// Prepares the directory for a new log from the snapshot. A restart with the same snapshot file keeps the server's
+/// bootstrap agreement and its vote.
 pub(crate) fn begin(data_dir: &Path, snapshot: &BootstrapSnapshot) -> io::Result<()> {
     let raft = RaftDir::of(data_dir);
     if raft.has_own_state() {
@@ -197,7 +203,7 @@ fn complete(raft: &RaftDir, configured_id: Option<Uuid>) -> io::Result<()> {
     if let Some(folder) = raft.set_consul_aside().map_err(failed)? {
         tracing::info!(target: "agent.server", folder = %folder.display(), "set the Raft data of HashiCorp Consul aside");
     }
-    // Consul does not record a configured ID, so the file may have an earlier one, which `unpack` would look for.
+    // Record a configured ID. Consul does not, so `node-id` may hold an earlier ID, which `unpack` would then look for.
     configured_id.map_or(Ok(()), |id| write_id(&raft.data_dir, id)).map_err(failed)?;
     raft.remove_handback().map_err(failed)?;
     agent_local::handover::remove_consul_files(&raft.data_dir).map_err(failed)

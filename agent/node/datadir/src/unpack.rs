@@ -1,8 +1,8 @@
-//! `snapshot unpack`: hands the directory of a stopped server to HashiCorp's Consul with the state of an archive, and
-//! takes it back.
+//! `snapshot unpack`: hands the directory of a stopped server to Consul with the state of an archive, and takes it
+//! back.
 //!
-//! Both mark the [`Handback`] as incomplete before they move a file. No agent of ours starts then, and either can finish
-//! what the other began.
+//! Both operations mark the [`Handback`] as incomplete before they move a file. No Quorate agent starts then, and
+//! either operation can finish what the other began.
 
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
@@ -24,12 +24,13 @@ const OWNED: [&str; 7] = ["acl-tokens.json", "checks", "lock", NODE_ID, "raft", 
 /// The result of [`unpack`].
 pub struct Unpacked {
     pub index: u64,
-    /// The place of our Raft data, if there was any.
+    /// Where Quorate's Raft data was moved, if there was any.
     pub folder: Option<PathBuf>,
     pub warnings: Vec<String>,
 }
 
-/// Returns none, and changes nothing, if this file was unpacked here already.
+/// Prepares the directory for Consul with the state of the archive `file`. Returns `None`, and changes nothing, if that
+/// file was already unpacked here.
 pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
     let archive = Archive::open(file)?;
     let raft = RaftDir::of(data_dir);
@@ -56,7 +57,7 @@ pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
     if !is_interrupted && raft.has_own_state() {
         match raft.own_index() {
             Ok(index) => archive.check_current(data_dir, index)?,
-            // Damage may be the reason for going back.
+            // Unreadable Raft data is only a warning, because damage may be the very reason for going back to Consul.
             Err(error) => warnings.push(format!("cannot tell whether the snapshot has all writes: {error}")),
         }
         folder = Some(raft.new_own_folder());
@@ -70,7 +71,7 @@ pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
     let handed_back = for_owner(data_dir, || {
         warnings.extend(replace_data(&raft, &archive, &handback, is_interrupted)?);
         rejoin_through_clients(data_dir, id, &archive, &store)?;
-        // A second run does nothing once the record is complete.
+        // Fix the ownership before marking the record complete, because a second run does nothing after that.
         give_to_owner(data_dir)?;
         handback.is_complete = true;
         raft.record_handback(&handback)
@@ -111,9 +112,10 @@ pub fn undo_unpack(data_dir: &Path) -> Result<bool, Error> {
     undone.map(|()| true).map_err(|source| unusable(data_dir, "put its Raft data back", source))
 }
 
-/// Returns warnings about damaged registrations.
+/// Replaces Quorate's Raft data and registrations by their forms for Consul. Returns warnings about damaged
+/// registrations.
 fn replace_data(raft: &RaftDir, archive: &Archive, handback: &Handback, is_resumed: bool) -> io::Result<Vec<String>> {
-    // First, so that a full disk leaves the directory as it was.
+    // Write the snapshot before moving anything, so that a full disk leaves the directory as it was.
     let staged = raft.path.join("unpack.tmp");
     let name = consul_snapshot::write(archive, &staged)?;
     if !is_resumed {
@@ -138,14 +140,14 @@ fn rejoin_through_clients(data_dir: &Path, own: Uuid, archive: &Archive, store: 
     prefer_clients(&fs::read(&path)?, own, &servers).map_or(Ok(()), |edited| atomic_file::replace(&path, &edited))
 }
 
-/// Leaves no file of root behind, even if `work` fails.
+/// Runs `work`, and then gives the files that root created to the directory's owner, even if `work` fails.
 fn for_owner(data_dir: &Path, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let result = work();
     result.and(give_to_owner(data_dir))
 }
 
 fn give_to_owner(data_dir: &Path) -> io::Result<()> {
-    // A volume may belong to root while the agent runs as another user.
+    // Consider the owner of `node-id` too, because a volume may belong to root while the agent runs as another user.
     let candidates = [data_dir.metadata()?, data_dir.join(NODE_ID).metadata()?];
     if !rustix::process::geteuid().is_root() {
         return Ok(());
@@ -154,7 +156,8 @@ fn give_to_owner(data_dir: &Path) -> io::Result<()> {
     let mut pending: Vec<PathBuf> = OWNED.iter().map(|name| data_dir.join(name)).filter(|path| path.exists()).collect();
     while let Some(path) = pending.pop() {
         let found = path.symlink_metadata()?;
-        // A link must not give the owner a file elsewhere. `raft/` may link to a folder that is already the owner's.
+        // Skip files with several hard links, so that a link cannot hand the owner a file from elsewhere. `raft/` may
+        // link to a folder that is already the owner's.
         let is_unshared = found.is_dir() || found.nlink() == 1;
         if found.uid() == 0 && is_unshared {
             lchown(&path, Some(owner.uid()), Some(owner.gid()))?;

@@ -1,5 +1,5 @@
 //! PURE: exponential backoff between attempts to join a gossip pool. The first pauses are short, because the agents of
-//! a new cluster start at about the same time. They double up to the configured interval.
+//! a new cluster start at about the same time. The pauses double up to the configured interval.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// `attempts_max` 0: no limit. Attempts count only once the pause has grown to `pause_max`: a limit that was chosen
-    /// for Consul's fixed interval is not used up by the short pauses.
+    /// Creates the backoff; an `attempts_max` of 0 means no limit. Attempts count only once the pause has grown to
+    /// `pause_max`, so that the short pauses do not use up a limit that was chosen for Consul's fixed interval.
     pub(super) fn new(pause_max: Duration, attempts_max: u32) -> Self {
         Self { failures: 0, pause_max: pause_max.max(FIRST_PAUSE), attempts: 0, attempts_max }
     }

@@ -1,4 +1,4 @@
-//! The condition of a `retry_join` that has not succeeded yet.
+//! Reports a `retry_join` that has not succeeded yet as a condition of this agent.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use shared_events::Pool;
 use shared_time::Moment;
 use tokio::time::{sleep, timeout};
 
-/// The agents of a cluster start one after the other.
+/// How long after the start a failed join is not reported, since the agents of a cluster start one after the other.
 const START_GRACE: Duration = Duration::from_secs(10);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Clears its condition when dropped.
+/// Sets the condition of a failing join for one pool, and clears it when dropped.
 pub(super) struct JoinReport {
     pool: Pool,
     started_at: Moment,
@@ -25,7 +25,8 @@ impl JoinReport {
         Self { pool, started_at: clock::now(), kind: None }
     }
 
-    /// Waits for `pause` after an attempt. Meanwhile the grace may end, or another member may join this agent.
+    /// Waits for `pause` after an attempt, and keeps the condition current: meanwhile the grace period may end, or
+    /// another member may join this agent.
     pub(super) async fn pause(&mut self, pause: Duration, attempt: &JoinOutcome, gossip: &Gossip) {
         let reviewing = async {
             loop {
@@ -37,7 +38,8 @@ impl JoinReport {
     }
 
     fn condition(&self, attempt: &JoinOutcome, has_peers: bool) -> Option<(Kind, String)> {
-        // The peers in the WAN pool may all be of this datacenter.
+        // Live peers end the condition only in the LAN pool, because the peers in the WAN pool may all belong to this
+        // datacenter.
         if has_peers && self.pool == Pool::Lan {
             return None;
         }
@@ -47,7 +49,7 @@ impl JoinReport {
         let evidence = match attempt.errors.first() {
             _ if clock::now().since(self.started_at) < START_GRACE => return None,
             Some(error) => error.clone(),
-            // The list has only this agent.
+            // An address answered without an error and without adding a peer, so the list has only this agent.
             None if attempt.contacted > 0 => return None,
             None => "No servers to join: retry_join has found no address".to_owned(),
         };

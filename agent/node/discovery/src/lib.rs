@@ -1,5 +1,5 @@
 //! Joins a gossip pool: `retry_join` at the start and whenever all servers are lost, and the members from before a
-//! restart. The root starts it for each pool.
+//! restart. The agent starts this for each pool.
 //!
 //! The command `login` shares the credentials and signatures of the provider for AWS, through [`AwsLogin`].
 
@@ -25,10 +25,11 @@ use self::providers::Finder;
 pub use self::providers::{AwsLogin, AwsLoginError};
 pub use self::rejoin::rejoin;
 
-/// All clients lose their servers at the same time.
+/// The shortest pause between searches for lost servers. It is not shorter because all clients lose their servers at
+/// the same time.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
 
-/// Why this agent did not join its pool, in Consul's words. Each of them stops the agent.
+/// Why this agent did not join its pool, in Consul's words. Each of these errors stops the agent.
 #[derive(Debug, thiserror::Error)]
 enum JoinError {
     /// The pool has a server that this one cannot run beside.
@@ -45,7 +46,7 @@ pub struct RetryJoin {
     pub entries: Vec<JoinTarget>,
     /// Longest pause between two attempts.
     pub interval_max: Duration,
-    /// 0: no limit.
+    /// The most attempts to join; 0 means no limit.
     pub attempts_max: u32,
     pub is_client: bool,
     /// Cancelled after an attempt in which an agent of any cluster has answered at each address.
@@ -53,7 +54,7 @@ pub struct RetryJoin {
 }
 
 impl RetryJoin {
-    /// Starts the attempts. Consul: after the last one the agent stops.
+    /// Starts the attempts to join. Consul: the agent stops if the last attempt fails.
     pub fn start(self, gossip: Gossip, tasks: &Tasks) {
         let token = tasks.token();
         let failing = tasks.clone();
@@ -67,8 +68,8 @@ impl RetryJoin {
         });
     }
 
-    /// Gossip reconnects only to failed members at their old addresses. Servers that left or were replaced would never
-    /// be found.
+    /// Joins again whenever all servers are lost. Gossip itself reconnects only to failed members at their old
+    /// addresses, and would never find servers that left or were replaced.
     async fn replace_lost_servers(&self, gossip: &Gossip) {
         let cluster = cluster(self.pool);
         let mut members = gossip.members();
@@ -89,8 +90,8 @@ impl RetryJoin {
         }
     }
 
-    /// Returns when an address has answered and another member is known. Neither is enough: this agent may be in its own
-    /// list, and a member that joined it may not know the pool either.
+    /// Retries until an address has answered and another member is known. Neither is enough alone: this agent may be in
+    /// its own list, and a member that joined it may not know the pool either.
     async fn run(&self, gossip: &Gossip) -> Result<(), JoinError> {
         let cluster = cluster(self.pool);
         tracing::info!(

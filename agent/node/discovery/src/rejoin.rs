@@ -11,10 +11,10 @@ use agent_runtime::tasks::Tasks;
 use super::backoff::{Backoff, NextAttempt};
 
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Attempts after pauses of [`PAUSE_MAX`].
+/// The most attempts once the pause has grown to [`PAUSE_MAX`].
 const ATTEMPTS_MAX: u32 = 20;
 
-/// Does nothing when the snapshot lists no other member.
+/// Starts rejoining the members from before the restart. Does nothing if the snapshot lists no other member.
 pub fn rejoin(gossip: Gossip, is_server: bool, tasks: &Tasks) {
     if !gossip.has_nodes_to_rejoin() {
         return;
@@ -30,10 +30,11 @@ pub fn rejoin(gossip: Gossip, is_server: bool, tasks: &Tasks) {
 
 async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerError> {
     let mut backoff = Backoff::new(PAUSE_MAX, ATTEMPTS_MAX);
-    // A member may have joined this agent, or `retry_join` may have found the pool.
+    // Stop early if a member has joined this agent, or if `retry_join` has found the pool.
     while gossip.has_nodes_to_rejoin() {
         match gossip.rejoin().await? {
-            // A copy of a server has its original's list. It must not wait for an outage of that cluster.
+            // Give up: a server started from a copied directory has the original's member list, and must not keep
+            // trying until that cluster has an outage.
             Rejoined::OnlyStrangers if is_server => {
                 tracing::warn!(
                     target: "agent.server",

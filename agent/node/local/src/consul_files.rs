@@ -1,5 +1,5 @@
-//! The registrations that HashiCorp's agent stores in its data directory: a JSON file for each service, check
-//! and TTL report. `files` parses them when an agent starts on such a directory, and `handover` writes them.
+//! The registrations that a Consul agent stores in its data directory: a JSON file for each service, check and TTL
+//! report. `files` parses them when an agent starts on such a directory, and `handover` writes them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::check_report::CheckReport;
 use super::file_error::FileError;
 use super::record::StoredService;
 
-/// `services/HASH`
+/// The contents of Consul's file `services/HASH`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ServiceFile {
@@ -26,7 +26,7 @@ struct ServiceFile {
     token: Secret,
 }
 
-/// Go writes an empty list or map as `null`.
+/// A service in Consul's file. Lists and maps are optional, because Go writes an empty one as `null`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Service {
@@ -71,12 +71,12 @@ struct Connect {
     native: bool,
 }
 
-/// `checks/HASH`
+/// The contents of Consul's file `checks/HASH`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct CheckFile {
     check: Entry,
-    /// `None` for maintenance checks.
+    /// How the check is run; `None` for maintenance checks.
     chk_type: Option<Definition>,
     #[serde(default)]
     token: Secret,
@@ -93,7 +93,7 @@ struct Entry {
     notes: String,
     #[serde(rename = "ServiceID", default)]
     service_id: String,
-    /// Consul 1.7 and later.
+    /// The check's type, which only Consul 1.7 and later write.
     #[serde(rename = "Type", default)]
     kind: String,
 }
@@ -123,7 +123,7 @@ struct Definition {
     #[serde(rename = "DockerContainerID")]
     docker_container_id: String,
     shell: String,
-    /// In nanoseconds, as all durations here.
+    /// The interval in nanoseconds, the unit of all durations in these files.
     interval: i64,
     timeout: i64,
     #[serde(rename = "TTL")]
@@ -144,7 +144,7 @@ struct Definition {
     output_max_size: i64,
 }
 
-/// `checks/state/HASH`
+/// The contents of Consul's file `checks/state/HASH`: the last report of a TTL check.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ReportFile {
@@ -153,7 +153,7 @@ struct ReportFile {
     #[serde(default)]
     output: String,
     status: String,
-    /// Seconds since 1970.
+    /// When the report expires, in seconds since 1970.
     expires: i64,
 }
 
@@ -260,7 +260,8 @@ pub(super) fn to_check_file(check: &Check, service: Option<&ServiceFields>) -> V
     json!({"Check": entry, "ChkType": definition, "Token": check.token, "Source": "remote"})
 }
 
-/// Consul skips a check with a field that its release does not know, so defaults are left out.
+/// Converts a check to Consul's definition without the fields that have their defaults, because Consul skips a check
+/// with a field that its release does not know.
 fn to_sparse_definition(check: &Check) -> Value {
     let defaults =
         json!(Definition { failures_before_warning: check.failures_before_critical, ..Definition::default() });
@@ -310,7 +311,7 @@ pub(super) fn to_report_file(report: &CheckReport) -> Value {
     json!({"CheckID": report.id, "Output": report.output, "Status": report.status.as_str(), "Expires": expires})
 }
 
-/// Consul: a field that is `null` has its default, and the last of two equal keys counts.
+/// Parses a file as Consul does: a field that is `null` has its default, and the last of two equal keys wins.
 fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, FileError> {
     let mut file: Value = serde_json::from_slice(text)?;
     if let Some(fields) = file.as_object_mut() {

@@ -48,7 +48,7 @@ enum Step {
     Compare {
         is_stale: bool,
     },
-    /// The sync lists its writes. Those of one batch may be done in any order.
+    /// The sync lists its writes. The writes of one batch may be done in any order.
     List {
         is_reversed: bool,
     },
@@ -56,7 +56,8 @@ enum Step {
     Write {
         count: usize,
     },
-    /// The leader is killed during the first writes of the list, and the sync fails. Its catalog may be read once more.
+    /// The leader is killed during the first writes of the list, and the sync fails. The killed leader's catalog may be
+    /// read once more.
     LeaderKilled {
         unanswered: Unanswered,
     },
@@ -209,7 +210,7 @@ impl World {
             _ => &self.store,
         };
         compare(&mut self.local.0.shared.lock(), node_in(store).as_ref());
-        // A new sync begins.
+        // A comparison begins a new sync, so the writes of the previous one are dropped.
         self.listed.clear();
     }
 
@@ -273,7 +274,7 @@ impl World {
                 let name = "own".to_owned();
                 let ttl = Duration::from_secs(600);
                 let check = Check { id: CHECK_IDS[id].to_owned(), name, service_id, ttl, ..Check::default() };
-                // Refused where there is no such service.
+                // The error is ignored: the registration is refused if the check's service does not exist.
                 let _ = self.local.register_check(check);
             }
             Step::DeregisterCheck { id } => drop(self.local.deregister_check(CHECK_IDS[id])),
@@ -378,7 +379,7 @@ impl World {
             "the leader's check"
         );
         for check in catalog.checks.iter().map(|check| &check.fields).filter(|check| !is_leaders(check)) {
-            // A changed output may be deferred.
+            // The output is not compared, because the write of a changed output may be deferred.
             let is_same = |local: &CheckFields| CheckFields { output: check.output.clone(), ..local.clone() } == *check;
             assert!(state.checks().values().any(is_same), "{check:?} is not registered");
         }
@@ -402,7 +403,8 @@ proptest! {
         }
         world.settle();
         world.check();
-        // Two IDs that differ only in case replace each other with every sync. Without such, nothing is left to write.
+        // Two IDs that differ only in case replace each other with every sync. Without such a pair, nothing must be
+        // left to write.
         let has_same_in_catalog = |ids: Vec<String>| {
             let folded: std::collections::BTreeSet<_> = ids.iter().map(|id| id.to_lowercase()).collect();
             folded.len() != ids.len()

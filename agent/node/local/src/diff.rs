@@ -9,7 +9,8 @@ use agent_store::query::{Check, NodeHealth};
 
 use super::state::{EntryId, LocalState};
 
-/// The service that the leader registers on each server. It also registers the check [`SERF_HEALTH`] on each node.
+/// The service that the leader registers on each server. The leader also registers the check [`SERF_HEALTH`] on each
+/// node.
 pub(super) const LEADERS_SERVICE: &str = "consul";
 
 /// A write to the catalog.
@@ -21,7 +22,8 @@ pub struct CatalogWrite {
     pub command: Command,
 }
 
-/// Marks each entry by what the catalog holds; `None` if it does not hold this node. Deferred outputs stay deferred.
+/// Marks each local entry as in or out of sync with `catalog`, which is `None` if the catalog lacks this node. Deferred
+/// outputs stay deferred.
 pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
     // Consul: the node is written once at each start, whatever the catalog holds. So only a write marks it in sync.
     if !catalog.is_some_and(|catalog| is_same_node(state.node(), &catalog.node.fields)) {
@@ -70,7 +72,7 @@ impl<'a> CatalogEntries<'a> {
     }
 }
 
-/// The catalog looks IDs up without regard to case.
+/// Returns the key under which the catalog finds an ID, which ignores case.
 fn catalog_key(id: &str) -> String {
     id.to_ascii_lowercase()
 }
@@ -135,14 +137,15 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
         pending_writes.push(register(entries, Some(service.clone()), checks.into_iter().cloned().collect(), true));
     }
     for check in alone {
-        // With its service, which the catalog may have lost since the comparison.
+        // Send the check's service along, because the catalog may have lost it since the comparison.
         let service = state.services().get(&check.service_id).cloned();
         pending_writes.push(register(vec![EntryId::Check(check.id.clone())], service, vec![check.clone()], true));
     }
     pending_writes
 }
 
-/// Splits the writes into batches to be written one after the other. Those of a batch may be written in any order.
+/// Splits the writes into batches to be written one after the other. The writes of one batch may be written in any
+/// order.
 pub fn batches(pending_writes: &[CatalogWrite], len_max: usize) -> impl Iterator<Item = &[CatalogWrite]> {
     let kind = |write: &CatalogWrite| (write.is_removal, write.entries.first().map(std::mem::discriminant));
     pending_writes
@@ -150,7 +153,7 @@ pub fn batches(pending_writes: &[CatalogWrite], len_max: usize) -> impl Iterator
         .flat_map(move |batch| batch.chunks(len_max.max(1)))
 }
 
-/// Marks the entries of a write that was written, except those that have changed since the write was made.
+/// Marks the entries of a successful write as in sync, except those that have changed since the write was prepared.
 pub fn confirm_write(state: &mut LocalState, write: &CatalogWrite) {
     let Command::Register(written) = &write.command else {
         for entry in &write.entries {
@@ -177,7 +180,8 @@ fn tags_of(service: Option<&ServiceFields>) -> &[String] {
     service.map_or(&[], |service| &service.tags)
 }
 
-/// Names and IDs are compared without regard to case, as the catalog looks them up.
+/// Whether the catalog has the node as it is here. Names and IDs are compared without regard to case, as the catalog
+/// looks them up.
 fn is_same_node(local: &NodeFields, remote: &NodeFields) -> bool {
     local.name.eq_ignore_ascii_case(&remote.name)
         && local.id.eq_ignore_ascii_case(&remote.id)
@@ -190,7 +194,7 @@ fn is_same_node(local: &NodeFields, remote: &NodeFields) -> bool {
 
 fn is_same_check(local: &CheckFields, remote: &CheckFields, ignores_output: bool) -> bool {
     let output = if ignores_output { &remote.output } else { &local.output }.clone();
-    // Earlier servers do not store it.
+    // Compare the check's timing only if the catalog has one, because older servers do not store it.
     let timing = remote.timing.as_ref().and(local.timing.clone());
     CheckFields { output, timing, ..local.clone() } == *remote
 }
@@ -248,7 +252,7 @@ mod tests {
             services: Vec::new(),
             checks: Vec::new(),
         });
-        // The first write of a run is made in any case.
+        // The node is written once after each start, even if the catalog already matches.
         for (was_pushed, is_pushed) in [(true, is_pushed), (false, true)] {
             let mut state = LocalState::new(node());
             mark(&mut state, EntryId::Node, was_pushed);
@@ -274,7 +278,7 @@ mod tests {
         check(Some(NodeFields { id: String::new(), ..node() }), true);
     }
 
-    /// A catalog to which pending_writes are written.
+    /// A catalog to which the pending writes are applied.
     #[derive(Default)]
     struct Catalog {
         store: Store,
@@ -291,7 +295,7 @@ mod tests {
             assert_eq!(self.store.apply(self.index, WallTime::default(), command).0, Outcome::Done);
         }
 
-        /// Syncs once and returns what was pushed. Asserts that another sync pending_writes nothing, with or without a new
+        /// Syncs once and returns what was written. Asserts that another sync writes nothing, with or without a new
         /// comparison.
         #[track_caller]
         fn sync(&mut self, state: &mut LocalState) -> Vec<String> {
@@ -320,7 +324,8 @@ mod tests {
         let mut state = registered(web(80));
         assert_eq!(catalog.sync(&mut state), ["+node", "+w", "+service:w:1", "+service:w:2"]);
         assert_eq!(catalog.sync(&mut state), [""; 0]);
-        // The leader's entries stay. Unregistered ones are removed, a service with its checks at once.
+        // The entries that the leader registered stay. Other unregistered entries are removed, a service together with
+        // its checks.
         let service = |id: &str| ServiceFields { id: id.to_owned(), name: id.to_owned(), ..Default::default() };
         let health = CheckFields { id: SERF_HEALTH.to_owned(), ..CheckFields::default() };
         let registration = Registration { node: node(), skip_node_update: true, ..Registration::default() };

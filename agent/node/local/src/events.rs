@@ -12,7 +12,8 @@ use tokio::sync::{Notify, mpsc};
 
 use super::state::{CheckInfo, EntryId, LocalState, Source};
 
-/// More services and checks than an agent has. Events beyond that are dropped and counted.
+/// The most events in the backlog, which is more than an agent has services and checks. Further events are dropped and
+/// counted.
 const BACKLOG_MAX: usize = 65_536;
 
 /// Sends events to a bounded channel. While that is full, keeps the latest event of each service and check and counts
@@ -25,7 +26,7 @@ pub(super) struct EventQueue {
 }
 
 impl EventQueue {
-    /// Without a channel, events are dropped.
+    /// Creates the queue. Without a channel, all events are dropped.
     pub(super) fn new(channel: Option<mpsc::Sender<Body>>) -> Self {
         Self { channel, backlog: Mutex::default(), has_backlog: Notify::new() }
     }
@@ -82,7 +83,7 @@ pub(super) fn check_info(check: &Check, source: Source) -> CheckInfo {
     }
 }
 
-/// A script has none, since its arguments may hold secrets.
+/// Returns a check's target for events. A script check has none, since its arguments may hold secrets.
 fn target(probe: Probe) -> Option<String> {
     match probe {
         Probe::Http(http) => without_secrets(&http.url),

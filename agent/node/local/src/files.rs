@@ -23,7 +23,7 @@ use super::record::StoredService;
 /// The format that this version writes, and the newest it reads.
 const FORMAT: u32 = 1;
 
-/// Longer files are not read. A definition comes from an HTTP request, whose size is limited too.
+/// The size limit of a file. A definition comes from an HTTP request, whose size is limited too.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug)]
@@ -47,7 +47,8 @@ struct Stored<T> {
 #[derive(Debug)]
 pub(super) struct Loaded<T> {
     pub(super) items: Vec<T>,
-    /// One for each file that could not be read. It was renamed, so that the next start does not read it again.
+    /// A warning for each file that could not be read. Such a file was renamed, so that the next start does not read it
+    /// again.
     pub(super) warnings: Vec<String>,
     /// The files of `items`, in the same order.
     paths: Vec<PathBuf>,
@@ -103,8 +104,8 @@ impl Files {
         load(&self.checks, parse, consul_files::check)
     }
 
-    /// The reports of TTL checks. Those of HashiCorp's agent are converted to our format, so that later reports replace
-    /// them.
+    /// Loads the reports of TTL checks. Those that a Consul agent wrote are converted to Quorate's format, so that
+    /// later reports replace them.
     pub(super) fn reports(&self) -> Loaded<CheckReport> {
         let mut loaded = load(&self.reports, parse, consul_files::report);
         for (report, path) in loaded.items.iter().zip(&loaded.paths).filter(|(_, path)| path.extension().is_none()) {
@@ -118,7 +119,7 @@ impl Files {
     }
 }
 
-/// A hash of the ID (FNV-1a, 128 bits), because IDs may have any length and contain any character.
+/// Returns the file name for an ID: a 128-bit FNV-1a hash, because IDs may have any length and contain any character.
 fn file_name(id: &str) -> String {
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
     const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
@@ -126,11 +127,12 @@ fn file_name(id: &str) -> String {
     format!("{hash:032x}.json")
 }
 
-/// Not synced: the next report replaces this one soon, and a lost one only makes the check critical until then.
+/// Writes a report without syncing it: the next report replaces it soon, and a lost one only makes the check critical
+/// until then.
 fn write<T: Serialize>(dir: &Path, id: &str, item: &T) -> io::Result<()> {
     let text = serde_json::to_vec(&Stored { format: FORMAT, kept: item })?;
     fs::create_dir_all(dir)?;
-    // The output of a check may be secret.
+    // Only the owner may read the file, because the output of a check may be secret.
     let options = atomic_file::Options { access: Access::Owner, is_synced: false };
     replace_with(&dir.join(file_name(id)), options, |file| file.write_all(&text))?;
     Ok(())
@@ -185,7 +187,7 @@ fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, FileError> {
     }
 }
 
-/// Only early versions wrote such files.
+/// Parses a service file in the format that only early versions of Quorate wrote.
 fn parse_service(text: &[u8]) -> Result<StoredService, FileError> {
     let mut service = parse(text)?;
     agent_legacy::journal::upgrade_service(&mut service)?;
@@ -212,7 +214,7 @@ mod tests {
         StoredService { fields, ..StoredService::default() }
     }
 
-    /// The same service as early versions wrote it.
+    /// Returns a service in the format that early versions of Quorate wrote.
     fn early(id: &str) -> serde_json::Value {
         serde_json::json!({
             "id": id, "name": "web", "tags": [], "address": "", "tagged_addresses": {}, "meta": {}, "port": 80,

@@ -1,4 +1,4 @@
-//! PURE: tells by the changes of a check's status whether it flaps.
+//! PURE: detects from the changes of a check's status whether the check is flapping.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use shared_time::Moment;
 
 const WINDOW: Duration = Duration::from_secs(600);
 const TURNS_MAX: usize = 1_000;
-/// The flapping is over after three of its intervals without a change, within these limits.
+/// A check stops flapping after three of its intervals without a change. These constants bound that time.
 const CALM_MIN: Duration = Duration::from_secs(30);
 const CALM_MAX: Duration = Duration::from_secs(300);
 
-/// The turns of one check between getting worse and getting better. A failure by way of `warning` is one turn, and the
-/// first result of a new check is none.
+/// The turns of one check: its changes of direction between getting worse and getting better. A failure by way of
+/// `warning` is one turn, and the first result of a new check is not a turn.
 #[derive(Default)]
 pub(super) struct Turns {
     is_worsening: Option<bool>,
@@ -23,9 +23,9 @@ pub(super) struct Turns {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Flapping {
-    /// In the last ten minutes.
+    /// The number of turns in the last ten minutes.
     pub(super) turns: usize,
-    /// It is over if the status lasts for this long.
+    /// How long the status must stay the same for the flapping to be over.
     pub(super) calm: Duration,
 }
 

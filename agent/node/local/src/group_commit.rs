@@ -17,7 +17,7 @@ use super::record::{self, LINE_BYTES_MAX, RecordRef};
 use super::registry::{InitialStatus, RegistrationError, Registry};
 use super::state::Source;
 
-/// More requests than this are refused and counted.
+/// The most requests that may wait for the disk. Further ones are refused and counted.
 const QUEUE_MAX: usize = 1024;
 
 /// Requests written with one sync.
@@ -30,9 +30,9 @@ pub enum Change {
     RegisterService { service: Box<ServiceDefinition>, replace_existing_checks: bool },
     /// Replaces the check with this ID.
     RegisterCheck(Box<Check>),
-    /// Removes its checks too. `token` is that of the request.
+    /// Deregisters a service together with its checks. `token` is the token of the request.
     DeregisterService { id: String, token: Secret },
-    /// `token` is that of the request.
+    /// Deregisters a check. `token` is the token of the request.
     DeregisterCheck { id: String, token: Secret },
 }
 
@@ -40,7 +40,7 @@ pub enum Change {
 enum Kind {
     Register,
     Deregister,
-    /// Committed alone, because it depends on the result of the changes before it.
+    /// A change that is committed alone, because it depends on the result of the changes before it.
     Alone,
 }
 
@@ -55,7 +55,7 @@ impl Change {
     }
 }
 
-/// For a removal, whether there was anything to remove.
+/// The result of a change. For a removal, the flag says whether there was anything to remove.
 pub(super) type Outcome = Result<bool, RegistrationError>;
 
 #[derive(Debug, Default)]
@@ -93,13 +93,14 @@ impl CommitQueue {
                 return;
             }
             for (outcome, answer) in commit(changes).into_iter().zip(answers) {
-                // The client may have disconnected.
+                // A failure to answer is ignored, because the client may have disconnected.
                 let _ = answer.send(outcome);
             }
         }
     }
 
-    /// An empty batch ends the draining.
+    /// Takes the next batch from the queue. An empty batch ends the draining, so that the next request starts a new
+    /// thread.
     fn next_batch(&self) -> (Vec<Change>, Vec<oneshot::Sender<Outcome>>) {
         let mut queue = self.lock();
         queue.is_draining = !queue.requests.is_empty();

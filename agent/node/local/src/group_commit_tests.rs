@@ -10,7 +10,7 @@ fn agent(dir: &tempfile::TempDir) -> Local {
     Local::new(Settings { data_dir: Some(dir.path().to_path_buf()), ..Settings::default() })
 }
 
-/// The agent after a kill: nothing but the disk is left.
+/// Opens a new agent on the same directory, as after a kill that leaves nothing but the disk.
 fn restarted(dir: &tempfile::TempDir) -> Local {
     let local = agent(dir);
     local.open(&[], &[]).expect("opened");
@@ -81,7 +81,7 @@ fn a_failing_disk_refuses_registrations_and_keeps_nothing_of_them() {
     local.change_now(register("a", 1, 1)).expect("registered");
     local.change_now(register("b", 1, 1)).expect("registered");
     let there = registered(&local);
-    // The journal must be rewritten, and cannot be.
+    // Make the next change need a rewrite of the journal, and make that rewrite fail.
     std::fs::create_dir(dir.path().join("registrations.tmp")).expect("in the way");
     local.registry().note_removal_persisted(&Err("a failing disk"));
     let check = Check { id: "c".to_owned(), service_id: "new".to_owned(), ..Check::default() };
@@ -93,7 +93,8 @@ fn a_failing_disk_refuses_registrations_and_keeps_nothing_of_them() {
     }
     assert_eq!(registered(&local), there);
     assert_eq!(registered(&restarted(&dir)), there);
-    // A removal takes effect. It is undone by a restart now, but not after the next successful write.
+    // A removal takes effect even though it cannot be persisted. A restart would undo it now, but not after the next
+    // successful write.
     assert!(
         local.change_now(Change::DeregisterService { id: "b".to_owned(), token: "".into() }).expect("never refused")
     );
@@ -159,7 +160,7 @@ fn script_checks_are_suspended_until_a_start_that_allows_them() {
     assert_eq!(start(true).checks().len(), 1);
 }
 
-/// Few IDs, so that changes collide.
+/// Generates a random change. There are only a few IDs, so that changes collide.
 fn change() -> impl Strategy<Value = (u8, usize, u16, usize)> {
     (0..7_u8, 0..3_usize, 0..4_u16, 0..3_usize)
 }

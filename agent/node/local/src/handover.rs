@@ -1,5 +1,5 @@
-//! Passes the registrations in a data directory between HashiCorp's agent and ours, so that only the files of one of
-//! them remain. Each function blocks on the disk, and can be repeated after a crash.
+//! Passes the registrations in a data directory between a Consul agent and a Quorate agent, so that only the files of
+//! one of them remain. Each function blocks on the disk, and can be repeated after a crash.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::consul_files::{to_check_file, to_report_file, to_service_file};
 use super::files::Files;
 use super::journal::{self, Journal, Recovered};
 
-/// Converts the journal and the TTL reports of a stopped agent to HashiCorp's files. Returns a warning for each damage.
+/// Converts the journal and the TTL reports of a stopped agent to Consul's files. Returns warnings about damaged data.
 pub fn export(data_dir: &Path) -> io::Result<Vec<String>> {
     let files = Files::new(data_dir);
     let Recovered { registrations, mut warnings } = Journal::new(data_dir).open();
@@ -44,13 +44,14 @@ pub fn remove_consul_files(data_dir: &Path) -> io::Result<()> {
     remove_all(&files.reports, None)
 }
 
-/// Removes the journal and our TTL reports, which would bring back what HashiCorp's agent deregisters.
+/// Removes Quorate's journal and TTL reports, which would later bring back what the Consul agent deregisters.
 pub fn remove_own_files(data_dir: &Path) -> io::Result<()> {
     remove_all(&Files::new(data_dir).reports, Some("json"))?;
     atomic_file::remove(&data_dir.join(journal::NAME))
 }
 
-/// Consul: 1.8 finds a file by the MD5 of its ID. Releases that use SHA-256 rename such files.
+/// Writes a file named by the MD5 of its ID, where Consul 1.8 looks for it. Later releases, which use SHA-256, rename
+/// such files.
 fn write(dir: &Path, id: &str, content: &Value) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     atomic_file::replace(&dir.join(format!("{:x}", Md5::digest(id))), content.to_string().as_bytes())
@@ -62,7 +63,7 @@ fn remove_all(dir: &Path, extension: Option<&str>) -> io::Result<()> {
     }
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        // Both programs name these files by a hash.
+        // Remove only files whose name is a hash, which is how both Consul and Quorate name them.
         let stem = path.file_stem().unwrap_or_default().as_encoded_bytes();
         let is_hash = stem.len() >= 32 && stem.iter().all(u8::is_ascii_hexdigit);
         if is_hash && path.is_file() && path.extension() == extension.map(OsStr::new) {

@@ -23,7 +23,8 @@ const OBSOLETE_BYTES_MAX: u64 = 1024 * 1024;
 #[derive(Debug)]
 pub(super) struct Journal {
     path: PathBuf,
-    /// `None` if there is no file yet or its contents are uncertain. The next change then rewrites it.
+    /// The open journal; `None` if there is no file yet or its contents are uncertain. The next change then rewrites
+    /// the file.
     file: Option<File>,
     /// The position after the last line.
     end: u64,
@@ -37,12 +38,12 @@ pub(super) struct Journal {
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
     pub(super) registrations: Registrations,
-    /// One for each kind of damage.
+    /// A warning for each kind of damage that was found.
     pub(super) warnings: Vec<String>,
 }
 
 impl Journal {
-    /// The journal of a data directory. Neither reads nor writes.
+    /// Creates the handle for the journal of a data directory, without touching the disk.
     pub(super) fn new(data_dir: &Path) -> Self {
         Self { path: data_dir.join(NAME), file: None, end: 0, size: 0, rewritten_end: 0 }
     }
@@ -72,7 +73,7 @@ impl Journal {
         recovered
     }
 
-    /// Returns a description of each damaged line.
+    /// Applies the journal's lines to `registrations`. Returns a description of each damaged line.
     fn read(&mut self, registrations: &mut Registrations) -> io::Result<Vec<String>> {
         let file = OpenOptions::new().read(true).write(true).open(&self.path)?;
         let mut damages = Vec::new();
@@ -114,7 +115,8 @@ impl Journal {
         if self.end > self.rewritten_end.saturating_mul(2).saturating_add(OBSOLETE_BYTES_MAX) {
             match self.rewrite(&[all().as_slice(), lines].concat()) {
                 Ok(()) => return Ok(()),
-                // The old file is valid, only longer. The next try comes when it has grown as much again.
+                // A failed rewrite is not fatal: the old file is valid, only longer. The next try comes when it has
+                // grown as much again.
                 Err(problem) => {
                     self.rewritten_end = self.end;
                     tracing::warn!(target: "agent", error = %problem, "failed to compact {}, appending to it", self.path.display());
@@ -149,7 +151,7 @@ impl Journal {
         self.file = None;
     }
 
-    /// Preallocates up to `end` and beyond. An error leaves zeros at most.
+    /// Preallocates zeros up to `end` and beyond. After an error the file has at worst some additional zeros.
     fn reserve(&mut self, end: u64) -> io::Result<()> {
         if end <= self.size {
             return Ok(());
@@ -166,7 +168,7 @@ impl Journal {
         let header = record::header();
         let end = (header.len() + lines.len()) as u64;
         let size = end + PREALLOCATED_BYTES as u64;
-        // Headers of HTTP checks may be secret.
+        // Only the owner may read the journal, because the headers of HTTP checks may be secret.
         let options = atomic_file::Options { access: Access::Owner, is_synced: true };
         let replaced = replace_with(&self.path, options, |file| {
             file.write_all(&header)?;
@@ -181,7 +183,7 @@ impl Journal {
             }
             Err(ReplaceError { is_replaced, source }) => {
                 if is_replaced {
-                    // The open file has lost its name.
+                    // The rename has happened, so the open handle refers to the replaced file and must not be written.
                     self.file = None;
                 }
                 Err(source)
@@ -269,7 +271,7 @@ mod tests {
         assert_eq!(ids(&reopen(dir.path()).1), ["a", "all of before"]);
     }
 
-    /// After a kill during a write, or a power failure, which may lose a page and keep the next one.
+    /// A line can be torn by a kill during a write, or by a power failure, which may lose a page and keep the next one.
     #[test]
     fn a_torn_line_is_skipped_with_a_warning_and_a_copy_of_the_file() {
         let whole = line("torn");
@@ -305,7 +307,7 @@ mod tests {
         fs::remove_dir(&obstacle).expect("out of the way");
         journal.append(&line("b"), || line("a")).expect("written");
         assert_eq!(ids(&reopen(dir.path()).1), ["a", "b"]);
-        // Long enough for a rewrite, which fails: it is appended to.
+        // Grow the journal enough for a rewrite and make that fail: the change must then be appended to the old file.
         journal.append(&line("c").repeat(20_000), Vec::new).expect("written");
         fs::create_dir(&obstacle).expect("in the way of a rewrite");
         journal.append(&line("d"), || line("a")).expect("appended");

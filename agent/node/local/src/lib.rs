@@ -1,11 +1,11 @@
 //! The services and checks registered with this agent, and their anti-entropy with the catalog.
 //!
 //! `registry` holds the definitions and writes them to disk under its lock (`group_commit`, `journal`, `restore`).
-//! `shared_state` has a short lock of its own, for reads, check results, events and `sync`, which writes the differences
-//! (`diff`) to the catalog. It cannot reach the registry, so the two locks are always taken in this order. `new_servers`
-//! requests a sync when a server appears.
+//! `shared_state` has a short lock of its own, for reads, check results, events and `sync`, which writes the
+//! differences (`diff`) to the catalog. It cannot reach the registry, so the two locks are always taken in this order.
+//! `new_servers` requests a sync when a server appears.
 //!
-//! The root starts this package and connects it to `agent_checks`.
+//! The agent starts this package and connects it to `agent_checks`.
 
 mod check_report;
 mod consul_files;
@@ -81,9 +81,9 @@ pub struct Settings {
     pub discard_output: bool,
     /// Allow script checks in requests (`enable_script_checks`). Those in files are allowed when the file is read.
     pub enable_script_checks: bool,
-    /// Keeps the registrations of requests for the next start; `None` with `-dev`.
+    /// The directory that keeps the registrations made by requests for the next start; `None` with `-dev`.
     pub data_dir: Option<PathBuf>,
-    /// Leave the files of HashiCorp's agent in place after reading them: it may run here again.
+    /// Leave the files of a Consul agent in place after reading them, because Consul may run here again.
     pub keeps_consul_files: bool,
     /// This node's checks in the snapshot that it starts from. They keep their status, and so their sessions, until
     /// their first run.
@@ -92,7 +92,7 @@ pub struct Settings {
     pub events: Option<mpsc::Sender<Body>>,
 }
 
-/// Runs the registered checks. Implemented by the root, with `checks`.
+/// Runs the registered checks. The agent implements this with `agent_checks`.
 pub trait CheckRunner: Send + Sync {
     /// Starts a check, in place of the one with its ID.
     fn start(&self, check: &Check);
@@ -103,7 +103,7 @@ pub trait CheckRunner: Send + Sync {
     fn renew(&self, id: &str, status: CheckStatus, output: String) -> Option<String>;
 }
 
-/// A handle; clones share the registrations.
+/// A handle to this agent's services and checks. Clones share them.
 #[derive(Clone)]
 pub struct Local(Arc<Inner>);
 
@@ -111,7 +111,7 @@ struct Inner {
     registry: Mutex<Registry>,
     commit_queue: CommitQueue,
     shared: Arc<SharedState>,
-    /// Has one permit, for [`Local::run_blocking`].
+    /// A semaphore with one permit, so that [`Local::run_blocking`] occupies one thread at a time.
     blocking_work: Semaphore,
     sync_stop: SyncStop,
 }
@@ -135,14 +135,13 @@ impl Local {
         }))
     }
 
-    /// To be called once, before anything is registered.
+    /// Sets the runner of the checks. Call this once, before anything is registered.
     pub fn set_check_runner(&self, runner: Box<dyn CheckRunner>) {
-        // A second call changes nothing.
+        // The error is ignored: a second call leaves the first runner in place.
         let _ = self.0.shared.check_runner.set(runner);
     }
 
-    /// Registers what files define and what requests registered in earlier runs. An error is for the operator: the
-    /// agent does not start.
+    /// Registers what files define and what requests registered in earlier runs. An error prevents the agent's start.
     pub fn open(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().restore(&self.0.shared, services, checks)?;
         self.0.shared.notify_changed();
@@ -227,7 +226,7 @@ impl Local {
         self.0.shared.notify_changed();
     }
 
-    /// Requests a comparison with the catalog. Several requests before it starts are one.
+    /// Requests a comparison with the catalog. Requests that arrive before it starts are served by one comparison.
     pub fn request_sync(&self) {
         self.0.shared.request_full_sync();
     }
@@ -246,7 +245,7 @@ impl Local {
         }
     }
 
-    /// In the order of their IDs.
+    /// Returns the registered services, in the order of their IDs.
     pub fn services(&self) -> Vec<ServiceFields> {
         self.0.shared.lock().services().values().cloned().collect()
     }
@@ -255,7 +254,7 @@ impl Local {
         self.0.shared.lock().services().get(id).cloned()
     }
 
-    /// In the order of their IDs, each with its service.
+    /// Returns the registered checks in the order of their IDs, each with its service.
     pub fn checks(&self) -> Vec<(CheckFields, Option<ServiceFields>)> {
         let state = self.0.shared.lock();
         let with_service = |check: &CheckFields| (check.clone(), state.services().get(&check.service_id).cloned());
@@ -271,8 +270,8 @@ impl Local {
         replaced.map(|service| service.name.clone()).chain(reserved).collect()
     }
 
-    /// The same for a check: the IDs of the services of those checks, empty for the node. The IDs of gossip's check and
-    /// of maintenance mode are taken before their checks exist.
+    /// Returns the IDs of the services whose checks a registration with this check ID replaces; an empty ID stands for
+    /// the node. The IDs of gossip's check and of maintenance mode count as taken even before those checks exist.
     pub fn owners_replaced_by(&self, id: &str) -> Vec<String> {
         let state = self.0.shared.lock();
         let replaced = state.checks().values().filter(|check| is_same_name(&check.id, id));
@@ -282,7 +281,7 @@ impl Local {
         replaced.map(|check| check.service_id.as_str()).chain(of_node).chain(of_service).map(str::to_owned).collect()
     }
 
-    /// Counts changes of services and checks.
+    /// Returns a watch of a counter that grows with each change of services and checks.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.shared.changes()
     }
@@ -319,7 +318,7 @@ impl Local {
         Ok(())
     }
 
-    /// `None` if the mode is as requested already.
+    /// Returns the change that starts or ends maintenance mode, or `None` if the mode is already as requested.
     fn maintenance_change(
         &self,
         service: Option<&str>,
@@ -328,7 +327,7 @@ impl Local {
     ) -> Result<Option<Change>, RegistrationError> {
         let mut check = Check::maintenance(service, reason.unwrap_or_default());
         check.token.clone_from(token);
-        // Not from the registry, whose lock may be held for as long as the disk takes.
+        // Read the shared state and not the registry, whose lock may be held for as long as the disk takes.
         let state = self.0.shared.lock();
         if let Some(id) = service.filter(|id| !state.services().contains_key(*id)) {
             return Err(RegistrationError::UnknownService(id.to_owned()));
@@ -354,7 +353,7 @@ impl Local {
         outcome.await.unwrap_or(Err(RegistrationError::ShuttingDown))
     }
 
-    /// Without the queue, on this thread.
+    /// Commits a change on this thread, bypassing the queue of the group commit.
     fn change_now(&self, change: Change) -> Result<bool, RegistrationError> {
         self.commit(vec![change]).pop().unwrap_or(Err(RegistrationError::ShuttingDown))
     }
@@ -372,7 +371,8 @@ impl Local {
         if self.0.shared.files.is_none() {
             return Some(work(self));
         }
-        // One at a time, as the locks allow no more: many callers wait here instead of on a thread each.
+        // Run one job at a time, as the locks allow no more anyway. Many callers then wait here instead of on a thread
+        // each.
         let _permit = self.0.blocking_work.acquire().await.ok()?;
         let local = self.clone();
         tokio::task::spawn_blocking(move || work(&local)).await.ok()

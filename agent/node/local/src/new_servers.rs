@@ -13,10 +13,11 @@ use tokio::sync::watch;
 use super::shared_state::SharedState;
 use super::sync::scale;
 
-/// Consul: the sync begins within this time, and later in larger pools, so that not all clients begin together.
+/// Consul: the sync begins at a random point within this time, which grows with the pool, so that not all clients begin
+/// together.
 const STAGGER: Duration = Duration::from_secs(3);
 
-/// Follows the members until they end.
+/// Requests a full sync whenever a server appears among the members. Returns when gossip ends.
 pub(super) async fn follow(mut members: watch::Receiver<Arc<Vec<MemberState>>>, shared: Arc<SharedState>) {
     let mut rng = SmallRng::from_os_rng();
     let mut known = servers(&members.borrow_and_update());
@@ -33,7 +34,8 @@ pub(super) async fn follow(mut members: watch::Receiver<Arc<Vec<MemberState>>>, 
     }
 }
 
-/// The names, IDs and kinds of the live servers. A server that takes over a data directory changes only the last.
+/// Returns the name and ID of each live server, and whether it runs Quorate. A server that takes over a data directory
+/// changes only the last.
 fn servers(members: &[MemberState]) -> BTreeSet<(String, String, bool)> {
     let alive = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
     alive.map(|server| (server.member.name.clone(), server.tags.id.to_owned(), server.tags.is_quorate)).collect()

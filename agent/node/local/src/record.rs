@@ -21,7 +21,8 @@ const CHECKSUM_DIGITS: usize = 8;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record<S, C> {
-    /// In every line, since a journal of an earlier version is continued. That has it in its first line only.
+    /// The format number. Every line has it, because a journal of an earlier version, which has it in its first line
+    /// only, may be continued.
     pub(super) format: u32,
     /// IDs of removed services. Their checks are removed only if `gone_checks` names them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -52,7 +53,7 @@ struct Version {
 /// A record to be written.
 pub(super) type RecordRef<'a> = Record<StoredServiceRef<'a>, &'a Check>;
 
-/// A service with its token, which an earlier version neither writes nor reads.
+/// A service with its token. Earlier versions neither write nor read the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredService {
     #[serde(flatten)]

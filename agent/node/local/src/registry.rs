@@ -29,7 +29,7 @@ use super::record::{self, RecordRef, Registrations};
 use super::shared_state::SharedState;
 use super::state::{EntryId, Source};
 
-/// The removal of an instance is a condition for this long.
+/// How long the removal of an instance is reported as a condition.
 const REMOVAL_SHOWN: Duration = Duration::from_secs(15 * 60);
 
 /// The longest label of a DNS name.
@@ -68,14 +68,14 @@ pub struct DefinitionError {
 
 pub(super) struct Registry {
     shared: Arc<SharedState>,
-    /// By their IDs.
+    /// The registered services, by ID.
     services: BTreeMap<String, Registered<ServiceDefinition>>,
-    /// By their IDs.
+    /// The registered checks, by ID.
     checks: BTreeMap<String, Registered<Check>>,
     /// Script checks of requests, restored while `enable_script_checks` is off. They stay in the journal and do not
     /// run.
     suspended: Vec<Check>,
-    /// Has the registrations of requests. `None` if nothing is kept on disk.
+    /// The journal of the registrations made by requests; `None` if nothing is kept on disk.
     journal: Option<Journal>,
     /// [`crate::Settings::inherited_checks`] by their IDs, until the start is over.
     pub(super) inherited: BTreeMap<String, CheckFields>,
@@ -97,7 +97,7 @@ pub(super) enum InitialStatus {
 }
 
 impl Registry {
-    /// Reads nothing from disk: `restore` does.
+    /// Creates an empty registry. `restore` fills it from the disk.
     pub(super) fn new(shared: Arc<SharedState>) -> Self {
         let journal = shared.settings.data_dir.as_deref().map(Journal::new);
         let inherited =
@@ -117,8 +117,8 @@ impl Registry {
         self.services.contains_key(id)
     }
 
-    /// Reports it if `new` has the ID of an instance with another name, address or port. A further instance makes up for
-    /// one that was removed.
+    /// Reports a condition if `new` replaces an instance that has the same ID but another name, address or port.
+    /// Registering a further instance clears the report about a removed one.
     pub(super) fn report_replacement(&self, new: &ServiceFields) {
         let Some(old) = self.services.get(&new.id).map(|service| &service.definition.fields) else {
             return conditions::clear(Kind::InstanceRemoved, &new.name);
@@ -132,7 +132,7 @@ impl Registry {
         }
     }
 
-    /// The requests that register again what requests have registered.
+    /// Returns the changes that would register again everything that requests have registered.
     pub(super) fn requested(&self) -> Vec<Change> {
         let services = self.services.values().filter(|service| service.source == Source::Request);
         let services = services.map(|service| Change::RegisterService {
@@ -191,7 +191,8 @@ impl Registry {
         self.note_removal_persisted(&outcome);
     }
 
-    /// After a failure the removal takes effect anyway, and the next change rewrites the journal.
+    /// Handles the outcome of persisting a removal. After a failure the removal takes effect anyway, and the next
+    /// change rewrites the journal.
     pub(super) fn note_removal_persisted<E: std::fmt::Display>(&mut self, outcome: &Result<(), E>) {
         if let Err(problem) = outcome {
             error!(target: "agent", error = %problem, "failed to remove a registration from the data directory; it returns if the agent restarts before the next change");
@@ -223,11 +224,12 @@ impl Registry {
         for &service in defined.values() {
             self.put_service(service.clone(), Source::File);
         }
-        // After the services: they may name one of them.
+        // Register standalone checks after the services, since a check may name one of them.
         for check in checks {
             self.put_check(check.clone(), Source::File, InitialStatus::Inherited);
         }
-        // Last: a check that has moved to another service must not go with its old one.
+        // Remove old definitions last, so that a check that has moved to another service is not removed with its old
+        // one.
         self.remove_undefined(&defined, checks);
         Ok(())
     }
@@ -334,7 +336,8 @@ impl Registry {
                 (InitialStatus::Inherited, None) => {}
             }
             let info = check_info(&check, source);
-            // A TTL check has its last report on disk, with the time at which that expires.
+            // A TTL check does not inherit its status from the snapshot, because its last report is on disk with the
+            // time at which that expires.
             if info.ttl.is_none()
                 && let Some(inherited) = self.inherited.get(&id)
             {
@@ -354,7 +357,8 @@ impl Registry {
         }
     }
 
-    /// Removes a service with its checks. Returns whether it was registered. `requester` is none if no request asked for it.
+    /// Removes a service with its checks. Returns whether it was registered. `requester` is none if no request asked
+    /// for it.
     pub(super) fn remove_service(&mut self, id: &str, requester: Option<&Secret>) -> bool {
         if !self.has_service(id) {
             return false;
@@ -382,7 +386,7 @@ impl Registry {
         self.shared.send_check_event(id, CheckEvent::Deregistered);
         self.checks.remove(id);
         self.shared.lock().set_remover(EntryId::Check(id.to_owned()), requester);
-        // Before its report: one that arrives now is no longer saved.
+        // Remove the check before its report, so that a report that arrives now is no longer saved.
         self.shared.lock().remove_check(id);
         self.shared.remove_report(id);
         self.shared.forget_turns(id);
@@ -411,7 +415,7 @@ fn journal_lines(
     lines
 }
 
-/// Consul: its warnings of names and tags that DNS cannot serve.
+/// Logs Consul's warnings about service names and tags that DNS cannot serve.
 fn warn_of_dns_names(service: &ServiceFields) {
     let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
     let problem = |name: &str| {

@@ -14,7 +14,8 @@ use super::shared_state::SharedState;
 use super::state::Source;
 
 impl Registry {
-    /// An error is for the operator: the agent does not start.
+    /// Fills the registry from the definitions in files and from the data directory. An error prevents the agent's
+    /// start.
     pub(super) fn restore(
         &mut self,
         shared: &SharedState,
@@ -31,7 +32,8 @@ impl Registry {
         let warnings = [&recovered.warnings, &old_services.warnings, &old_checks.warnings, &reports.warnings];
         log_errors(warnings.into_iter().flatten());
         let mut registrations = recovered.registrations;
-        // The agent that wrote these files ran after the one that wrote the journal, which would have moved them there.
+        // The per-registration files take precedence over the journal: the agent that wrote them ran later, or the
+        // journal's writer would have moved them into it.
         registrations
             .services
             .extend(old_services.items.iter().map(|service| (service.fields.id.clone(), service.clone())));

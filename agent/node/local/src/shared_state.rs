@@ -26,32 +26,32 @@ use super::{CheckRunner, Settings, SyncStatus};
 
 pub(super) struct SharedState {
     pub(super) settings: Settings,
-    /// That of `settings`, until a reload changes it.
+    /// Whether the output of checks is discarded: the value in `settings`, until a reload changes it.
     pub(super) discard_output: AtomicBool,
     state: Mutex<LocalState>,
-    /// `None` if nothing is kept on disk.
+    /// The files with the reports of TTL checks; `None` if nothing is kept on disk.
     pub(super) files: Option<Files>,
-    /// Set once, before anything is registered.
+    /// The runner of the checks. It is set once, before anything is registered.
     pub(super) check_runner: OnceLock<Box<dyn CheckRunner>>,
     pub(super) events: EventQueue,
     sync_requests: watch::Sender<SyncRequests>,
     /// [`SyncRequests::awaited`] at the start of the last sync that has ended. None while no syncs run.
     pub(super) synced: watch::Sender<Option<u64>>,
     pub(super) sync_status: Mutex<SyncStatus>,
-    /// By the ID of each check whose status has changed.
+    /// The record of flapping for each check whose status has changed, by check ID.
     turns: Mutex<BTreeMap<String, Turns>>,
     /// Counts changes of services and checks.
     changes: watch::Sender<u64>,
 }
 
-/// How many syncs have been requested; several requests before the next sync are one.
+/// Counters of the syncs that have been requested. One sync serves all requests made before it starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SyncRequests {
     /// Compare with the catalog, then write the differences.
     pub(super) full: u64,
     /// Write what is known to be out of sync.
     pub(super) partial: u64,
-    /// The same, for a request that waits for it.
+    /// Like `partial`, but an HTTP request waits for the result.
     pub(super) awaited: u64,
 }
 
@@ -75,7 +75,8 @@ impl SharedState {
         }
     }
 
-    /// Held for moments: never across a disk access or a call of the check runner.
+    /// Locks the local state. Hold the guard only briefly, and never across a disk access or a call of the check
+    /// runner.
     pub(super) fn lock(&self) -> MutexGuard<'_, LocalState> {
         self.state.lock()
     }
@@ -92,7 +93,7 @@ impl SharedState {
         self.sync_requests.send_modify(|requests| requests.full += 1);
     }
 
-    /// Returns once a sync has tried to write every change so far. Concurrent callers share one.
+    /// Returns once a sync has tried to write every change so far. Concurrent callers share one sync.
     pub(super) async fn sync_changes(&self) {
         if !self.lock().has_changes() {
             return;
@@ -132,7 +133,7 @@ impl SharedState {
             }
             CheckChange::Output | CheckChange::OutputDeferred => {}
         }
-        // Also for a deferred output: the sync must learn when it is due.
+        // Notify even if only a deferred output changed, because the sync must learn when that output is due.
         self.notify_changed();
     }
 
@@ -162,7 +163,7 @@ impl SharedState {
         self.events.send(EntryId::Service(fields.id.clone()), Body::Service(event));
     }
 
-    /// Sends nothing if the check is not registered.
+    /// Sends an event about a check, unless the check is not registered.
     pub(super) fn send_check_event(&self, id: &str, event: impl FnOnce(CheckState) -> CheckEvent) {
         let state = events::check_state(&self.lock(), id);
         if let Some(state) = state {

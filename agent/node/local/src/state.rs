@@ -1,6 +1,6 @@
 //! PURE: the services and checks registered with this agent, and which of them the catalog is known to hold.
 //!
-//! `diff` compares it with the catalog and lists the writes, `sync` sends them.
+//! `diff` compares this state with the catalog and lists the writes, `sync` sends them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,17 +22,18 @@ pub struct LocalState {
     services: BTreeMap<String, ServiceFields>,
     checks: BTreeMap<String, CheckFields>,
     check_info: BTreeMap<String, CheckInfo>,
-    /// Registered here, and not known to be in the catalog as registered.
+    /// The entries that are registered here, and not known to be in the catalog as registered.
     out_of_sync: BTreeSet<EntryId>,
-    /// In the catalog on this node, and not registered here.
+    /// The entries that the catalog has on this node, and that are not registered here.
     orphans: BTreeSet<EntryId>,
-    /// When an output that changed without its status is out of sync, by the check's ID.
+    /// For each check whose output changed without its status, the time at which it becomes out of sync.
     outputs_due: BTreeMap<String, Moment>,
     /// Since when a critical check has been critical, by its ID.
     critical_since: BTreeMap<String, Moment>,
     /// The tokens of registrations that have one. Kept until the entry is gone from the catalog.
     tokens: BTreeMap<EntryId, EntryToken>,
-    /// The tokens of the requests that deregistered entries, kept as long. Empty: the agent's `default` token.
+    /// The tokens of the requests that deregistered entries, kept until the entry is gone from the catalog. An empty
+    /// token means the agent's `default` token.
     removers: BTreeMap<EntryId, Secret>,
 }
 
@@ -87,7 +88,7 @@ pub enum CheckChange {
 }
 
 impl LocalState {
-    /// Nothing is registered, and the node is out of sync.
+    /// Creates a state in which nothing is registered, and the node is out of sync.
     pub fn new(node: NodeFields) -> Self {
         Self {
             node,
@@ -135,7 +136,8 @@ impl LocalState {
         if self.services.get(&service.id) != Some(&service) {
             self.out_of_sync.insert(entry);
         }
-        // The catalog copies a service's tags into a check when the check is written.
+        // New tags put the service's checks out of sync, because the catalog copies the tags into a check only when the
+        // check is written.
         if self.services.get(&service.id).is_some_and(|old| old.tags != service.tags) {
             let checks = self.checks.values().filter(|check| check.service_id == service.id);
             self.out_of_sync.extend(checks.map(|check| EntryId::Check(check.id.clone())));
@@ -198,7 +200,7 @@ impl LocalState {
         }
     }
 
-    /// None if the check is not critical.
+    /// Returns since when the check has been critical, or `None` if it is not.
     pub fn critical_since(&self, check_id: &str) -> Option<Moment> {
         self.critical_since.get(check_id).copied()
     }
@@ -226,7 +228,7 @@ impl LocalState {
         self.check_info.get(check_id)
     }
 
-    /// In the order of writing.
+    /// Returns the entries that are out of sync, in the order in which they must be written.
     pub fn out_of_sync(&self) -> impl Iterator<Item = &EntryId> {
         self.out_of_sync.iter()
     }
@@ -262,7 +264,7 @@ impl LocalState {
         }
     }
 
-    /// The entry was written to the catalog, a check with its output.
+    /// Records that the entry was written to the catalog; for a check, that includes its output.
     pub fn mark_written(&mut self, entry: &EntryId) {
         if let EntryId::Check(id) = entry {
             self.outputs_due.remove(id);
@@ -270,19 +272,19 @@ impl LocalState {
         self.out_of_sync.remove(entry);
     }
 
-    /// The entry was read from the catalog as it is here. An output that is deferred stays so.
+    /// Records that the catalog was found to have the entry as it is here. A deferred output stays deferred.
     pub fn mark_found(&mut self, entry: &EntryId) {
         self.out_of_sync.remove(entry);
     }
 
-    /// The catalog does not hold the entry as it is here, or may not.
+    /// Records that the catalog does not, or may not, have the entry as it is here.
     pub fn mark_out_of_sync(&mut self, entry: EntryId) {
         if self.is_registered(&entry) {
             self.out_of_sync.insert(entry);
         }
     }
 
-    /// The orphan was removed from the catalog.
+    /// Records that an orphan was removed from the catalog.
     pub fn mark_removed(&mut self, entry: &EntryId) {
         self.orphans.remove(entry);
         if !self.is_registered(entry) {

@@ -46,7 +46,8 @@ const LEADER_REGISTRATION_TIME_MAX: Duration = Duration::from_millis(500);
 /// For this long after the start, it is no error that servers, a leader or the first tokens are missing.
 const START_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Failures that an election or the restart of a server causes too are a condition when they have lasted for this long.
+/// How long a failure must last to be reported as a condition, if an election or the restart of a server could also
+/// cause it.
 const OUTAGE_GRACE: Duration = Duration::from_secs(5);
 
 const CONCURRENT_WRITES_MAX: usize = 64;
@@ -64,18 +65,20 @@ pub(super) struct Syncer {
     started_at: Moment,
     /// The last failure since a full sync has succeeded.
     failure: Option<SyncFailure>,
-    /// The time of the first failure since then.
+    /// The time of the first failure since a full sync last succeeded.
     failing_since: Option<Moment>,
-    /// The failure is no chance.
+    /// Whether the failure is known not to be transient.
     is_failure_proven: bool,
     failure_log: LogThrottle,
     /// The current sync has written an entry.
     has_written: bool,
     /// A full sync has read the catalog before.
     has_compared: bool,
-    /// There was no leader before: the next one may still be creating the tokens of the configuration.
+    /// Whether there was no leader recently, so that the next one may still be creating the tokens of the
+    /// configuration.
     expects_tokens: bool,
-    /// Entries that their token may not write. Not tried again before the next full sync, or with another token.
+    /// The entries whose token may not write them. They are not tried again before the next full sync, unless their
+    /// token changes.
     blocked: BTreeMap<EntryId, Denied>,
 }
 
@@ -113,7 +116,7 @@ impl Syncer {
         }
     }
 
-    /// Returns when `stop` is cancelled, after the writes that are on their way.
+    /// Runs anti-entropy until `stop` is cancelled and the writes in flight have ended.
     pub(super) async fn run(mut self) {
         let stop = self.stop.clone();
         while !stop.is_cancelled() {
@@ -130,7 +133,7 @@ impl Syncer {
                     self.next_full_sync = clock::now() + self.stagger(SYNC_INTERVAL * scale(len));
                 }
                 Ok(()) => {}
-                // After any failure it is uncertain what the catalog holds.
+                // After any failure it is uncertain what the catalog holds, so the retry is a full sync.
                 Err(failure) => {
                     let retry_at = clock::now() + self.handle_failure(failure);
                     self.next_full_sync = if is_full { retry_at } else { retry_at.min(self.next_full_sync) };
@@ -165,7 +168,7 @@ impl Syncer {
         sync_conditions::report(&state, denials, failure);
     }
 
-    /// The first write that is still needed, and blocked.
+    /// Returns the failure of the first write that is still needed and that ACLs block.
     fn first_denial(&self) -> Option<SyncFailure> {
         if self.blocked.is_empty() {
             return None;
@@ -187,7 +190,8 @@ impl Syncer {
         let call = NodeInfo { node: self.shared.lock().node().name.clone() };
         let Some(reply) = self.read(call.clone(), ReadOptions::default()).await else { return Ok(()) };
         let mut reply = match reply {
-            // The token of the request that waits may work where the agent's does not.
+            // Write the changes even though the comparison was denied: the token of the waiting request may work where
+            // the agent's does not.
             Err(error) if is_awaited && error.is_denied() => return self.push().await.and(Err(error.into())),
             reply => reply?,
         };
@@ -201,7 +205,8 @@ impl Syncer {
             let mut state = self.shared.lock();
             let pending = pending_services(&state);
             compare(&mut state, reply.answer.as_ref());
-            // The first sync finds what an earlier run has left, and ACLs may hide services that are there.
+            // Report differences as undone by others only if that is certain: the first sync finds what an earlier run
+            // has left, and ACLs may hide services that are there.
             if self.has_compared && !reply.is_filtered && reply.answer.is_some() {
                 report_undone(pending_services(&state).difference(&pending));
             }
@@ -211,7 +216,7 @@ impl Syncer {
         self.push().await
     }
 
-    /// `None` if the sync is to stop.
+    /// Reads this node's entry from the catalog. Returns `None` if the sync is told to stop meanwhile.
     async fn read(&self, call: NodeInfo, options: ReadOptions) -> Option<Result<Reply<Option<NodeHealth>>, Error>> {
         self.stop.run_until_cancelled(self.own_backend().call(call, options)).await
     }
@@ -235,7 +240,7 @@ impl Syncer {
                         self.has_written = true;
                     }
                     Err(error) if error.is_denied() => self.block(write, error).await,
-                    // The other entries can still be written.
+                    // A refusal concerns only this entry, so go on with the others.
                     Err(error) if matches!(error.origin(), Error::Refused(_)) => {
                         refused = Some(failure_of(write, error))
                     }
@@ -263,7 +268,7 @@ impl Syncer {
     }
 
     /// The backend with the permissions of the entry's token. Without one, the node and its checks are written with the
-    /// `agent` token, and services with the `default` one. Consul takes the `default` one for all checks.
+    /// `agent` token, and services with the `default` one. Consul uses the `default` token for all checks.
     fn backend_of(&self, entry: &EntryId) -> Backend {
         let state = self.shared.lock();
         let tokens = self.backend.agent_tokens().current();
@@ -281,14 +286,16 @@ impl Syncer {
         }
     }
 
-    /// The backend for a write, and those to try after a denial: a token may be deleted before its removal is written.
+    /// Returns the backend for a write, and the backends to try after a denial: a registration's token may be deleted
+    /// before its removal is written.
     fn writers(&self, write: &CatalogWrite) -> (Backend, Vec<Backend>) {
         let entry = entry_of(write);
         let registrant = self.backend_of(entry);
         if !write.is_removal {
             return (registrant, Vec::new());
         }
-        // The servers record the writer as the author, so the registration's token comes last if another one asked.
+        // The servers record the writer as the author of a removal. So if a request asked for it, that request's token
+        // is tried first and the registration's token last.
         match self.shared.lock().remover_of(entry) {
             Some(token) => (self.backend.with_token(token.as_str()), vec![self.own_backend(), registrant]),
             None => (registrant, vec![self.own_backend()]),
@@ -305,7 +312,7 @@ impl Syncer {
             }
         }
         match written {
-            // The removal of a service has taken its checks along.
+            // A check that is already gone counts as removed: removing a service removes its checks too.
             Err(error) if write.is_removal && error.is_already_deregistered() => Ok(()),
             written => written.map(drop),
         }
@@ -326,13 +333,14 @@ impl Syncer {
         let is_first = self.failing_since.is_none();
         let failing_for = now.since(*self.failing_since.get_or_insert(now));
         let is_transient = match failure.cause.origin() {
-            // Both are cheap to retry and resolve without this agent.
+            // A missing leader and missing servers are cheap to retry, and resolve without any action of this agent.
             Error::NoLeader | Error::NoServers => {
                 self.expects_tokens = true;
                 true
             }
             Error::AclNotFound(_) => std::mem::take(&mut self.expects_tokens),
-            // A server has stopped during the write, and the next one can tell what the catalog holds.
+            // An unknown outcome, an unreachable server or a lost leadership suggests that a server stopped during the
+            // write. The first such failure is retried soon, since the next server can tell what the catalog holds.
             Error::OutcomeUnknown(_) | Error::Unreachable(_) | Error::NotLeader => is_first,
             _ => false,
         };
@@ -354,7 +362,8 @@ impl Syncer {
         }
     }
 
-    /// Adds up to as much again, so that agents that start together do not stay in step.
+    /// Lengthens a pause by a random amount of up to its own length, so that agents that start together do not stay in
+    /// step.
     fn stagger(&mut self, span: Duration) -> Duration {
         span + span.mul_f64(self.rng.random())
     }

@@ -10,7 +10,8 @@ use shared_api::conditions::Kind;
 use super::state::{EntryId, EntryToken, LocalState};
 use super::sync_status::SyncFailure;
 
-/// Outlasts the pause between two comparisons with the catalog in a small pool.
+/// How long an undone registration is reported. The time outlasts the pause between two comparisons with the catalog in
+/// a small pool.
 const UNDONE_TIME: Duration = Duration::from_secs(150);
 
 pub(super) fn report_undone(service_id: &str) {
@@ -18,7 +19,8 @@ pub(super) fn report_undone(service_id: &str) {
     conditions::hold(Kind::RegistrationUndone, service_id, UNDONE_TIME, evidence);
 }
 
-/// `denials` has the writes that are still needed and that ACLs refuse; `failure` is one that is no chance.
+/// Sets the conditions after a sync. `denials` has the writes that are still needed and that ACLs refuse; `failure` is
+/// a failure that is known not to be transient.
 pub(super) fn report<'a>(
     state: &LocalState,
     denials: impl Iterator<Item = (&'a EntryId, &'a Error)>,

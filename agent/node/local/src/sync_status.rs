@@ -17,7 +17,7 @@ pub struct SyncStatus {
 /// A failed read or write of the catalog.
 #[derive(Clone, Debug)]
 pub struct SyncFailure {
-    /// None for the read.
+    /// The entry whose write failed; `None` if the read of the catalog failed.
     pub(super) entry: Option<EntryId>,
     pub(super) cause: Error,
 }

@@ -111,7 +111,7 @@ fn a_service_with_a_check_that_is_critical_for_too_long_is_removed() {
         local.services().into_iter().map(|service| service.id).collect::<Vec<_>>()
     };
     assert_eq!(left(59).len(), 4);
-    // Consul: the shortest limit is one minute.
+    // Consul: the time until a critical service is deregistered is at least one minute.
     assert_eq!(left(61), ["late", "never", "well"]);
     assert_eq!(left(91), ["never", "well"]);
     local.update_check("well", CheckStatus::Critical, String::new());

@@ -18,12 +18,12 @@ use super::snapshot::{self, Change, Key};
 
 /// Events kept for readers that resume.
 pub const RING_EVENTS_MAX: usize = 10_000;
-/// Log lines kept in a buffer of their own: they are frequent and would displace elections from the ring.
-/// As many debug lines are kept in another, so that they do not displace the warnings that the doctor reads.
+/// The size of the separate buffer for log lines, which are frequent and would displace elections from the ring. As
+/// many debug lines are kept in a further buffer, so that they do not displace the warnings that the doctor reads.
 pub const LOG_LINES_MAX: usize = 2_000;
-/// Events of sessions and locks kept, also in a buffer of their own.
+/// The size of the separate buffer for the events of sessions and locks.
 pub const LOCK_EVENTS_MAX: usize = 2_000;
-/// Kinds of events in that buffer.
+/// The kinds of events that go to the buffer for sessions and locks.
 const LOCK_KINDS: [&str; 2] = ["session", "lock"];
 /// Finished elections in the snapshot.
 const ELECTIONS_MAX: usize = 100;
@@ -54,13 +54,13 @@ pub fn event_in(frame: &[u8]) -> Option<Event> {
 }
 
 impl Frame {
-    /// The event. Buffers keep only its text.
+    /// Decodes the frame's event, since the buffers keep only its text.
     fn event(&self) -> Option<Event> {
         event_in(&self.text)
     }
 }
 
-/// Why a reader cannot resume after an event. It gets the text in a `reset` frame, and a snapshot.
+/// Why a reader cannot resume after an event. The reader gets this text in a `reset` frame, followed by a snapshot.
 #[derive(Debug, thiserror::Error)]
 enum ResumeError {
     #[error("the event ID belongs to another agent or to an earlier run of this one")]
@@ -158,7 +158,7 @@ struct LogLevel {
 }
 
 impl Bus {
-    /// `boot` identifies this run of the process: random, hexadecimal.
+    /// Creates the bus. `boot` is a random hexadecimal ID of this run of the process.
     pub fn new(node: &str, boot: &str) -> Self {
         let inner = Inner {
             last_seq: 0,
@@ -229,7 +229,8 @@ impl Bus {
         let relayed = header.origin.boot != *self.boot;
         let change = snapshot::change(&body, relayed.then_some(header.origin.node.as_str()));
         if !relayed && matches!(&body, Body::Raft(RaftEvent::State(state)) if state.role != Role::Leader) {
-            // A deposed leader's reports would replace those of its successor at the agents that import them later.
+            // Drop this server's replication progress from the snapshot: a deposed leader's reports would replace those
+            // of its successor at the agents that import them later.
             inner.snapshot.retain(|key, frame| frame.relayed || !matches!(key, Key::Progress(_)));
         }
         let frame = self.frame(seq, header, body);
@@ -271,7 +272,8 @@ impl Bus {
             Some(id) => match self.resume(&inner, &filter, id) {
                 Ok(frames) => frames,
                 Err(reason) => {
-                    // ID `<boot>-0`: a reader that loses the connection within the snapshot starts over.
+                    // The frame has the ID `<boot>-0`, so that a reader that loses the connection within the snapshot
+                    // starts over.
                     let mut frames = vec![self.framing(
                         RESET,
                         0,

@@ -12,7 +12,7 @@ use shared_time::WallTime;
 const FLAP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct ConsulCounters {
-    /// Distinguishes the elections of this server from those of others.
+    /// This server's node name, which distinguishes its elections from those of others.
     node_name: String,
     role: Option<Role>,
     /// Start of this server's last candidacy.
@@ -74,7 +74,8 @@ impl ConsulCounters {
         }
     }
 
-    /// [`Self::count_election`] counts candidacies: an election may be won before the state event is sent.
+    /// Counts a change of the Raft role. Candidacies are counted by [`Self::count_election`] instead, because an
+    /// election may be won before the state event is sent.
     fn count_role(&mut self, role: Role) {
         // Consul: a learner is a follower without a vote.
         let role = if role == Role::Learner { Role::Follower } else { role };

@@ -1,6 +1,7 @@
 //! The event stream: [`pump`] collects events from the other modules, [`bus`] numbers, buffers and distributes them,
 //! [`snapshot`] derives the state events that a new stream starts with, and [`relay`] imports the events of other
-//! agents. [`session_events`] publishes those of sessions and locks. `consul_counters` counts events under the names of Consul's metrics.
+//! agents. [`session_events`] publishes those of sessions and locks. `consul_counters` counts events under the names of
+//! Consul's metrics.
 //!
 //! Makes no decisions about members or leaders.
 

@@ -1,5 +1,5 @@
 //! Receives events from the other modules (gossip, Raft, local registrations, logs), adds the wall time and publishes
-//! them on the bus. The root starts it once.
+//! them on the bus. The agent starts one pump.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub async fn run(bus: Bus, mut sources: Sources, end: CancellationToken) {
                 let is_last = matches!(event, AgentEvent::Stopping { .. });
                 publish(Body::Agent(event));
                 if is_last {
-                    // At shutdown the root waits for this before it closes the streams.
+                    // At shutdown the agent waits for this channel to close before it closes the event streams.
                     sources.agent.close();
                 }
             }

@@ -1,10 +1,10 @@
 //! Relays Raft events between agents, so that every agent's stream covers the whole cluster.
 //!
 //! Servers follow the elections of all other servers permanently, and their replication, sessions and locks while a
-//! local stream is open.
-//! A client agent follows one server, and only while a local stream is open. Requests are long polls over RPC; a
-//! response has the same frames as any event stream. With ACLs a client sends the tokens of its readers, and gets the
-//! sessions and locks that one of them may read. The root registers [`handler`] and starts [`Relay`].
+//! local stream is open. A client agent follows one server, and only while a local stream is open. Requests are long
+//! polls over RPC; a response has the same frames as any event stream. With ACLs a client sends the tokens of its
+//! readers, and gets the sessions and locks that one of them may read. The agent registers [`handler`] and starts
+//! [`Relay`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use super::bus::{Bus, Filter, Item};
 use crate::bus::event_in;
 
-/// Far above a request with the most tokens.
+/// The size limit of a request, far above that of a request with the most tokens.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// How long a request waits for an event.
 const LONG_POLL_WAIT: Duration = Duration::from_secs(10);
@@ -121,7 +121,8 @@ async fn answer(bus: &Bus, request: EventsRequest, is_readable: impl Fn(&Bytes) 
     {
         text.extend_from_slice(if is_readable(&frame) { &frame } else { &[] });
     }
-    // Events that this reader loses follow with the next response, since the request names the last known event.
+    // Events that this reader loses are harmless: they follow with the next response, since each request names the last
+    // known event.
     while text.len() < RESPONSE_BYTES_MAX
         && let Some(Some(Item::Frame(frame))) = reader.next().now_or_never()
     {
@@ -259,7 +260,8 @@ impl Relay {
             };
             match answer {
                 Ok(frames) => self.import(&frames, since),
-                // A server of an earlier version, which sends everything.
+                // A server of an earlier version refuses the field with the tokens. It sends all events anyway, so ask
+                // again without them.
                 Err(agent_rpc::Error::Refused { refusal, .. })
                     if has_tokens && refusal.code == RefusalCode::Malformed =>
                 {

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::Bus;
 
-/// Batches of notices. More are dropped and counted.
+/// The most batches of notices that may wait. Further ones are dropped and counted.
 const BATCHES_MAX: usize = 1_024;
 
 /// Notices of applied commands, in order.

@@ -65,7 +65,7 @@ pub fn change(body: &Body, from: Option<&str>) -> Change {
         Body::Agent(AgentEvent::Certificates { .. }) => Change::Set(Key::Certificates, body.clone()),
         Body::Agent(AgentEvent::Protection(_)) => Change::Set(Key::Protection, body.clone()),
         Body::Member(MemberEvent::Reaped(report)) => Change::Remove(member_key(&report.state)),
-        // Not a member of the pool.
+        // A rejected or conflicting node is not a member of the pool, so the snapshot does not change.
         Body::Member(MemberEvent::Rejected(_) | MemberEvent::Conflict(_)) => Change::None,
         Body::Member(event) => {
             let report = event.report();

@@ -22,7 +22,7 @@ const STORE_READS: [&str; 4] =
 
 const SYNC: &str = "quorate.raft.sync";
 
-/// This agent, as far as its metrics depend on it.
+/// The name and role of this agent, on which its derived metrics depend.
 #[derive(Clone, Debug, Default)]
 pub struct Role {
     pub node_name: String,
@@ -38,7 +38,8 @@ impl Role {
         }
     }
 
-    /// The other series that a sample of `name` belongs to. Counters count it, samples have its value.
+    /// The other series that a sample of `name` belongs to. A derived counter counts the sample, and a derived sample
+    /// has its value.
     pub(super) fn derived(&self, name: &str) -> Vec<(Series, Kind)> {
         let mut found = Vec::new();
         let mut add = |name: &str, kind| {

@@ -1,4 +1,4 @@
-//! Why telemetry does not start. The agent then exits.
+//! Why telemetry cannot start, in which case the agent exits.
 
 use std::io;
 

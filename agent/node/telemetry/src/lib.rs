@@ -156,7 +156,7 @@ impl Telemetry {
             return Ok(first.clone());
         }
         let telemetry = Self::open(config, hostname)?;
-        // Only fails if a test has installed another recorder.
+        // The error is ignored: it occurs only if a test has installed another recorder.
         let _ = metrics::set_global_recorder(telemetry.clone());
         if config.server {
             for name in ALERT_COUNTERS {
@@ -344,7 +344,8 @@ struct Buckets([u32; Self::COUNT]);
 
 impl Buckets {
     const COUNT: usize = 256;
-    /// Keeps the exponent and three bits of the mantissa.
+    /// Shifting the bits of an `f64` by this much keeps its exponent and three bits of its mantissa, which select the
+    /// bucket.
     const SHIFT: u32 = 49;
     const FIRST: u64 = (1023 - 14) << 3;
 
@@ -386,7 +387,7 @@ impl Interval {
 /// A counter or histogram: the current interval and the one before it.
 struct Sampled {
     intervals: Mutex<Intervals>,
-    /// None if metrics are not sent anywhere.
+    /// The feed to the metric sinks; `None` if metrics are not sent anywhere.
     feed: Option<Feed>,
 }
 
@@ -472,7 +473,7 @@ impl CounterFn for Sampled {
         self.add(value as f64, 1, Kind::Counter);
     }
 
-    /// Takes a total that is counted elsewhere. Its growth is added.
+    /// Sets a counter from a total that is counted elsewhere, by adding its growth since the last call.
     fn absolute(&self, value: u64) {
         let known = self.intervals.lock().total_sum;
         if value as f64 > known {

@@ -2,17 +2,17 @@
 
 use super::{Kind, Series};
 
-/// The protocol of a metrics server: it decides on the transport, the size of packets and the form of lines.
+/// The protocol of a metrics server, which determines the transport, the size of packets and the form of lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
     Statsd,
     Statsite,
-    /// With the tags of all metrics.
+    /// DogStatsD, with the tags that are added to all metrics.
     Dogstatsd(Vec<String>),
 }
 
 impl Protocol {
-    /// The key of the configuration that has its address.
+    /// Returns the configuration key that holds the address of this kind of server.
     pub(super) fn key(&self) -> &'static str {
         match self {
             Self::Statsd => "telemetry.statsd_address",
@@ -40,7 +40,8 @@ impl Protocol {
         let labels = series.labels.iter().map(|(name, value)| (name, clean(value)));
         let Self::Dogstatsd(tags) = self else {
             let name = labels.fold(clean(&series.name), |name, (_, value)| format!("{name}.{value}"));
-            // A sign makes the number a change of the gauge. Only after a zero it is the value.
+            // In statsd a signed number changes a gauge instead of setting it, so a negative value is preceded by a
+            // reset to zero.
             let zero = if kind == Kind::Gauge && value < 0.0 { format!("{name}:0|g\n") } else { String::new() };
             return format!("{zero}{name}:{value:.6}|{symbol}\n");
         };
@@ -56,7 +57,7 @@ fn clean(name: &str) -> String {
     name.replace(|c: char| matches!(c, ':' | ' ' | '|' | ',') || c.is_control(), "_")
 }
 
-/// Joins lines to packets of at most `bytes_max`. A longer line has its own.
+/// Joins lines to packets of at most `bytes_max`. A longer line gets a packet of its own.
 pub(super) fn packets(lines: impl Iterator<Item = String>, bytes_max: usize) -> Vec<String> {
     let mut packets: Vec<String> = Vec::new();
     for line in lines {
@@ -75,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// The lines are those of Consul 1.8.7.
+    /// The expected lines are those that Consul 1.8.7 sends.
     #[test]
     fn lines_have_consuls_form() {
         let mut by_node = Series::named("consul.dns.domain_query");

@@ -9,7 +9,8 @@ const CONSUL: &str = "consul";
 
 pub(super) struct Naming {
     prefix: String,
-    /// Consul before 1.18: the second word of the names of gauges, while metrics are sent anywhere.
+    /// The host name, which Consul before 1.18 inserts as the second word of a gauge's name while metrics are sent to
+    /// any sink.
     host: Option<String>,
     /// Whether metrics are kept that no rule matches.
     default: bool,
@@ -32,7 +33,7 @@ impl Naming {
         naming
     }
 
-    /// Consul: a reload changes only the rules.
+    /// Applies a reloaded configuration. Consul: a reload changes only the rules of the filter.
     pub(super) fn reload(&self, settings: &agent_config::Telemetry) {
         let allowed = settings.allowed_prefixes.iter().map(|prefix| (prefix.clone(), true));
         let blocked = settings.blocked_prefixes.iter().map(|prefix| (prefix.clone(), false));
@@ -46,7 +47,7 @@ impl Naming {
         self.keeps(&name).then_some(name)
     }
 
-    /// As [`Self::name`], without the host. Consul: the filter sees the name with it.
+    /// Like [`Self::name`], but without the host name. Consul: the filter still sees the name with the host.
     pub(super) fn name_without_host(&self, name: &str, kind: Kind) -> Option<String> {
         self.name(name, kind).map(|_| self.join(name, None))
     }
@@ -58,7 +59,8 @@ impl Naming {
         words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(".")
     }
 
-    /// The longest rule counts; of two equal ones the one that drops.
+    /// Whether the filter keeps a metric. The longest matching rule wins, and of two equally long ones the one that
+    /// drops.
     fn keeps(&self, name: &str) -> bool {
         let rules = self.rules.read();
         let matching = rules.iter().filter(|(prefix, _)| name.starts_with(prefix));
@@ -102,7 +104,7 @@ mod tests {
         assert_eq!(hosted.name_without_host("consul.raft.peers", Kind::Gauge).as_deref(), Some("consul.raft.peers"));
     }
 
-    /// As observed with Consul 1.8.7.
+    /// The expected results were observed with Consul 1.8.7.
     #[test]
     fn the_longest_rule_decides() {
         let naming = Naming::new(&settings("my", &["my.raft"], &["my.raft.fsm", "my.raft"], false), None);

@@ -1,5 +1,5 @@
-//! Sends metrics to statsd, statsite and DogStatsD as they are recorded, each from a thread of its own: a server that is
-//! slow or away costs metrics, which are counted, and never the agent.
+//! Sends metrics to statsd, statsite and DogStatsD as they are recorded, each from a thread of its own: a slow or
+//! unreachable server then only loses metrics, which are counted, and never blocks the agent.
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
@@ -79,7 +79,8 @@ pub(super) fn destinations(settings: &agent_config::Telemetry) -> Result<Vec<(Pr
 
 fn check_port(address: &str) -> Result<(), AddressError> {
     let (_, port) = address.rsplit_once(':').ok_or_else(|| AddressError::MissingPort(address.to_owned()))?;
-    // Consul takes the name of a service. The sender warns that it cannot connect.
+    // Consul accepts the name of a service as a port, so this is no error. The sender later warns that it cannot
+    // connect.
     if port.starts_with(|first: char| first.is_ascii_alphabetic()) {
         return Ok(());
     }
@@ -121,7 +122,7 @@ impl Sender {
         }
     }
 
-    /// Returns the number of lost lines.
+    /// Sends the values to the server. Returns the number of lines that were lost.
     fn send(&mut self, values: &[Value]) -> u64 {
         let leads = values.iter().rfind(|value| value.series.name == IS_LEADER);
         self.role.is_leader = leads.map_or(self.role.is_leader, |value| value.value > 0.0);
@@ -179,7 +180,7 @@ impl Sender {
         connection.send(packet)
     }
 
-    /// Only the first failure of an outage is logged.
+    /// Drops the connection after a failure and reports it. Only the first failure of an outage is logged.
     fn fail(&mut self, error: &io::Error, now: Moment) {
         (self.connection, self.retry_at) = (None, now + RETRY_INTERVAL);
         self.attempts += 1;
@@ -202,7 +203,7 @@ enum Connection {
 }
 
 impl Connection {
-    /// Resolves the address each time, as it may have moved.
+    /// Connects to the server. The address is resolved each time, since the server may have moved.
     fn open(protocol: &Protocol, address: &str, attempts: usize) -> io::Result<Self> {
         if let (Protocol::Dogstatsd(_), Some(path)) = (protocol, address.strip_prefix(UNIX_SCHEME)) {
             let socket = UnixDatagram::unbound()?;
@@ -231,12 +232,13 @@ impl Connection {
     }
 }
 
-/// Returns another address of the host after each failure. Go: an empty host is this one.
+/// Resolves the address, choosing another of the host's addresses after each failure. As in Go, an empty host is this
+/// one.
 fn resolve(address: &str, attempts: usize) -> io::Result<SocketAddr> {
     check_port(address).map_err(io::Error::other)?;
     let host = if address.starts_with(':') { "127.0.0.1" } else { "" };
     let mut found: Vec<_> = format!("{host}{address}").to_socket_addrs()?.collect();
-    // `localhost` also has an IPv6 address, on which few of these servers listen.
+    // Prefer IPv4: `localhost` also has an IPv6 address, on which few metrics servers listen.
     found.sort_by_key(SocketAddr::is_ipv6);
     let at = attempts.checked_rem(found.len()).ok_or_else(|| io::Error::other("the host has no address"))?;
     Ok(found[at])

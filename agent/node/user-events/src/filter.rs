@@ -16,7 +16,7 @@ pub struct Service {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct InvalidFilter {
-    /// `node`, `service` or `tag`.
+    /// Which filter is invalid: `node`, `service` or `tag`.
     pub which: &'static str,
     pub filter: String,
     pub reason: regex::Error,

@@ -1,7 +1,7 @@
-//! Consul's user events: finds them among serf's events, applies their filters to this node, and keeps the latest
-//! ones for `/v1/event/list`. All of serf's events and queries also go to the event stream.
+//! Consul's user events: finds them among serf's events, applies their filters to this node, and keeps the latest ones
+//! for `/v1/event/list`. All of serf's events and queries also go to the event stream.
 //!
-//! The root starts the task; the API fires and lists events through [`UserEvents`].
+//! The agent starts the task; the API fires and lists events through [`UserEvents`].
 
 pub mod filter;
 pub mod payload;
@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 use self::filter::{InvalidFilter, Service};
 use self::payload::ConsulEvent;
 
-/// Events in the list. Consul: 256.
+/// The most events in the list, as in Consul.
 const EVENTS_MAX: usize = 256;
 /// The event of `consul exec`.
 const REMOTE_EXEC: &str = "_rexec";
@@ -34,7 +34,7 @@ pub struct ReceivedEvent {
     pub event: ConsulEvent,
 }
 
-/// Oldest first.
+/// The latest events, oldest first.
 pub type Events = Arc<VecDeque<Arc<ReceivedEvent>>>;
 
 /// Why an event was not fired. Nothing was sent.
@@ -49,7 +49,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// For a request body above the size that the API reads.
+    /// Returns the error for a request body above the size that the API reads.
     pub fn too_long() -> Self {
         Self::Fire(FireEventRefusal::TooLong.into())
     }
@@ -61,11 +61,11 @@ impl Error {
 
 pub struct Settings {
     pub node_name: String,
-    /// Affects the names of the loggers only.
+    /// Whether this agent is a server, which only affects the names of the loggers.
     pub server: bool,
     /// Returns the services that are registered with this agent.
     pub services: Box<dyn Fn() -> Vec<Service> + Send>,
-    /// Receives the events of `consul exec`. None: they are ignored.
+    /// Receives the events of `consul exec`; with `None` they are ignored.
     pub remote_exec: Option<mpsc::Sender<ConsulEvent>>,
 }
 
@@ -209,7 +209,7 @@ impl EventReceiver {
         });
     }
 
-    /// Drops and counts the event when the stream's queue is full.
+    /// Passes an event to the event stream. If the stream's queue is full, the event is dropped and counted.
     fn publish(&self, event: StreamEvent) {
         if self.stream.try_send(event).is_err() && !self.stream.is_closed() {
             metrics::counter!("quorate.events.user_dropped").increment(1);

@@ -14,7 +14,7 @@ pub struct ConsulEvent {
     pub id: String,
     pub name: String,
     pub payload: Vec<u8>,
-    /// Regular expression; empty for all nodes. The same goes for the other filters.
+    /// A regular expression for node names; empty matches all nodes. The other filters work in the same way.
     pub node_filter: String,
     pub service_filter: String,
     pub tag_filter: String,

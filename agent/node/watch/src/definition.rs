@@ -14,7 +14,7 @@ pub const DEPRECATED_HANDLER: &str = "The 'handler' field in watches has been de
 
 /// Consul: the default of `timeout` of an HTTP handler.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a program may run. Consul waits for ever.
+/// How long a handler program may run. Consul has no such limit.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A watch with its handler.
@@ -46,7 +46,7 @@ pub struct HttpHandler {
 /// An entry that does not prevent the start.
 #[derive(Debug)]
 pub struct Parsed {
-    /// None if the watch cannot run. A warning has the reason.
+    /// The watch, or `None` if it cannot run, in which case a warning has the reason.
     pub definition: Option<Definition>,
     pub warnings: Vec<DefinitionWarning>,
 }
@@ -115,7 +115,7 @@ fn parse_parts(
     Ok(Parts { plan, http, args: args.filter(|args| !args.is_empty()), line, timeout })
 }
 
-/// None unless it is positive: no call could succeed.
+/// Reads `timeout`. A value that is not positive counts as unset, since no call could succeed with it.
 fn timeout(from: &mut Map<String, Value>) -> Result<Option<Duration>, ParameterError> {
     let Some(text) = text(from, "timeout")? else { return Ok(None) };
     let timeout = shared_go::duration::parse_signed(&text).map_err(ParameterError::Timeout)?;

@@ -7,7 +7,7 @@ use serde_json::Value;
 pub enum DefinitionError {
     #[error("Handler type '{0}' not recognized")]
     UnknownHandlerType(String),
-    /// `entry` is without its secrets.
+    /// A parameter is invalid. `entry` is the watch with its secrets hidden.
     #[error("Failed to parse watch ({entry}): {cause}")]
     Parameter { entry: Box<Value>, cause: ParameterError },
     #[error("Only one watch handler allowed")]
@@ -16,7 +16,7 @@ pub enum DefinitionError {
     NoHandler,
 }
 
-/// A part of an entry that Consul starts with, and that has no effect here.
+/// A part of a watch that Consul accepts at its start, and that has no effect here.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DefinitionWarning {
     #[error("{0:?} in http_handler_config has no effect: use path, method, header, timeout and tls_skip_verify")]
@@ -34,7 +34,7 @@ pub enum ParameterError {
     NoType,
     #[error("Unsupported watch type: {0}")]
     UnsupportedType(String),
-    /// Names the parameter that the type needs.
+    /// The watch lacks the parameter that its type needs. Holds that parameter's name.
     #[error("Must specify a single {0} to watch")]
     NoSubject(&'static str),
     #[error("Cannot specify service and state")]
@@ -49,7 +49,7 @@ pub enum ParameterError {
     Timeout(shared_go::duration::ParseError),
     #[error("Handler type 'http' requires 'http_handler_config' to be set")]
     NoHttpConfig,
-    /// Has one of the variants below, or a general one.
+    /// An error within `http_handler_config`.
     #[error("Failed to parse 'http_handler_config': {0}")]
     InHttpConfig(Box<Self>),
     #[error("expected a map")]

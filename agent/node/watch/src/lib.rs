@@ -1,8 +1,9 @@
 //! Watches: read a part of the state again and again, and call a handler with each new value.
 //!
 //! `plan` turns the parameters of a watch into requests to the HTTP API, `value` turns a response into the value that
-//! handlers get, and `progress` decides which values are new. The command `watch` uses these alone. In the agent,
-//! `definition` reads the entries of the configuration, and [`Watches`] runs them: a task for each, which calls `handler`.
+//! handlers get, and `progress` decides which values are new. The command `watch` uses only these three. In the agent,
+//! `definition` reads the entries of the configuration, and [`Watches`] runs them: a task for each, which calls
+//! `handler`.
 
 pub mod definition;
 mod error;

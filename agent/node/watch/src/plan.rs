@@ -24,7 +24,7 @@ pub struct Response {
 /// The data to watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The type, for messages.
+    /// The type of the watch, for messages.
     pub name: String,
     pub token: Option<String>,
     request: Request,

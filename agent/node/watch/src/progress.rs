@@ -30,11 +30,13 @@ impl Progress {
         (self.index > 0).then_some(self.index)
     }
 
-    /// Takes a response. Returns its value, encoded as one line of JSON, if it is new. After an error call [`Self::fail`].
+    /// Takes a response. Returns its value, encoded as one line of JSON, if it is new. After an error call
+    /// [`Self::fail`].
     pub fn accept(&mut self, plan: &Plan, response: &Response) -> Result<Option<Bytes>, ResponseError> {
         let mut value = plan.value(response)?;
         self.failures = 0;
-        // An index that went back is that of a restored snapshot or of another server. Indexes of events have no order.
+        // An index that went back comes from a restored snapshot or another server, so start over. The indexes of
+        // events have no order.
         let went_back = response.index < self.index && !plan.is_of_events();
         self.index = if went_back { 0 } else { response.index };
         if plan.is_of_events() {
@@ -108,7 +110,7 @@ mod tests {
         assert_eq!(accept(5, json!({"a": ["<"]})), (None, Some(5)));
         assert_eq!(accept(7, json!({"a": ["<"]})), (None, Some(7)));
         assert_eq!(accept(8, json!({})), (Some("{}\n".to_owned()), Some(8)));
-        // After a restored snapshot.
+        // The index goes back, as after the restore of a snapshot.
         assert_eq!(accept(3, json!({"b": []})), (Some("{\"b\":[]}\n".to_owned()), None));
         assert_eq!(accept(3, json!({"b": []})), (None, Some(3)));
     }
@@ -140,7 +142,7 @@ mod tests {
         assert_eq!(accept(1, &[]).as_deref(), Some(""));
         assert_eq!(accept(9, &["a"]).as_deref(), Some("a"));
         assert_eq!(accept(4, &["a", "b", "c"]).as_deref(), Some("bc"));
-        // The oldest ones were dropped from the list.
+        // The oldest events were dropped from the list.
         assert_eq!(accept(6, &["c", "d"]).as_deref(), Some("d"));
         assert_eq!(accept(6, &["d"]), None);
         assert_eq!(accept(2, &["x", "y"]).as_deref(), Some("xy"));

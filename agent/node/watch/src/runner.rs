@@ -1,5 +1,5 @@
-//! Runs the watches of the configuration: a task for each, which reads the HTTP API of this agent and calls the handler.
-//! The calls of one watch never overlap. The root starts and reloads them, and provides the [`Api`].
+//! Runs the watches of the configuration: a task for each, which reads the HTTP API of this agent and calls the
+//! handler. The calls of one watch never overlap. The agent starts and reloads the watches, and provides the [`Api`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,8 @@ struct Running {
 }
 
 impl Watches {
-    /// `descriptors` is the limit of open files for handlers, if it is not that of this process.
+    /// Creates an empty set of watches. `descriptors` is the limit of open files for handlers, if it differs from this
+    /// process's.
     pub fn new(api: Arc<dyn Api>, descriptors: Option<u64>, tasks: &Tasks) -> Self {
         Self { api, caller: Arc::new(Caller::new(descriptors)), tasks: tasks.clone(), running: Vec::new() }
     }
@@ -85,9 +86,9 @@ struct Watch {
     definition: Arc<Definition>,
     api: Arc<dyn Api>,
     caller: Arc<Caller>,
-    /// The watch was removed from the configuration.
+    /// Cancelled when the watch is removed from the configuration.
     stop: CancellationToken,
-    /// The agent ends.
+    /// Cancelled when the agent stops.
     end: CancellationToken,
     restart: Arc<Notify>,
 }

@@ -16,7 +16,7 @@ pub(super) enum Shape {
     Text(&'static str),
     Number,
     Flag,
-    /// Stands for several fields of an object, whatever its own name.
+    /// Expands to the optional fields of a service. The name given with this shape is ignored.
     ServiceOptions,
     Object(&'static [(&'static str, Shape)]),
     List(&'static Shape),

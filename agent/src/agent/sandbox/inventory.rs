@@ -11,11 +11,11 @@ use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
 use shared_sandbox::{Feature, Inventory};
 
-/// Consul's numbers of records.
+/// The numbers of the record types in Consul's snapshots.
 const INTENTION: u8 = 12;
 const CONFIG_ENTRY: u8 = 22;
 const PEERING: u8 = 35;
-/// The last number of Consul 1.21. Those of Consul Enterprise begin at 64.
+/// The highest record type of Consul 1.21. Those of Consul Enterprise begin at 64.
 const KNOWN_KIND_MAX: u8 = 43;
 
 pub(super) fn read(
@@ -77,7 +77,7 @@ fn add(inventory: &mut Inventory, record: Record, bytes: usize) {
 }
 
 fn register(inventory: &mut Inventory, registration: Registration) {
-    // The records of a node follow each other.
+    // Comparing with the last node is enough, because the records of a node follow each other.
     if inventory.nodes.last() != Some(&registration.node) {
         inventory.nodes.push(registration.node);
     }
@@ -90,7 +90,7 @@ fn register(inventory: &mut Inventory, registration: Registration) {
     }
 }
 
-/// Consul: the record is a string of bytes, whose first value is the kind.
+/// Returns the kind of a config entry. Consul: the record is a byte string whose first encoded value is the kind.
 fn config_entry_kind(value: &[u8]) -> Option<String> {
     let ByteString(inner) = agent_codec::decode(value).ok()?;
     agent_codec::decode(&inner).ok()

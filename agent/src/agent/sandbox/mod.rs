@@ -1,7 +1,7 @@
 //! The isolated agent of `console migrate --check`: a server in memory that answers over standard input and output.
 //!
-//! It opens no socket and writes no file. It has no gossip pool, leader duties, anti-entropy, checks or watches, so
-//! its state stays that of the snapshot. `shared/sandbox` has the messages.
+//! The sandbox opens no socket and writes no file. It has no gossip pool, leader duties, anti-entropy, checks or
+//! watches, so its state stays that of the snapshot. `shared/sandbox` has the messages.
 
 mod inventory;
 mod server;
@@ -55,11 +55,12 @@ impl From<Error> for Failure {
 /// Answers requests until standard input ends, as it does when the console is killed.
 pub fn run() -> ExitCode {
     crate::panic_hook::install();
-    // A core dump would put the state on disk.
+    // Disable core dumps, which would put the snapshot's state on disk.
     if setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).is_err() {
         return ExitCode::FAILURE;
     }
-    // The process ends with the first of these threads, so a long restore does not outlast the console.
+    // Read and serve on separate threads. The process ends with the first of them, so a long restore does not outlast
+    // the console.
     let (requests, received) = mpsc::sync_channel(1);
     let (input_open, input_ended) = tokio::sync::oneshot::channel::<()>();
     let (serving, serving_ended) = tokio::sync::oneshot::channel::<()>();
@@ -87,7 +88,7 @@ fn read(input: &mut impl BufRead) -> io::Result<(Request, Vec<u8>)> {
     Ok((head.message, body))
 }
 
-/// Has a thread of its own, and may block.
+/// Answers the console's requests in order. Runs on a thread of its own, and so may block.
 async fn serve(requests: mpsc::Receiver<(Request, Vec<u8>)>) -> io::Result<()> {
     let mut sandbox = Sandbox::default();
     for (request, body) in requests {

@@ -33,7 +33,7 @@ use crate::agent::systemd::Systemd;
 use crate::agent::{build, edges, local_wiring};
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// The one read that is no GET.
+/// The only read endpoint that is not requested with GET.
 const AUTHORIZE: &str = "/v1/internal/acl/authorize";
 
 pub(super) struct Server {
@@ -108,7 +108,8 @@ impl Server {
 fn start_context(settings: &Value) -> Result<StartContext, Error> {
     let arguments = ["-dev", "-node=sandbox", "-hcl", &settings.to_string()].map(str::to_owned);
     let loaded = agent_config::load(&arguments, &Host::default()).map_err(Error::Config)?;
-    // `-dev` spares the data directory, and would also indent every response.
+    // The configuration is loaded with `-dev`, which needs no data directory. Turn that off again, since it would also
+    // indent every response.
     let config = Config { dev: false, bootstrap: true, ..loaded.config };
     Ok(StartContext {
         settings: loaded.settings,
@@ -134,7 +135,8 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
     })
 }
 
-/// Nobody receives the notices of the parts.
+/// Starts Raft, the backend and the API of the sandbox. Their notices are dropped, since there is no event stream to
+/// receive them.
 async fn start_api(start: &StartContext, tasks: &Tasks) -> Result<Arc<agent_http::Api>, StartError> {
     let name = &start.config.node_name;
     let watches = Watches::new();

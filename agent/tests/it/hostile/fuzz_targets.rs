@@ -55,7 +55,7 @@ pub(crate) fn packet(bytes: &[u8]) {
     });
 }
 
-/// A stream arrives in pieces. [`Scan`] must find its end at the same place, whatever the pieces.
+/// Fuzzes a gossip stream that arrives in pieces. [`Scan`] must find its end at the same place, whatever the pieces.
 pub(crate) fn stream(bytes: &[u8]) {
     let at_once = Scan::default().is_whole(bytes);
     let mut scan = Scan::default();
@@ -113,8 +113,8 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
 /// Blocking queries are given up after this time.
 const CALL_TIME_MAX: Duration = Duration::from_millis(5);
 
-/// A call of one of HashiCorp's agents. Its header arrives in pieces, whatever they are, and ends at the same place.
-/// Its answer is one whole document.
+/// Fuzzes an RPC call of a Consul agent. Its header must end at the same place in whatever pieces it arrives, and its
+/// answer must be one whole document.
 pub(crate) fn call(bytes: &[u8]) {
     let at_once = msgpack::Scan::default().end(bytes);
     let mut scan = msgpack::Scan::default();
@@ -134,7 +134,7 @@ pub(crate) fn call(bytes: &[u8]) {
     assert_eq!(tasks.failure(), None);
 }
 
-/// The rules of a policy. The shortcuts of the authorizer must never allow more than a question for one name does.
+/// Fuzzes the rules of a policy. The authorizer's shortcuts must never allow more than a check of one name does.
 pub(crate) fn rules(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let _ = shared_acl::translate(&text);
@@ -152,7 +152,8 @@ pub(crate) fn rules(bytes: &[u8]) {
     }
 }
 
-/// A certificate in DER that a peer shows or a file has, or a whole file. An error about a file names it.
+/// Fuzzes a certificate in DER, as a peer shows it or a file has it, and a whole file. An error about a file must name
+/// the file.
 pub(crate) fn certificate(bytes: &[u8]) {
     const KEY: &str = include_str!("../../../../shared/x509/tests/certificates/authority.key");
     const NOW_SECONDS: u32 = 1_800_000_000;

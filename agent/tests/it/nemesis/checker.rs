@@ -1,23 +1,23 @@
 //! Checks linearizability of a key's history: searches an order of the operations, each within its own time span, that
 //! explains every response. Pure.
 //!
-//! The search memoises visited states, after Wing and Gong, and Lowe. Every value is written once, which keeps it short:
-//! a write of unknown outcome whose value was read took effect before that read. One that was never read can only have
-//! made a condition fail, and is used when a failed condition needs an explanation.
+//! The search memoises visited states, after Wing and Gong, and Lowe. Every value is written once, which keeps it
+//! short: a write of unknown outcome whose value was read took effect before that read. One that was never read can
+//! only have made a condition fail, and is used when a failed condition needs an explanation.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
 use super::history::{Action, Content, History, Operation, Outcome};
 
-/// A longer search ends without a verdict.
+/// The most steps of a search. A longer one ends without a verdict.
 const STEPS_MAX: u64 = 5_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// An order explains all responses.
     Linearizable,
-    /// No order explains them.
+    /// No order of the operations explains all responses.
     Anomaly,
     /// The search took too many steps.
     Undecided,
@@ -48,11 +48,11 @@ struct Node {
 struct Search {
     /// Operations that certainly took effect, sorted by their beginning.
     sure: Vec<Operation>,
-    /// Beginnings of unread writes without a condition.
+    /// The start times of the unconditional writes whose value was never read.
     unseen: Vec<u64>,
-    /// First beginning of an unread `?cas` write over each value.
+    /// For each value, the earliest start of a `?cas` write over it whose own value was never read.
     unseen_over: BTreeMap<u64, u64>,
-    /// Beginnings of unread `?cas` writes to a missing key.
+    /// The start times of the `?cas` writes to a missing key whose value was never read.
     unseen_over_nothing: Vec<u64>,
     /// First beginning of a deletion of each value with an unknown outcome.
     deleting: BTreeMap<u64, u64>,
@@ -65,7 +65,7 @@ pub(super) fn check(history: &[Operation]) -> Verdict {
 
 impl Search {
     fn new(history: &[Operation]) -> Self {
-        // The first end of an operation that observed each value: the write took effect before.
+        // For each value, the earliest end of an operation that observed it. The value's write took effect before that.
         let mut seen: BTreeMap<u64, u64> = BTreeMap::new();
         for operation in history {
             let held = match (operation.action, operation.outcome) {
@@ -137,7 +137,7 @@ impl Search {
         Verdict::Anomaly
     }
 
-    /// Returns the possible next steps. The last one, which is tried first, ends first.
+    /// Returns the possible next steps of the search. The operation that ends first comes last, and so is tried first.
     fn after(&self, node: &Node) -> Vec<Node> {
         let mut candidates = Vec::new();
         let mut limit = u64::MAX;
@@ -229,7 +229,7 @@ fn apply(state: State, operation: &Operation) -> Option<State> {
         (Action::Cas { expects, .. }, Outcome::Was(false)) => (!is(expects), state),
         (Action::Delete { expects }, Outcome::Was(true)) => (is(Some(expects)) || is(None), State::Is(None)),
         (Action::Delete { expects }, Outcome::Was(false)) => (!is(Some(expects)) && !is(None), state),
-        // Other combinations do not occur.
+        // Other combinations of action and outcome do not occur in a history.
         _ => (false, state),
     };
     right.then_some(after)

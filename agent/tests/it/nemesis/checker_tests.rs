@@ -3,7 +3,8 @@
 use super::*;
 
 /// Parses operations like `BEGAN ENDED r 1`, separated by `;`: `r 1` and `r -` read a value or nothing, `w 1` writes,
-/// `c 1 2 yes` replaces 1 with 2, `d 1 no` failed to delete 1. The end `?` and a missing result mean an unknown outcome.
+/// `c 1 2 yes` replaces 1 with 2, `d 1 no` failed to delete 1. The end `?` and a missing result mean an unknown
+/// outcome.
 fn parsed(text: &str) -> Vec<Operation> {
     let held = |word: &str| (word != "-").then(|| word.parse().expect("a value"));
     let line = |(client, line): (usize, &str)| {

@@ -23,11 +23,11 @@ const EPOCH: Duration = Duration::from_secs(2);
 /// Pause of a client between its requests under a light load.
 const REST: Duration = Duration::from_millis(300);
 
-/// The consistency mode of reads. All are recorded as consistent.
+/// The consistency mode of reads. Every read is recorded as consistent, whatever the mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reads {
     Consistent,
-    /// An intentional fault, to test the checker.
+    /// Stale reads, an intentional fault that the checker must detect.
     Stale,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Workload {
     /// Number of acknowledged writes.
     pub(super) acknowledged: AtomicU64,
     pub(super) progress: Progress,
-    /// The clients of keys and locks send without a pause.
+    /// Whether the clients of keys and locks send without a pause.
     pub(super) is_heavy: AtomicBool,
     answer_limit: Mutex<Duration>,
     /// Locked while the clients are idle.
@@ -131,7 +131,7 @@ pub(super) struct Client<'a> {
     rng: SmallRng,
     /// Last read content and index of each key.
     known: BTreeMap<String, (Content, u64)>,
-    /// An agent that did not answer gets no requests until then.
+    /// For each agent that did not answer, the time until which it gets no requests.
     avoided: Vec<Option<Instant>>,
     notes: Recording,
 }
@@ -260,7 +260,8 @@ fn outcome(action: Action, answer: &Result<Answer, RequestError>) -> Option<Outc
     }
 }
 
-/// Compares the end, since a forwarded error begins with `rpc error making call: `.
+/// Whether an error text guarantees that nothing was written. Only its end is compared, since a forwarded error begins
+/// with `rpc error making call: `.
 fn is_refusal(text: &str) -> bool {
     ["No cluster leader", "not the leader", "No known Consul servers"].iter().any(|reason| text.ends_with(reason))
 }

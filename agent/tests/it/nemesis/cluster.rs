@@ -1,5 +1,5 @@
 //! The servers and one client agent, each a process on a host of its own. Faults may kill, pause and restart them at
-//! any time, so it keeps track of which should run, and reports those that stopped unexpectedly.
+//! any time, so the cluster keeps track of which should run, and reports those that stopped unexpectedly.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -17,8 +17,8 @@ use super::{now, production, shim};
 use crate::support::lan::{Host, Lan};
 use crate::support::{scratch, within};
 
-/// Short intervals, so that a run of a minute has snapshots, log purges, promotions to voter, timed-out requests, and
-/// servers that retry to join.
+/// The agents' configuration. Its intervals are short, so that a run of a minute has snapshots, log purges, promotions
+/// to voter, timed-out requests, and servers that retry to join.
 const CONFIG: &str = r#"{
     "raft_snapshot_threshold": 400, "raft_snapshot_interval": "1s", "raft_trailing_logs": 100,
     "retry_interval": "1s",
@@ -31,7 +31,7 @@ const EXCUSED_FOR: Duration = Duration::from_secs(20);
 const END_WITHIN: Duration = Duration::from_secs(15);
 /// Time limit for reaching the final state, on a busy machine.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
-/// A panic, and a difference that the replicas found between them.
+/// The log texts that fail a run: a panic, and a difference that the replicas found between them.
 const ALARMS: [&str; 2] = ["panicked at", "state differs"];
 
 pub(super) fn program_under_test() -> PathBuf {
@@ -65,7 +65,7 @@ struct Process {
     child: Option<Child>,
     /// Whether the process should be running.
     is_wanted: bool,
-    /// Until then it may stop by itself.
+    /// The time until which the process may stop by itself without failing the test.
     excused: Option<Instant>,
 }
 
@@ -110,7 +110,7 @@ impl Agent {
     pub(super) fn signal(&self, signal: Signal) {
         let process = self.lock();
         let pid = process.child.as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
-        // A stopped process that was not waited for accepts signals too.
+        // The error is ignored. A process that has exited but was not waited for accepts signals too.
         let _ = pid.map(|pid| kill_process(pid, signal));
     }
 
@@ -118,7 +118,7 @@ impl Agent {
         let mut process = self.lock();
         process.is_wanted = false;
         if let Some(mut child) = process.child.take() {
-            // It may have stopped already.
+            // The error is ignored, because the process may have stopped already.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -133,7 +133,7 @@ impl Agent {
         self.kill();
     }
 
-    /// Marks the process as not wanted.
+    /// Marks the process as one that should stop, so that it is not restarted.
     pub(super) fn is_to_end(&self) {
         self.lock().is_wanted = false;
     }

@@ -65,7 +65,8 @@ pub(super) fn check_writes(workload: &Workload, cluster: &Cluster, wrong: &mut V
 
 /// Waits until all servers are voters and have equal state, then reads all keys. Called after the clients have stopped.
 pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut History, wrong: &mut Vec<String>) {
-    // A new leader adds removed servers again at once, since it does not know of the removal.
+    // Transfer the leadership, because a new leader does not know of earlier removals and adds those servers again at
+    // once.
     let mut unasked = Vec::new();
     let transfer = || {
         // A server with a failed disk may stop only now.

@@ -55,7 +55,7 @@ pub(super) enum Fault {
     Mute(Target),
     /// Any links between servers are cut, in one direction or both.
     Graph,
-    /// The same, but the servers of some majority all reach each other.
+    /// Like `Graph`, but the servers of some majority all still reach each other.
     GraphWithMajority,
     Delay {
         scope: Scope,

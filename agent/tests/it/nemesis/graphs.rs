@@ -22,7 +22,8 @@ pub(super) fn cuts(rng: &mut SmallRng, servers: usize, connected: &[usize]) -> V
     cuts
 }
 
-/// Draws a majority. Most lack server 0, which stands for the leader, since only those may need an election.
+/// Draws a majority. Most lack server 0, which stands for the leader, since only a majority without it may need an
+/// election.
 pub(super) fn majority(rng: &mut SmallRng, servers: usize) -> Vec<usize> {
     let first = usize::from(rng.random_bool(0.75));
     let mut members: Vec<usize> = (first..servers).collect();

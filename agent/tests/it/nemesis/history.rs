@@ -43,7 +43,7 @@ pub(super) struct Operation {
     pub(super) outcome: Outcome,
     /// Microseconds since the run began.
     pub(super) began: u64,
-    /// `u64::MAX` for an unknown outcome.
+    /// When the response arrived, in microseconds since the run began; `u64::MAX` for an unknown outcome.
     pub(super) ended: u64,
 }
 

@@ -169,7 +169,7 @@ impl<'a> Nemesis<'a> {
                 server.page.writes_fail(0);
                 server.page.syncs_fail(0);
                 if matches!(strike.fault, Fault::SyncFails(_)) {
-                    // The server may still stop, or may not have noticed the fault.
+                    // Excuse the server, because it may still stop from the disk fault, or may not have noticed it yet.
                     server.excuse();
                 }
                 let refused = server.page.refused();
@@ -256,7 +256,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// `target` is the leader, unless the scope names another server.
+    /// Returns the servers that a fault affects. `target` is the leader, unless the scope names another server.
     fn servers_in(&self, scope: Scope, target: usize) -> Vec<usize> {
         let all = 0..self.cluster.servers().len();
         match scope {

@@ -11,9 +11,11 @@ use super::strangers::Start;
 use super::trials::{Step, Trial};
 use super::{now, registrations};
 
-/// Longer than a leader's lease. Until that ends, and while writes renew it, a cluster can hide failing heartbeats.
+/// How long the clients stay idle in a trial. It is longer than a leader's lease, because a cluster can hide failing
+/// heartbeats until the lease ends, and while writes renew it.
 const IDLE: Duration = Duration::from_secs(2);
-/// A busy machine causes an election now and then, but not in each of this many rounds.
+/// How many rounds are tried before an election counts as an anomaly. A busy machine causes one now and then, but not
+/// in every round.
 const HARMLESS_TRIES: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
@@ -25,7 +27,7 @@ pub(super) struct LongestWait {
     pub(super) share_of_limit: f64,
 }
 
-/// Errors are the texts of anomalies.
+/// Runs trials and judges the cluster's progress. The errors of its methods are the texts of anomalies.
 pub(super) struct Judge<'a> {
     cluster: &'a Cluster,
     workload: &'a Workload,
@@ -54,7 +56,7 @@ impl<'a> Judge<'a> {
         let since = self.workload.micros();
         let limit = slowness.progress_limit();
         self.wait(limit, || {
-            // The clients grow more patient, since a busy machine may delay every response.
+            // Raise the clients' time limit as the wait goes on, since a busy machine may delay every response.
             self.workload.set_answer_limit(slowness.answer_limit() + began.elapsed() / 4);
             self.stalled(since)
         })?;
@@ -125,7 +127,8 @@ impl<'a> Judge<'a> {
         stuck.find(answers_from_old_state).map(|server| format!("{} ignores max_stale=1s", server.name))
     }
 
-    /// The next trial counts on every server, and on no other voter. Autopilot's health fails on a busy machine.
+    /// Returns a complaint unless every server has caught up and there is no other voter, which the next trial relies
+    /// on. Autopilot's health is not used, because it fails on a busy machine.
     fn lagging(&self, since: u64) -> Option<String> {
         let count = self.cluster.servers().len();
         self.cluster.servers().iter().enumerate().find_map(|(at, server)| {

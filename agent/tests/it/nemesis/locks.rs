@@ -16,7 +16,7 @@ const LOCKS: u32 = 2;
 /// Pause after a request that failed or a lock that is held.
 const AGAIN: Duration = Duration::from_millis(20);
 const HELD_MS_MAX: u64 = 150;
-/// Attempts with one session, which may have ended with its node.
+/// The most attempts with one session, which may have been invalidated together with its node.
 const TRIES: usize = 20;
 
 /// A lock as an agent showed it.

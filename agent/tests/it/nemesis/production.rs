@@ -78,7 +78,7 @@ impl ConsoleSetup {
         Self::one_address("at a client", &cluster.lan.hosts[cluster.servers().len()], LOOPBACK, Vec::new())
     }
 
-    /// Each request goes to the next server.
+    /// Connects through a load balancer that sends each request to the next server.
     pub(super) fn balancer(cluster: &Cluster) -> Self {
         let dir = cluster.dir.path();
         let identity = [CLI_CERTIFICATE, CLI_KEY].map(|name| std::fs::read(dir.join(name)).expect("a PEM file"));
@@ -92,7 +92,7 @@ impl ConsoleSetup {
         Self::one_address("through a balancer", cluster.outside(), &address, vec![proxy])
     }
 
-    /// A local port leads to the loopback of server 0, as with `ssh -L`.
+    /// Connects through a local port that leads to the loopback of server 0, as with `ssh -L`.
     pub(super) fn tunnel(cluster: &Cluster) -> Self {
         let dir = cluster.dir.path();
         let server = &cluster.agents[0].host;
@@ -104,7 +104,7 @@ impl ConsoleSetup {
         Self::one_address("through a tunnel", cluster.outside(), TUNNEL, ends)
     }
 
-    /// The console has a client certificate, and the HTTPS addresses of the first `count` servers.
+    /// Connects with a client certificate to the HTTPS addresses of the first `count` servers.
     pub(super) fn servers(cluster: &Cluster, name: &'static str, count: usize, discover: Discover) -> Self {
         let file = |name| Some(cluster.dir.path().join(name));
         let agents = cluster.servers()[..count].iter().map(|server| Settings {
@@ -147,7 +147,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The error is ignored, because the proxy may have ended already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use super::faults::Fault;
 
-/// Longer than any response of a quick cluster, except from a server that waits for a leader.
+/// The time limit of a response: longer than any response of a quick cluster, except from a server that waits for a
+/// leader.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1_200);
-/// A write is forwarded, waits for the batch before it, and is replicated; the fourth exchange is spare.
+/// The exchanges between servers that one response may take: a write is forwarded, waits for the batch before it, and
+/// is replicated. The fourth is spare.
 const EXCHANGES_PER_ANSWER: u32 = 4;
-/// Covers an election, a client's change of server and a busy machine. A stalled cluster exceeds any limit.
+/// The time limit for progress. It covers an election, a client's change of server and a busy machine; a stalled
+/// cluster exceeds any limit.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(30);
-/// Four elections of three exchanges each, and three requests.
+/// The exchanges between servers that progress may take: four elections of three exchanges each, and three requests.
 const EXCHANGES_PER_PROGRESS: u32 = 4 * 3 + 3 * EXCHANGES_PER_ANSWER;
-/// TCP repeats a lost packet after at least 200 ms, and a lost SYN after a second.
+/// The delay allowed for each percent of packet loss. TCP repeats a lost packet after at least 200 ms, and a lost SYN
+/// after a second.
 const DELAY_PER_LOSS_PERCENT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

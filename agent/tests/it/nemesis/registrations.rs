@@ -14,7 +14,7 @@ pub(super) const HEALTH: &str = "/v1/health/service/web";
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) count: usize,
-    /// The first one.
+    /// The first anomaly that was found.
     pub(super) anomaly: Option<String>,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Tally {
 pub(super) fn run(workload: &Workload, agent: SocketAddr) -> Tally {
     let node = format!("web-{}", agent.ip()).replace('.', "-");
     let mut tally = Tally::default();
-    // These may take effect at any time.
+    // Registrations without a response, which may take effect at any later time.
     let mut unanswered = BTreeSet::new();
     for _ in workload.turns() {
         let sent = workload.micros();
@@ -74,7 +74,7 @@ pub(super) fn newest(health: &Value) -> u64 {
 struct States(BTreeMap<u64, BTreeMap<String, Option<u64>>>);
 
 impl States {
-    /// Records a response, and returns its flaw.
+    /// Records a response, and returns what is wrong with it, if anything.
     fn see(&mut self, index: u64, health: &Value) -> Option<&'static str> {
         if instances(health).any(|instance| version(instance).is_none()) {
             return Some("an instance without the check of its registration");
@@ -106,7 +106,7 @@ fn instances(health: &Value) -> impl Iterator<Item = &Value> {
     health.as_array().into_iter().flatten()
 }
 
-/// Returns none unless service and check are of the same registration.
+/// Returns the version of an instance's registration, or `None` unless its service and check are from the same one.
 fn version(instance: &Value) -> Option<u64> {
     let text = instance["Service"]["Meta"]["version"].as_str()?;
     let version = text.parse().ok()?;

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// An isolated or overloaded host does not respond to the first packet.
+/// The time limit for connecting. An isolated or overloaded host does not respond to the first packet.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug)]

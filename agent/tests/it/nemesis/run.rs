@@ -31,7 +31,7 @@ const REST: Duration = Duration::from_millis(300);
 pub(super) struct Plan {
     pub(super) servers: usize,
     pub(super) seed: u64,
-    /// The kinds of trials. They come before the rounds, under a light load.
+    /// The kinds of trials. The trials come before the rounds, under a light load.
     pub(super) trials: Vec<&'static str>,
     /// Repetitions of all short faults.
     pub(super) repetitions: usize,
@@ -39,7 +39,7 @@ pub(super) struct Plan {
     pub(super) reads: Reads,
     /// The load is light during the rounds too.
     pub(super) is_light: bool,
-    /// No trial or round begins later.
+    /// The time after which no further trial or round begins.
     pub(super) until: Option<Instant>,
 }
 
@@ -90,7 +90,7 @@ struct ThreadResults {
     faults: BTreeMap<&'static str, usize>,
     fault_log: Vec<String>,
     counts: Counts,
-    /// The run ends at a failed trial, since the cluster may be beyond repair.
+    /// Whether a trial has failed. The run then ends, since the cluster may be beyond repair.
     has_failed_trial: bool,
     others: Vec<String>,
 }
@@ -206,7 +206,7 @@ fn run_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observ
     trials.shuffle(&mut rng);
     let mut rounds: Vec<_> = (0..plan.repetitions).flat_map(|_| rounds(&mut rng)).collect();
     if plan.reads == Reads::Stale {
-        // On a busy machine, one isolation may pass without a stale read.
+        // Isolate a follower several times, because on a busy machine one isolation may pass without a stale read.
         rounds.extend(vec![vec![cut_off()]; 4]);
     }
     let mut nemesis = Nemesis::new(cluster, &seen.terms, rng, workload.began);
@@ -237,7 +237,7 @@ fn run_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observ
     results.fault_log = nemesis.fault_log;
 }
 
-/// An isolated follower answers `?stale` reads with old values.
+/// Returns a fault that isolates a follower, which then answers `?stale` reads with old values.
 fn cut_off() -> ScheduledFault {
     ScheduledFault { fault: Fault::LeaderInMajority, after: REST, lasts: Duration::from_secs(3) }
 }

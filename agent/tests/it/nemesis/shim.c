@@ -1,5 +1,5 @@
-/* Loaded into an agent before its C library: the wall clock and the disk as a page of memory says that
- * is shared with the test. What the page does not say stays as it is. */
+/* A library that is preloaded into an agent. It shifts the wall clock and makes disk operations slow or fail, as
+ * a page of memory that is shared with the test directs. A field that is 0 leaves the real behaviour. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -14,13 +14,13 @@
 #include <time.h>
 #include <unistd.h>
 
-/* As the test writes it. */
+/* The layout of the shared page, which must match `Field` in shim.rs. */
 struct page {
-    int64_t ahead_us;   /* the wall clock is so far ahead */
-    int64_t sync_us;    /* a sync takes so much longer */
-    int64_t sync_errno; /* a sync fails so */
-    int64_t write_errno;/* a write to a file fails so */
-    int64_t refused;    /* how often either did */
+    int64_t ahead_us;    /* how far the wall clock is ahead */
+    int64_t sync_us;     /* how much longer a sync takes */
+    int64_t sync_errno;  /* the error with which a sync fails */
+    int64_t write_errno; /* the error with which a write to a file fails */
+    int64_t refused;     /* the number of syncs and writes that were made to fail */
 };
 
 static volatile struct page quiet;
@@ -37,7 +37,7 @@ __attribute__((constructor)) static void initialize(void) {
         page = at;
 }
 
-/* The one that is hidden; looked for once, for the clock is read often. */
+/* The C library's function that this library overrides. It is looked up once, since the clock is read often. */
 #define REAL(name) ({ \
     static __typeof__(&name) real; \
     if (!real) \
@@ -45,7 +45,7 @@ __attribute__((constructor)) static void initialize(void) {
     real; \
 })
 
-/* A file of the disk, and not where the agent prints to. */
+/* Whether the descriptor is a file on disk other than the agent's standard output and error. */
 static int is_on_disk(int fd) {
     struct stat about;
     return fd > 2 && fstat(fd, &about) == 0 && S_ISREG(about.st_mode);

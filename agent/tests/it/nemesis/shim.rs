@@ -35,7 +35,7 @@ pub(super) fn make(dir: &Path) -> PathBuf {
     library
 }
 
-/// The control page of an agent. It persists over restarts.
+/// The control page of an agent. The page persists over the agent's restarts.
 pub(super) struct Page {
     pub(super) path: PathBuf,
     file: File,

@@ -14,7 +14,7 @@ const CONFIG: &str = "-hcl=disable_update_check = true performance { raft_multip
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
-    /// The program of the cluster.
+    /// The stranger runs the same program as the cluster.
     Same,
     Consul,
     EarlierRelease,
@@ -22,11 +22,11 @@ pub(super) enum Program {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// Joins as it starts with `-dev`.
+    /// The stranger starts with `-dev`, and joins at its start.
     Dev,
-    /// Joins as it starts with `-bootstrap` and an empty directory.
+    /// The stranger starts with `-bootstrap` and an empty directory, and joins at its start.
     Bootstrap,
-    /// Leads a cluster of its own for some terms and writes, and joins then.
+    /// The stranger first leads a cluster of its own for some terms and writes, and joins afterwards.
     WithState,
 }
 
@@ -71,7 +71,7 @@ impl Stranger {
     }
 }
 
-/// Each start begins a term.
+/// Gives a stranger terms and writes of its own by restarting it several times, since each start begins a term.
 fn gain_state(agent: &Agent, rng: &mut SmallRng) {
     for _ in 0..rng.random_range(1..=4) {
         agent.kill();

@@ -10,7 +10,7 @@ use super::faults::Target::{AfterLeader, Any, Follower, Leader, Server};
 use super::faults::{self, Fault, ScheduledFault, Scope};
 use super::strangers::{Program, Start};
 
-/// Graphs are quick to try, and most are harmless.
+/// The number of random graphs in a trial. There are several because each is quick to try, and most are harmless.
 const GRAPHS: usize = 3;
 
 /// Draws the trials of one kind for this number of servers.
@@ -27,7 +27,7 @@ pub(super) const KINDS: [(&str, Draw); 12] = [
     ("graph", |_, _| vec![vec![Step::Hold(vec![Fault::GraphWithMajority])]; GRAPHS]),
     ("minority", |rng, servers| vec![minority(rng, servers)]),
     ("combined", |rng, _| vec![combined(rng)]),
-    // Each server has its turn, so that one of them has the client's subscription.
+    // Fill each server's disk in turn, so that one trial hits the server that has the client's subscription.
     ("stuck", |_, servers| (0..servers).map(|at| vec![Step::Hold(vec![Fault::FullDisk(Server(at))])]).collect()),
     ("dev", |rng, _| vec![stranger(rng, Program::Same, Start::Dev)]),
     ("foreign", |rng, _| vec![stranger(rng, Program::Same, Start::WithState)]),
@@ -40,7 +40,7 @@ pub(super) struct Trial {
     pub(super) steps: Vec<Step>,
 }
 
-/// The cluster must make progress after each step.
+/// A step of a trial. The cluster must make progress after each step.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     /// Begins faults that last until the end of the trial.
@@ -83,7 +83,7 @@ fn minority(rng: &mut SmallRng, servers: usize) -> Vec<Step> {
     vec![Step::Hold(targets.map(|target| ways.choose(rng).expect("some")(target)).collect())]
 }
 
-/// The election meets a network and disks that have only just become slow.
+/// Returns steps in which an election meets a network and disks that have only just become slow.
 fn combined(rng: &mut SmallRng) -> Vec<Step> {
     let syncs = Fault::SyncSlow { scope: Scope::All, ms: rng.random_range(faults::SYNC_MS) };
     vec![Step::Hold(vec![faults::delay(rng), faults::loss(rng), syncs, Fault::GraphWithMajority])]

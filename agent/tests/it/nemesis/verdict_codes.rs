@@ -31,7 +31,8 @@ impl Codes {
         })
     }
 
-    /// The status may be as late as a verdict. The success of a wait may not be late at all.
+    /// Whether the exit codes match the truth. The status may be as late as a verdict, but the success of a wait may
+    /// not be late at all.
     pub(super) fn are_true(&self, truth: &Truth) -> bool {
         let unknown = Claim { at: self.status_at, ..Claim::default() };
         let claim = match self.status {

@@ -5,11 +5,13 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The console needs 5 s to give up on an agent that hangs. The rest is for a busy machine.
+/// How late a verdict may be. The console needs 5 s to give up on an agent that hangs, and the rest is for a busy
+/// machine.
 pub(super) const LATE_MAX: Duration = Duration::from_secs(9);
 /// A console may see a new leader this long before a writer that waited for the old one.
 const EARLY_MAX: Duration = Duration::from_secs(3);
-/// Writes follow each other much sooner, unless something has failed.
+/// The longest pause between two writes in a working cluster. Writes follow each other much sooner unless something has
+/// failed.
 const PAUSE_MAX: Duration = Duration::from_millis(700);
 const STEP: Duration = Duration::from_millis(50);
 
@@ -52,7 +54,7 @@ impl Truth {
         (goes_on || at - *from < STEP).then_some(*before)
     }
 
-    /// Without a quorum, no voter may be lost either.
+    /// Returns how many voters could be lost at this time; 0 if there is no quorum.
     fn spare(&self, at: Duration) -> usize {
         let replicates = |times: &&Vec<Duration>| {
             let next = times.partition_point(|time| *time <= at);

@@ -1,5 +1,5 @@
-//! Consoles watch a production cluster from several vantage points, under kills, pauses, partitions, one-way links and
-//! restarts. Each of their verdicts and exit codes is compared with what writers saw.
+//! Consoles watch a production cluster through different kinds of connection, under kills, pauses, partitions, one-way
+//! links and restarts. Each of their verdicts and exit codes is compared with what writers saw.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ use super::verdict_codes::Codes;
 use super::verdict_judge::{Claim, LATE_MAX, Truth};
 use crate::support::{reserve_cores, within};
 
-/// Each fault lasts longer than a verdict may be late, so that a wrong one cannot pass for a late one.
+/// How long each fault lasts: longer than a verdict may be late, so that a wrong verdict cannot pass for a late one.
 const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
 const WRITE_PAUSE: Duration = Duration::from_millis(80);
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
@@ -65,10 +65,10 @@ fn verdicts_about_five_servers_are_never_wrong() {
 }
 
 fn run(count: usize) {
-    // Writers that starve cannot confirm a true verdict.
+    // Reserve two cores, because writers that starve cannot confirm a true verdict.
     reserve_cores(2);
     let cluster = Cluster::start(count, Setup::Production);
-    // The number of voters stays the same.
+    // Keep dead servers in the configuration, so that the number of voters stays the same.
     let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "ServerStabilizationTime": "0s"}"#;
     let set =
         || cluster.agents[0].ask("PUT /v1/operator/autopilot/configuration", rules, LIMIT).map(|it| it.status).ok();
@@ -105,17 +105,18 @@ fn run(count: usize) {
         let judgement = truth.judge(readings);
         text += &format!("  {name}: {judgement}\n");
         judgement.wrong.iter().take(3).for_each(|claim| text += &format!("    wrong: {claim:?}\n"));
-        // With all servers in reach, "unknown" is no answer.
+        // A console that reaches all servers must not say "unknown" for long.
         let is_decided = target.discover != Discover::WithToken || judgement.longest_unknown < LATE_MAX;
         is_right &= judgement.wrong.is_empty() && is_decided && judgement.unknown < judgement.checked;
     }
-    // The control says that writes always succeed. No load on the machine can make that true without a quorum.
+    // As a control, judge a console that claims that writes always succeed. It must be found wrong, since no load on
+    // the machine can make that true without a quorum.
     let hopeful = |claim: &Claim| Claim { at: claim.at, has_writes: Some(true), ..Claim::default() };
     let mut control: Vec<Claim> = readings.iter().flatten().map(hopeful).collect();
     control.sort_by_key(|claim| claim.at);
     let control = truth.judge(&control);
     text += &format!("  control, which never sees an outage: {control}\n");
-    // The harness hides the output of passing tests.
+    // Write directly to standard output, since the harness hides the output of passing tests.
     let _ = std::io::stdout().write_all(text.as_bytes());
     assert!(is_right && !control.wrong.is_empty(), "{text}");
 }
@@ -159,13 +160,14 @@ impl Run<'_> {
             for console in self.consoles {
                 let (connected, is_connected) = mpsc::sync_channel(1);
                 watchers.push(scope.spawn(move || console.host.within(|| self.watch(&console.target, &connected))));
-                // The TLS handshakes of all consoles at once would stall the writers, and reach into the first fault.
+                // Start the consoles one at a time. Their TLS handshakes all at once would stall the writers, and reach
+                // into the first fault.
                 is_connected.recv().expect("the console connects");
             }
             let faults = FAULTS.iter().map(|fault| self.inject(fault)).collect();
             self.is_watching.store(false, Ordering::SeqCst);
             let readings = watchers.into_iter().map(|it| it.join().expect("a console runs")).collect();
-            // The last verdicts need writes after them.
+            // Keep writing for a while, because the last verdicts are judged by the writes after them.
             std::thread::sleep(REST);
             drop(stop);
             let mut truth = Truth::default();
@@ -211,7 +213,8 @@ impl Run<'_> {
         (format!("{name} at {began:.0?}"), codes)
     }
 
-    /// Asks at once wherever a console has one address and no flag.
+    /// Collects the exit codes of `wait` and `status` concurrently, from each setup in which a console has one address
+    /// and no flag.
     fn exit_codes(&self, timeout: Duration) -> Vec<Codes> {
         let ask = |console| Codes::ask(console, self.cluster.servers().len(), timeout, self.began);
         let plain = self.consoles.iter().filter(|console| console.target.discover == Discover::WithoutToken);
@@ -256,7 +259,7 @@ impl Run<'_> {
         readings
     }
 
-    /// The first line of the screen.
+    /// Returns what the first line of the console's screen claims about the cluster.
     fn claim(&self, model: &Model) -> Claim {
         let at = self.elapsed();
         if !model.cluster.is_live() || model.cluster.is_catching_up() {
@@ -266,7 +269,8 @@ impl Run<'_> {
         let named = if model.cluster.raft.has_leader() { model.cluster.raft.leader_id() } else { None };
         let leader = named.map(|id| self.cluster.ids.iter().position(|known| known == id).expect("a server's ID"));
         let spare = match verdict {
-            // A server that is not seen, or is behind, may count.
+            // The upper bound includes servers that the console does not see, or that are behind, since those may still
+            // count.
             Verdict::Ok(it) | Verdict::NoSpare(it) => Some((it.spare(), it.up + it.unseen - it.need())),
             _ => None,
         };

@@ -46,7 +46,8 @@ impl Observations {
         !self.stop.load(Ordering::SeqCst)
     }
 
-    /// Misses the comparisons between the last scrape of a process and its end.
+    /// Counts a server's comparisons of replicas from its metrics. Those between the last scrape of a process and its
+    /// end are not counted.
     pub(super) fn count_comparisons(&self, server: &Agent) {
         let mut by_life = BTreeMap::new();
         while self.goes_on() {
@@ -64,7 +65,7 @@ impl Observations {
         self.comparisons.fetch_add(by_life.values().sum(), Ordering::Relaxed);
     }
 
-    /// Runs on the host of the test clients.
+    /// Records the leaders that a server's event stream reports. Must run on the host of the test clients.
     pub(super) fn watch_leaders(&self, cluster: &Cluster, server: &Agent) {
         let names = cluster.servers().iter().map(|server| server.name.clone());
         let ids: BTreeMap<String, String> = names.zip(cluster.ids.iter().cloned()).collect();
@@ -81,7 +82,8 @@ impl Observations {
         }
     }
 
-    /// Runs on the host of the test clients.
+    /// Follows the keys at a server with blocking stale reads, and checks their indexes. Must run on the host of the
+    /// test clients.
     pub(super) fn watch_keys(&self, server: &Agent, workload: &Workload) {
         let mut life = ProcessIndexes::default();
         let mut lived = 0;

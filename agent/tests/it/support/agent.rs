@@ -24,7 +24,7 @@ pub(crate) struct Agent {
     arguments: Vec<String>,
     environment: Vec<(&'static str, String)>,
     log: PathBuf,
-    /// None for the loopback of this machine.
+    /// The host in a test network; `None` for the loopback of this machine.
     host: Option<Arc<Host>>,
 }
 
@@ -133,14 +133,14 @@ impl Agent {
         self.wait_for_http();
     }
 
-    /// Starts it again; it must refuse.
+    /// Starts the stopped agent again, which must refuse to start.
     #[track_caller]
     pub(crate) fn refused_again(&mut self) -> Ended {
         self.child = spawn(&self.arguments, &self.environment, &self.log, self.host.as_ref());
         self.ended()
     }
 
-    /// Starts it again at another address.
+    /// Starts the stopped agent again at another address.
     #[track_caller]
     pub(crate) fn start_again_at(&mut self, address: String) {
         let moved = |argument: &String| argument.replace(&self.address, &address);
@@ -149,7 +149,7 @@ impl Agent {
         self.start_again();
     }
 
-    /// Starts it again after all addresses have changed as in `moves`: its own and those that it joins.
+    /// Starts the stopped agent again after all addresses have changed as in `moves`: its own and those that it joins.
     #[track_caller]
     pub(crate) fn launch_again_moved(&mut self, moves: &BTreeMap<String, String>) {
         let moved = |argument: &String| match argument.split_once('=') {
@@ -201,14 +201,14 @@ impl Agent {
         i32::try_from(self.child.id()).ok().and_then(rustix::process::Pid::from_raw).expect("a process")
     }
 
-    /// The most memory that it has had resident, in MiB.
+    /// Returns the most memory that the agent has had resident, in MiB.
     pub(crate) fn peak_memory_mib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
         let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
         kib.expect("a peak").parse::<u64>().expect("a number") >> 10
     }
 
-    /// Limits the memory that it may allocate. An allocation beyond it aborts the agent.
+    /// Limits the memory that the agent may allocate. An allocation beyond the limit aborts the agent.
     pub(crate) fn limit_memory(&self, mib: u64) {
         use rustix::process::{Resource, Rlimit, prlimit};
         let limit = Rlimit { current: Some(mib << 20), maximum: Some(mib << 20) };
@@ -244,7 +244,7 @@ impl Agent {
         let seen = eventually(
             "HTTP",
             || self.try_get("/v1/agent/self").map(|a| a.status).map_err(|e| (e, self.log())),
-            // 403: access control is on.
+            // Status 403 also shows that HTTP is up, on an agent with ACLs.
             |seen| matches!(seen, Ok(200 | 403)),
         );
         assert!(seen.is_ok());
@@ -258,7 +258,7 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        // It may have stopped already.
+        // The error is ignored, because the agent may have stopped already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

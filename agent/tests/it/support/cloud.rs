@@ -1,7 +1,7 @@
 //! The APIs of clouds as a small HTTP server on loopback, with an SSH agent for those that need one.
 //!
-//! `CLOUDS` has for each provider what its API reference says: several pages, an overload, and instances without a private
-//! address. The unit tests of the providers include this file.
+//! `CLOUDS` has for each provider what its API reference says: several pages, an overload, and instances without a
+//! private address. The unit tests of the providers include this file.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -11,9 +11,10 @@ use std::time::Duration;
 
 /// A provider whose API leads to three members.
 pub(crate) struct Cloud<'a> {
-    /// As `install.md` recommends it.
+    /// The entry of `retry_join` for this cloud, as `install.md` recommends it.
     pub entry: &'a str,
-    /// Replaces every endpoint, and the credentials of this host. `$URL` is the mock, `$DIR` a folder with `file`.
+    /// Environment variables that replace every endpoint, and the credentials of this host. `$URL` is the mock, and
+    /// `$DIR` a folder with `file`.
     pub environment: &'a [(&'static str, &'a str)],
     pub file: &'a str,
     pub exchanges: &'a [Exchange],
@@ -26,9 +27,9 @@ pub(crate) struct Exchange {
     pub request: &'static str,
     /// The status and further headers.
     pub head: &'static str,
-    /// `$A`, `$B` and `$C` are the members' addresses.
+    /// The body of the response, in which `$A`, `$B` and `$C` stand for the members' addresses.
     pub body: &'static str,
-    /// It is given once only. Further requests get the next match.
+    /// Whether this response is given only once. Further requests then get the next matching exchange.
     pub is_once: bool,
 }
 
@@ -40,7 +41,7 @@ const fn once(request: &'static str, head: &'static str, body: &'static str) -> 
     Exchange { request, head, body, is_once: true }
 }
 
-/// A running server. It ends with the test.
+/// A running mock of a cloud's API. It ends with the test.
 pub(crate) struct Mock {
     url: String,
     dir: tempfile::TempDir,
@@ -48,7 +49,7 @@ pub(crate) struct Mock {
 }
 
 impl Mock {
-    /// `first` are exchanges that come before those of the cloud.
+    /// Starts the mock. The exchanges in `first` are matched before those of the cloud.
     pub(crate) fn start(cloud: &Cloud, members: &[String; 3], first: &[Exchange]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
@@ -64,7 +65,7 @@ impl Mock {
         let log = Arc::clone(&mock.log);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                // A client may give up.
+                // The error is ignored, because a client may give up before it has the response.
                 let _ = answer(client, &mut exchanges, &places, &log);
             }
         });
@@ -78,7 +79,8 @@ impl Mock {
     /// The variables that lead all requests here.
     pub(crate) fn environment(&self, cloud: &Cloud) -> Vec<(&'static str, String)> {
         let own = [("HOME", "$DIR"), ("SSH_AUTH_SOCK", "$DIR/agent")];
-        // Empty ones count as missing: those of a host in a cloud must not lead elsewhere.
+        // Set these variables to empty, which counts as missing, so that their values on a host in a cloud cannot lead
+        // a request elsewhere.
         let none =
             ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"].map(|name| (name, ""));
         let all = own.iter().chain(&none).chain(cloud.environment);

@@ -13,7 +13,7 @@ thread_local! {
     static EXCLUSIVE: OnceCell<RwLockWriteGuard<'static, ()>> = const { OnceCell::new() };
 }
 
-/// Waits until no other test runs agents. For the first line of a test that needs all of a busy machine.
+/// Waits until no other test runs agents. Call this first in a test that needs the whole machine.
 pub(crate) fn run_alone() {
     EXCLUSIVE.with(|guard| {
         guard.get_or_init(|| MACHINE.write().unwrap_or_else(PoisonError::into_inner));
@@ -22,7 +22,8 @@ pub(crate) fn run_alone() {
 
 /// Waits for a test that runs alone, and keeps the next one waiting until the thread of this test ends.
 pub(crate) fn share_machine() {
-    // The threads that a test starts are covered by its own, which is named after it.
+    // Only a test's own thread, which is named after the test, takes the lock. That covers the threads that the test
+    // starts.
     let is_test_thread = std::thread::current().name().is_some_and(|name| name.contains("::"));
     if is_test_thread && EXCLUSIVE.with(|guard| guard.get().is_none()) {
         SHARED.with(|guard| {
@@ -36,7 +37,7 @@ pub(crate) fn reserve_core() {
     reserve_cores(1);
 }
 
-/// The same for this many cores, or for all of a smaller machine.
+/// Like [`reserve_core`], for this many cores, or for all cores of a smaller machine.
 pub(crate) fn reserve_cores(count: usize) {
     thread_local!(static CORES: OnceCell<Cores> = const { OnceCell::new() });
     share_machine();

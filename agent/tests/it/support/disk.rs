@@ -14,7 +14,7 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts it at `path`, which is created.
+    /// Mounts a disk of `mib` MiB at `path`, which is created.
     pub(crate) fn new(path: PathBuf, mib: u32) -> Self {
         super::reserve_core();
         mount(&path, mib).expect("a small disk needs root and `mount`");
@@ -40,7 +40,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // The kernel removes the disk with the last process that sees it.
+        // A failure is ignored, because the kernel removes the disk with the last process that sees it.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
 }
@@ -58,7 +58,7 @@ fn mount(path: &Path, mib: u32) -> Result<(), String> {
             Err(format!("`mount`: {}", String::from_utf8_lossy(&made.stderr).trim()))
         }
     };
-    // Otherwise the mount would be visible everywhere.
+    // Make the mounts private, or the new one would be visible outside of this namespace.
     run(&["--make-rprivate", "/"])?;
     run(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs", &path.to_string_lossy()])
 }

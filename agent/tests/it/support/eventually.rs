@@ -3,10 +3,11 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-/// Far above what a busy machine needs: only a failing test waits this long.
+/// The time limit of a wait. It is far above what a busy machine needs, so only a failing test waits this long.
 const LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
-/// The pause doubles up to this. Requests at the shortest one take the CPU from the agents that a test waits for.
+/// The longest pause between two tries. The pause doubles up to this, because rapid requests take the CPU from the
+/// agents that a test waits for.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Repeats `ask` until `good` accepts the result, and returns it. A time-out panics with the last result.

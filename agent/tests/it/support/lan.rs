@@ -26,9 +26,9 @@ const NETWORK: [u8; 3] = [172, 20, 20];
 const FIRST: u8 = 10;
 const HOSTS_MAX: usize = 100;
 /// Interval at which the thread checks whether to stop.
-const LOOK: Duration = Duration::from_millis(20);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const PACKETS_AT_ONCE: usize = 64;
-/// Larger than any packet with the default MTU.
+/// The size of the packet buffer, larger than any packet with the default MTU.
 const PACKET_BYTES: usize = 2_048;
 /// Maximum number of delayed packets; further ones are lost.
 const ON_THE_WAY_MAX: usize = 100_000;
@@ -41,7 +41,8 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Runs `act` on this host, which then has the processes and sockets that it creates.
+    /// Runs `act` in this host's network namespace, so that the processes and sockets that it creates belong to this
+    /// host.
     pub(crate) fn within<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
         let enter = || {
             move_into_link_name_space(self.namespace.as_fd(), Some(LinkNameSpaceType::Network)).expect("the host");
@@ -59,7 +60,7 @@ impl Host {
 struct Weather {
     /// Blocked directions: from, to.
     cut: BTreeSet<(usize, usize)>,
-    /// By direction.
+    /// The faults of each link, by sending and receiving host.
     links: BTreeMap<(usize, usize), LinkFaults>,
     carried: u64,
     lost: u64,
@@ -157,7 +158,7 @@ impl Drop for Lan {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
         if let Some(wire) = self.wire.take() {
-            // It panics only if the test has failed.
+            // The result is ignored, because the thread panics only if the test has already failed.
             let _ = wire.join();
         }
     }
@@ -239,7 +240,7 @@ struct Wire {
     weather: Arc<Mutex<Weather>>,
     ended: Arc<AtomicBool>,
     on_the_way: BinaryHeap<Late>,
-    /// By direction.
+    /// The open TCP connections, by sending and receiving host.
     connections: BTreeMap<(usize, usize), Connections>,
 }
 
@@ -275,10 +276,10 @@ impl Wire {
 
     /// Waits for packets or for the next delayed one, and returns the hosts with packets to read.
     fn wait(&self) -> Vec<usize> {
-        let until_due = self.on_the_way.peek().map_or(LOOK, |late| late.due.saturating_duration_since(now()));
-        let limit = Timespec::try_from(until_due.min(LOOK)).expect("a short time");
+        let until_due = self.on_the_way.peek().map_or(STOP_CHECK_INTERVAL, |late| late.due.saturating_duration_since(now()));
+        let limit = Timespec::try_from(until_due.min(STOP_CHECK_INTERVAL)).expect("a short time");
         let mut ends: Vec<_> = self.links.iter().map(|link| PollFd::new(link, PollFlags::IN)).collect();
-        // An interrupted poll is repeated.
+        // An interrupted poll is ignored, since the caller polls again.
         let _ = poll(&mut ends, Some(&limit));
         let ready = ends.iter().enumerate().filter(|(_, end)| !end.revents().is_empty());
         ready.map(|(place, _)| place).collect()

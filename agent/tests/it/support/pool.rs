@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::lan::Host;
 use super::{Agent, own_address, within};
 
-/// Far above the time of any change in a small pool on a working network and a busy machine.
+/// The time limit for a change in a pool, far above what a small pool needs on a working network and a busy machine.
 pub(crate) const SOON: Duration = Duration::from_secs(90);
 
 /// Members by name, with Consul's status and the address.

@@ -24,7 +24,7 @@ impl RealConsul {
 
     pub(crate) fn start_with(program: &Path, more: &[&str]) -> Self {
         let real = Self::launch(program, &[&["-dev", "-node=one"], more].concat());
-        // With access control, the first token is the one that the arguments have.
+        // With ACLs, ask with the master token that the arguments configure.
         let token = more.iter().find_map(|it| it.split_once("master = \"")?.1.split('"').next()).unwrap_or_default();
         let ask = || real.http(&format!("/v1/health/node/one?token={token}"));
         eventually("the real consul leads and knows itself", ask, |health| health.contains("\"passing\""));
@@ -116,7 +116,7 @@ pub(crate) fn run(program: &PathBuf, words: &[String], environment: &[(&str, &st
     command.envs(environment.iter().copied());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program starts");
-    // The program may not read its input.
+    // The error is ignored, because the program may exit without reading its input.
     let _ = child.stdin.take().expect("piped").write_all(stdin.as_bytes());
     child.wait_with_output().expect("the program ends")
 }

@@ -61,7 +61,7 @@ impl RealSerf {
         assert!(said.contains("dispatched"), "{said}");
     }
 
-    /// Returns the members that it lists; none if it does not answer.
+    /// Returns the members that this agent lists; none if it does not answer.
     pub(crate) fn members(&self) -> Members {
         let Ok(said) = serde_json::from_str::<serde_json::Value>(&self.verb("members", ["-format=json".as_ref()]))
         else {

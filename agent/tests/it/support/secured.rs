@@ -8,7 +8,7 @@ use super::real_consul::{self, RealConsul};
 use super::{Agent, eventually};
 
 pub(crate) const ROOT: &str = "5f0c11a2-0000-0000-0000-000000000001";
-/// May write the keys below `app/`, but those below `app/private/`.
+/// The secret of a token that may write the keys below `app/`, except those below `app/private/`.
 pub(crate) const DEPLOYER: &str = "5f0c11a2-0000-0000-0000-000000000002";
 pub(crate) const DEPLOYER_ACCESSOR: &str = "acce5502-0000-0000-0000-000000000002";
 
@@ -18,7 +18,7 @@ pub(crate) struct Secured {
 }
 
 impl Secured {
-    /// `hcl` gives more configuration for an agent with this directory.
+    /// Starts the server and its client. `hcl` returns further configuration for the agent with a given directory.
     pub(crate) fn start(dir: &Path, hcl: impl Fn(&Path) -> String) -> Self {
         let start = |name: &str, more: &[&str]| {
             let home = dir.join(name);

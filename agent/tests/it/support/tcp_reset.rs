@@ -10,7 +10,8 @@ const SYN: u8 = 0x02;
 const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
 
-/// The last packet of each open connection in one direction, by its ports. An idle connection has no other to reset.
+/// The last packet of each open connection in one direction, by its ports. It is kept because an idle connection sends
+/// no packet from which a reset could be built.
 #[derive(Default)]
 pub(super) struct Connections(BTreeMap<Vec<u8>, Vec<u8>>);
 

@@ -54,7 +54,7 @@ fn a_token_decides_what_the_pages_show() {
     let browser = Browser::start("en");
     let dir = scratch();
     let agent = start(&dir);
-    // Without a token, nothing is shown, and nothing is shown as empty.
+    // Without a token the pages show no data, and do not present hidden data as empty.
     browser.open(&page(&agent, ""));
     browser.wait_for("Your token may not read the state of the servers");
     browser.follow("4 Keys");

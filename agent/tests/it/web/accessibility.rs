@@ -32,7 +32,7 @@ const PAGES: &[&str] = &[
     "dc1/join",
     "dc1/nowhere",
 ];
-/// Checked with the diff of an edit.
+/// The page that is checked while it shows the diff of an edit.
 const REVIEW: &str = "dc1/kv/h/k/edit";
 
 #[test]

@@ -14,7 +14,7 @@ use crate::support::{eventually, http_request, reserve_core, scratch};
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The name under which WebDriver returns an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
-/// Without these, Chromium looks for updates and other hosts.
+/// The flags of Chromium. Without them it would look for updates and contact other hosts.
 const FLAGS: &[&str] = &[
     "--headless=new",
     "--disable-gpu",
@@ -34,7 +34,7 @@ pub(crate) struct Browser {
     _profile: TempDir,
 }
 
-/// None if its port is taken: it picks one for IPv6, and then needs the same for IPv4.
+/// Starts ChromeDriver. Returns `None` if its port is taken: it picks one for IPv6, and then needs the same for IPv4.
 fn start_driver() -> Option<(Child, u16)> {
     let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
     let mut driver = driver.expect("chromedriver is installed (Debian: chromium-driver)");
@@ -60,7 +60,7 @@ impl Browser {
         let profile = scratch();
         let mut flags: Vec<String> = FLAGS.iter().map(ToString::to_string).collect();
         flags.push(format!("--user-data-dir={}", profile.path().display()));
-        // Chromium's own protection does not work for root.
+        // Chromium's sandbox does not work for root.
         flags.extend(rustix::process::geteuid().is_root().then(|| "--no-sandbox".to_owned()));
         let options = json!({ "args": flags, "prefs": { "intl.accept_languages": language } });
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
@@ -201,7 +201,7 @@ impl Drop for Browser {
         if !self.session.is_empty() {
             let _ = http_request(&self.address, &format!("DELETE {}", self.session), "", COMMAND_TIMEOUT);
         }
-        // It may have ended already.
+        // The error is ignored, because the driver may have ended already.
         let _ = self.driver.kill();
         let _ = self.driver.wait();
     }

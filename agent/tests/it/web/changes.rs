@@ -49,7 +49,7 @@ fn keys_are_created_changed_and_deleted() {
     browser.click("main button");
     browser.wait_for("a/b c was deleted");
     assert_eq!(agent.get("/v1/kv/a/b%20c").status, 404);
-    // A folder asks for its name.
+    // Deleting a folder requires typing its name.
     for key in ["x/1", "x/2/3"] {
         agent.put(&format!("/v1/kv/{key}"), "");
     }
@@ -133,7 +133,7 @@ fn the_leadership_is_transferred_and_a_fatal_leave_asks_for_words() {
     browser.wait_for("Transfer leadership: done");
     eventually("the new leader", || cluster.leader(), |leader| *leader == next);
 
-    // Otherwise autopilot soon removes the server that fails.
+    // Turn off the cleanup, or autopilot would soon remove the server that fails.
     let autopilot = json!({ "CleanupDeadServers": false }).to_string();
     assert_eq!(cluster.servers[next].put("/v1/operator/autopilot/configuration", &autopilot).status, 200);
     let other = (next + 1) % 3;

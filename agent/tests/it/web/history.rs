@@ -34,7 +34,7 @@ fn attribute(page: &Answer, start: &str) -> String {
     rest.split('"').next().unwrap_or_default().replace("&amp;", "&")
 }
 
-/// These fields of the page's form, as the body of a request.
+/// Returns the named fields of the page's form, as the body of a request.
 fn fields(page: &Answer, names: &[&str]) -> String {
     names.iter().map(|name| format!("{name}={}&", attribute(page, &format!("name=\"{name}\" value=\"")))).collect()
 }

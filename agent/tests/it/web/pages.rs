@@ -25,7 +25,7 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
     browsers[0].wait_for("NO LEADER");
     cluster.start_next();
     cluster.start_next();
-    // The page follows by itself.
+    // The open page must update by itself, without a reload.
     browsers[0].wait_for("QUORUM OK");
     for (browser, server) in browsers.iter().zip(&cluster.servers).skip(1) {
         browser.open(&page(server, ""));
@@ -203,7 +203,7 @@ fn a_deposed_leader_forgets_its_reports_of_replication() {
     let old = cluster.leader();
     let server = &cluster.servers[old];
     eventually("a transfer", || server.post("/v1/operator/raft/transfer-leader").status, |status| *status == 200);
-    // This request is no reader, which would make the server import newer reports.
+    // A request with `past` does not count as a reader of the stream, which would make the server import newer reports.
     let past = || server.get("/v1/agent/events?past=100&kind=raft").body;
     let own = format!(r#""Origin":{{"Node":"srv-{}""#, old + 1);
     let own_state = || past().lines().rfind(|line| line.contains(&own) && line.contains("Role")).map(str::to_owned);

@@ -1,5 +1,5 @@
-//! Pictures of the pages in both colour schemes, on a desk and on a telephone. `WEB_SCREENSHOTS=assets/docs/web` keeps
-//! them for the documentation.
+//! Screenshots of the pages in both colour schemes, at the widths of a desktop and of a phone.
+//! `WEB_SCREENSHOTS=assets/docs/web` keeps them for the documentation.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -42,7 +42,7 @@ fn the_holder_of_a_lock_is_shown_until_its_session_is_ended() {
     browser.press("X");
     browser.wait_for("its keys are released");
     browser.click("main button");
-    // The form asks for the confirmation itself.
+    // Without the typed confirmation, the form comes back and the session stays.
     assert!(agent.get(&format!("/v1/session/info/{job}")).body.contains("job"));
     browser.wait_for("the lock app/leader is released (held by job on one)");
     browser.fill("#confirm", "one");

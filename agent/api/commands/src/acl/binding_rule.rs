@@ -107,7 +107,7 @@ async fn save(call: &Call, old: BindingRule, context: &str) -> Result<Output, Ou
     let keeps_type = call.flags.given_text("bind-type").is_none() && !old.bind_type.is_empty();
     let rule = BindingRule {
         description: given_or(call, "description", old.description),
-        // An empty selector is one too.
+        // `-selector ""` clears the selector, so an empty value counts as given here.
         selector: call.flags.given_text("selector").map_or(old.selector, str::to_owned),
         bind_type: if keeps_type { old.bind_type } else { call.required("bind-type")?.to_owned() },
         bind_name: if old.bind_name.is_empty() {

@@ -1,4 +1,4 @@
-//! The group `acl`: the first token, the tokens of an agent, and old rules. Each subgroup has a file.
+//! The command group `acl`, with `bootstrap`, `set-agent-token` and `translate-rules`. Each subgroup has its own file.
 
 mod auth_method;
 mod binding_rule;

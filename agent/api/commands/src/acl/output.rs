@@ -1,4 +1,4 @@
-//! PURE: entries of access control as Consul's commands print them: as text, or as JSON in the order of its client.
+//! Prints ACL objects as Consul's commands do: as text, or as JSON with the field order of Consul's Go client. Pure.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -17,7 +17,7 @@ pub(super) const META: Flag = Flag::new("meta", Kind::Bool, "Also show the hash 
 /// The names of an object's fields in the order of Consul's client.
 pub(super) type Order = [(&'static str, IfMissing)];
 
-/// Printed for a field that the agent has left out.
+/// The value to print for a field that the agent's response omits.
 #[derive(Clone, Copy)]
 pub(super) enum IfMissing {
     Nothing,
@@ -54,7 +54,7 @@ pub(super) const TOKEN: [(&str, IfMissing); 22] = [
     key("ResolvedByAgent"),
 ];
 
-/// A token in a list. None is of before Consul 1.4.
+/// The fields of a token in a list. `Legacy` is printed as false, since no token has the format of before Consul 1.4.
 pub(super) const LISTED_TOKEN: [(&str, IfMissing); 22] = {
     let mut fields = TOKEN;
     fields[16] = ("Legacy", IfMissing::False);
@@ -161,7 +161,7 @@ fn ordered(value: Value, order: &Order) -> Value {
     }
 }
 
-/// Lines with labels of one width, each behind an indentation.
+/// Builds indented `Label: value` lines whose labels are padded to one width.
 pub(super) struct Lines {
     pub(super) text: String,
     indent: &'static str,
@@ -230,7 +230,7 @@ fn link(link: &Link) -> String {
     format!("{} - {}", link.id, link.name)
 }
 
-/// `2026-12-24T09:02:53.377Z` as Go prints it.
+/// Converts a time such as `2026-12-24T09:02:53.377Z` to the format in which Go prints it.
 fn time(text: &str) -> String {
     text.replacen('T', " ", 1).replacen('Z', " +0000 UTC", 1)
 }

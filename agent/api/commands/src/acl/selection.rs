@@ -1,4 +1,4 @@
-//! Finds tokens, policies and roles by the beginning of their ID or by name, and reads the flags that name them.
+//! Finds ACL objects by an ID prefix or by name, and parses the flags that grant permissions to a token or role.
 
 use serde_json::{Value, json};
 use shared_api::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
@@ -7,7 +7,7 @@ use shared_client::Client;
 use crate::{Call, Output};
 
 const ID_LENGTH: usize = 36;
-/// The names that may stand for an ID.
+/// The built-in tokens and policies whose names are accepted in place of their IDs.
 const BUILT_IN: [(Kind, &str, &str); 3] = [
     (Kind::Token, "anonymous", "00000000-0000-0000-0000-000000000002"),
     (Kind::Policy, "global-management", "00000000-0000-0000-0000-000000000001"),
@@ -50,7 +50,7 @@ impl Kind {
         }
     }
 
-    /// The path of the list, and the field with the ID.
+    /// Returns the API path that lists objects of this kind, and the JSON field that holds an object's ID.
     pub(super) fn list(self) -> (&'static str, &'static str) {
         match self {
             Self::Token => ("/v1/acl/tokens", "AccessorID"),
@@ -79,7 +79,7 @@ pub(super) enum SelectionError {
     UnknownName { kind: &'static str, name: String },
 }
 
-/// Returns the whole ID for its beginning.
+/// Expands a unique ID prefix, or the name of a built-in object, to the full ID.
 async fn complete_id(call: &Call, client: &Client, kind: Kind, start: &str) -> Result<String, SelectionError> {
     if let Some((.., id)) = BUILT_IN.iter().find(|(of, name, _)| *of == kind && *name == start) {
         return Ok((*id).to_owned());
@@ -120,7 +120,7 @@ pub(super) async fn selected_id(call: &Call, client: &Client, kind: Kind) -> Res
     found.map_err(|error| Output::failure(format!("Error determining {} ID: {error}", kind.name())))
 }
 
-/// The values of a flag, and of its twin that appends.
+/// Returns the values of `-FLAG`, followed by those of `-append-FLAG`.
 fn values<'a>(call: &'a Call, flag: &str) -> impl Iterator<Item = &'a String> + use<'a> {
     call.flags.list(flag).iter().chain(call.flags.list(&format!("append-{flag}")))
 }
@@ -187,10 +187,10 @@ impl Grants {
         })
     }
 
-    /// Adds what is not there yet. An identity of a service that is there already is replaced.
+    /// Adds the grants of `added` that are missing. A service identity replaces an existing one for the same service.
     pub(super) fn merge(&mut self, added: Self) {
         merge_links(&mut self.policies, added.policies);
-        // Servers drop repeated ones.
+        // Duplicate templated policies need no check here, because the servers drop them.
         self.templated_policies.extend(added.templated_policies);
         for identity in added.service_identities {
             self.service_identities.retain(|other| other.service != identity.service);
@@ -203,14 +203,14 @@ impl Grants {
         }
     }
 
-    /// The fields of a request.
+    /// Returns the grants as the JSON fields of a request that writes a token or role.
     pub(super) fn fields(&self) -> Value {
         let mut fields = json!({
             "Policies": self.policies,
             "ServiceIdentities": self.service_identities,
             "NodeIdentities": self.node_identities,
         });
-        // Earlier agents refuse the field.
+        // `TemplatedPolicies` is sent only when needed, because older agents refuse the field.
         if !self.templated_policies.is_empty() {
             fields["TemplatedPolicies"] = json!(self.templated_policies);
         }

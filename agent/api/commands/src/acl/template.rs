@@ -148,7 +148,8 @@ fn from_flags(call: &Call, name_flag: &str, file_flag: &str) -> Result<Vec<Templ
     if all.is_empty() { Err(Output::failure(format!("{file} has no block TemplatedPolicy"))) } else { Ok(all) }
 }
 
-/// HCL: a block that is repeated is a list.
+/// Returns the HCL blocks in a value. The parser gives a list for a repeated block, and a plain object for a single
+/// one.
 fn blocks(value: &Value) -> &[Value] {
     value.as_array().filter(|list| !list.is_empty()).map_or(std::slice::from_ref(value), Vec::as_slice)
 }

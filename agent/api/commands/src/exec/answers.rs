@@ -1,4 +1,4 @@
-//! PURE: the answers of nodes to a remote command, as lines for the terminal. Their form is Consul's.
+//! Formats the answers of nodes to a remote command as lines for the terminal, as Consul does. Pure.
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Answers {
@@ -13,7 +13,7 @@ impl Answers {
         Self { is_verbose, ..Self::default() }
     }
 
-    /// Takes the value of a key below that of the session, and returns the lines to print.
+    /// Records a key that a node wrote below the session's prefix, and returns the lines to print for it.
     pub(super) fn accept(&mut self, key: &str, value: &str) -> String {
         if let Some(node) = key.strip_suffix("/ack") {
             self.acknowledged += 1;
@@ -27,7 +27,7 @@ impl Answers {
         match key.rsplit_once("/out/") {
             Some((node, _)) if value.is_empty() => self.note(node, "heartbeat received"),
             Some((node, _)) => lines("   ", node, value),
-            // The job itself.
+            // The key of the job itself is not an answer of a node.
             None => String::new(),
         }
     }
@@ -41,7 +41,7 @@ impl Answers {
         self.exited >= self.acknowledged
     }
 
-    /// Whether they all did so with exit code 0.
+    /// Whether all nodes that started the command have finished it with exit code 0.
     pub(super) fn are_good(&self) -> bool {
         self.are_complete() && self.failed == 0
     }

@@ -1,6 +1,6 @@
 //! The command `exec`: runs a command on other hosts, and prints their output.
 //!
-//! It announces a job by an event. The agents answer with keys, which `answers` turns into lines.
+//! The command announces a job by an event. The agents answer with keys, which `answers` turns into lines.
 
 mod answers;
 
@@ -58,7 +58,7 @@ async fn exec(call: &Call) -> Result<Output, Output> {
     let agent: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying Consul agent"))?;
     let mut signals = Signals::listen()?;
     let requests = Requests { call, client: &client };
-    let node = far_server(&requests, &agent).await?;
+    let node = remote_server(&requests, &agent).await?;
     let session = Session::create(&requests, "Remote Exec", true, node.as_deref())
         .await
         .map_err(failure("Failed to create session"))?;
@@ -68,15 +68,16 @@ async fn exec(call: &Call) -> Result<Output, Output> {
         () = session.lost(TTL_LEASE) => Err(Output::failure("The session has expired or was destroyed")),
         _ = signals.next() => Err(Output { code: 1, ..Output::default() }),
     };
-    // First, so that no agent can write any more.
+    // Destroy the session before deleting its keys, so that no agent can write another key afterwards.
     let keys = format!("/v1/kv/{}/{}/", call.flags.text("prefix").trim_matches('/'), session.id);
     session.destroy().await;
     let _ = requests.delete(&keys).query("recurse", "").send().await;
     result
 }
 
-/// In another datacenter, where the agent is no node, the session belongs to a server.
-async fn far_server(requests: &Requests<'_>, agent: &Value) -> Result<Option<String>, Output> {
+/// Returns the name of a server to own the session if `-datacenter` names a remote datacenter, where the local agent is
+/// not a node. Returns `None` for the local datacenter.
+async fn remote_server(requests: &Requests<'_>, agent: &Value) -> Result<Option<String>, Output> {
     const NOT_FOUND: &str = "Failed to find Consul server in remote datacenter";
     let datacenter = requests.call.flags.text("datacenter");
     if datacenter.is_empty() || agent["Config"]["Datacenter"] == datacenter {
@@ -146,7 +147,7 @@ async fn print_answers(call: &Call, requests: &Requests<'_>, directory: &str) ->
     let mut known = BTreeSet::new();
     let mut watch = Watch::new(Duration::from_secs(60));
     loop {
-        // Nodes that work get more time.
+        // Wait twice as long while some nodes are still running the command.
         let limit = wait(call) * if answers.are_complete() { 1 } else { 2 };
         let Ok(keys) = timeout(limit, new_keys(requests, directory, &known, &mut watch)).await else {
             return Ok(answers);
@@ -160,7 +161,7 @@ async fn print_answers(call: &Call, requests: &Requests<'_>, directory: &str) ->
     }
 }
 
-/// Waits for keys that are not known yet. Those with an exit code come last.
+/// Waits for keys that are not in `known`. Keys that hold an exit code are returned last.
 async fn new_keys(
     requests: &Requests<'_>,
     directory: &str,

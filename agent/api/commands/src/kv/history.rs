@@ -67,12 +67,13 @@ async fn history(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(format!("Success! {done}: {}\n", shown_prefix(name))))
 }
 
-/// Fails if the name selects no version: with a mistyped name, the secret is still there.
+/// Purges the history of a key or prefix. Fails if the name selects no version, so that a user who mistypes the name
+/// does not believe that a secret is gone.
 async fn purge(call: &Call, client: &Client, name: &str) -> Result<Output, Output> {
     let is_prefix = call.flags.is_on("recurse");
     let request = client.put(&format!("{PURGE_PATH}{name}")).query("recurse", is_prefix);
     answer::<bool>(call.scoped_to_datacenter(request)).await?;
-    // A purged version stays in the list.
+    // Purged versions are still listed, so an empty history means that the name matched nothing.
     let request = client.get(&format!("{HISTORY_PATH}{name}")).query("recurse", is_prefix).query("limit", 0);
     let history: History = answer(call.scoped(request)).await?;
     let (subject, advice) =
@@ -87,7 +88,7 @@ async fn purge(call: &Call, client: &Client, name: &str) -> Result<Output, Outpu
     Ok(Output { stderr: stderr.to_owned(), ..Output::success(text) })
 }
 
-/// None: it lists versions.
+/// Returns the flag of [`MODES`] that was given, or `None` if the command only lists versions.
 fn mode(call: &Call) -> Result<Option<&'static str>, Output> {
     let chosen = MODES.into_iter().find(|(mode, _)| call.flags.is_on(mode));
     let mode = chosen.map(|(mode, _)| mode);
@@ -183,7 +184,8 @@ pub(super) fn number(call: &Call, flag: &str) -> Option<u64> {
     call.flags.is_given(flag).then(|| call.flags.uint(flag))
 }
 
-/// An empty argument may be an unset variable of a script, so all keys are named by a slash.
+/// Returns the key or prefix argument. An empty one is refused, since it may be an unset variable of a script; `/`
+/// selects all keys.
 pub(super) fn key_argument(call: &Call) -> Result<&str, Output> {
     match call.at_most_one()? {
         None | Some("") => Err(Output::failure("Error! Missing KEY argument; \"/\" is the prefix of all keys")),

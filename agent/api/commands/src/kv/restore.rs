@@ -70,7 +70,7 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(text))
 }
 
-/// Turns an age into a time. The agent judges any other text.
+/// Converts an age to an absolute time. Any other text is passed on unchanged for the agent to validate.
 fn absolute(text: &str) -> String {
     let Ok(age) = shared_go::duration::parse(text) else { return text.to_owned() };
     WallTime::from_micros(clock::wall().micros() - shared_go::duration::to_nanos(age) / 1_000).to_string()

@@ -34,7 +34,7 @@ pub(super) const IMPORT: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(import(call).await) }),
 };
 
-/// Twice the largest response that `kv export` reads.
+/// The size limit of an import: twice the largest response that `kv export` reads.
 const IMPORT_BYTES_MAX: u64 = 1 << 30;
 
 /// An exported key.
@@ -45,14 +45,15 @@ struct Entry {
     flags: Option<u64>,
     /// Responses of the HTTP API have `null` for an empty value.
     value: Option<String>,
-    /// A namespace of Consul Enterprise. Keys of several would overwrite each other here.
+    /// The key's namespace in an export of Consul Enterprise. It is checked because keys from several namespaces would
+    /// overwrite each other here.
     #[serde(skip_serializing)]
     namespace: Option<String>,
     #[serde(skip_serializing)]
     partition: Option<String>,
 }
 
-/// Why data is not an export. Nothing is imported then.
+/// Why the input is not a valid export. No key is imported after such an error.
 #[derive(Debug, thiserror::Error)]
 enum ImportError {
     #[error("invalid UTF-16 text")]

@@ -2,10 +2,10 @@
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LockError {
-    /// After a failed write, its outcome may be unknown.
+    /// A request to the agent failed. If it was a write, it may still have taken effect.
     #[error("failed to {action}: {cause}")]
     Request { action: &'static str, cause: shared_client::Error },
-    /// The outcome is unknown.
+    /// The agent did not answer in time, so the outcome of the operation is unknown.
     #[error("the agent does not respond")]
     Timeout,
     #[error("Existing key does not match lock use")]
@@ -21,7 +21,7 @@ pub(super) enum LockError {
 }
 
 impl LockError {
-    /// For `map_err` on a request.
+    /// Returns a function for `map_err` that wraps the error of the request for `action`.
     pub(super) fn request(action: &'static str) -> impl Fn(shared_client::Error) -> Self {
         move |cause| Self::Request { action, cause }
     }

@@ -60,7 +60,7 @@ pub(super) const LOCK: Command = Command {
 
 /// Time for the first attempt to acquire the lock, if `-timeout` is shorter.
 const FIRST_ATTEMPT_TIME: Duration = Duration::from_secs(5);
-/// How long the child has to end after SIGTERM. Same as in Consul.
+/// How long the child has to end after SIGTERM. The value is Consul's.
 const GRACE_TIME: Duration = Duration::from_secs(5);
 /// Time for the agent to release the lock, and to remove its key.
 const CLEAN_UP_TIME: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ enum Lock<'a> {
 }
 
 impl Lock<'_> {
-    /// Notifies `taken` whenever it has to wait for others.
+    /// Acquires the lock for the session. Notifies `taken` whenever it has to wait for another holder.
     async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), LockError> {
         match self {
             Self::Mutex(mutex) => mutex.acquire(session, taken).await,
@@ -86,7 +86,8 @@ impl Lock<'_> {
         }
     }
 
-    /// Waits until the session does not hold it, or until its state is unknown after so many retries.
+    /// Waits until the session no longer holds the lock, or until the lock's state is still unknown after `retries`
+    /// retries.
     async fn lost(&self, session: &str, retries: u64) {
         match self {
             Self::Mutex(mutex) => mutex.lost(session, retries).await,
@@ -114,11 +115,11 @@ struct Options<'a> {
     call: &'a Call,
     holders: i64,
     retries: u64,
-    /// Without a slash at the start.
+    /// The key prefix of the lock, without a leading slash.
     prefix: &'a str,
     child: &'a [String],
     session_name: String,
-    /// None: for ever.
+    /// How long to wait for the lock; `None` waits forever.
     timeout: Option<Duration>,
 }
 
@@ -152,7 +153,7 @@ impl<'a> Options<'a> {
     /// Prints a line if `-verbose` is given.
     fn say(&self, text: &str) {
         if self.call.flags.is_on("verbose") {
-            // A closed pipe must not end the command: it holds a lock.
+            // The error is ignored: a closed pipe must not end the command while it holds a lock.
             let _ = print(format!("{text}\n").as_bytes());
         }
     }
@@ -194,7 +195,8 @@ fn set_up<'a>(options: &Options<'_>, requests: &'a Requests<'a>) -> Result<Lock<
     Ok(Lock::Semaphore(Semaphore::new(requests, prefix, *holders)))
 }
 
-/// Waits for the lock. A session that ends meanwhile is replaced: its node may have been failed for a moment.
+/// Waits for the lock. A session that is invalidated meanwhile is replaced, since its node may have failed only
+/// briefly.
 async fn acquire<'a>(
     options: &Options<'_>,
     requests: &'a Requests<'a>,
@@ -207,7 +209,7 @@ async fn acquire<'a>(
     let mut stop = std::pin::pin!(async {
         let limit = async {
             match options.timeout {
-                // Consul: a free lock is acquired however short the limit is.
+                // Consul: a free lock is acquired however short `-timeout` is.
                 Some(limit) => {
                     let _ = tokio::join!(sleep(limit), timeout(FIRST_ATTEMPT_TIME, taken.notified()));
                 }
@@ -233,8 +235,8 @@ async fn acquire<'a>(
             () = session.lost(TTL_LEASE) => None,
             () = &mut stop => Some(stopped()),
         };
-        // A request that was interrupted may have acquired it. Without a release, others would have to wait for the
-        // lock delay.
+        // An interrupted request may have acquired the lock. Without a release, others would have to wait for the lock
+        // delay.
         let _ = timeout(CLEAN_UP_TIME, lock.release(&session.id)).await;
         session.destroy().await;
         if let Some(error) = error {
@@ -288,7 +290,8 @@ async fn run_child(
     false
 }
 
-/// How long the child runs after the last renewal. With many retries, the user prefers to outlast a pause.
+/// Returns how long the child may run after the session's last renewal. More retries give a longer time, since the user
+/// then prefers to outlast an outage.
 fn lease(retries: u64) -> Duration {
     Duration::from_secs(retries).clamp(DELAY_LEASE, TTL_LEASE)
 }

@@ -9,7 +9,7 @@ use super::CleanUp;
 use super::error::LockError;
 use crate::requests::{RETRY_PAUSE, Requests, Scope, is_done, is_temporary, join};
 
-/// Consul: marks the key of a lock.
+/// Consul: the value of a key's `Flags` that marks it as a lock.
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
 pub(super) struct Mutex<'a> {
@@ -38,7 +38,7 @@ impl<'a> Mutex<'a> {
                 }
                 _ => {}
             }
-            // Refused although it is free: the lock delay is not over.
+            // A free lock is refused while the lock delay of its last holder lasts.
             if was_refused {
                 taken.notify_one();
                 sleep(RETRY_PAUSE).await;

@@ -12,17 +12,17 @@ use super::CleanUp;
 use super::error::LockError;
 use crate::requests::{Requests, Scope, is_done, is_temporary, join};
 
-/// Consul: marks the keys of a semaphore.
+/// Consul: the value of `Flags` that marks the keys of a semaphore.
 const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 pub(super) struct Semaphore<'a> {
     requests: &'a Requests<'a>,
-    /// With a slash at the end.
+    /// The key prefix of the semaphore, with a trailing slash.
     prefix: String,
     limit: i64,
 }
 
-/// The value of the key `.lock`. Consul: its form.
+/// The JSON value of the semaphore's key `.lock`, in Consul's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Slots {

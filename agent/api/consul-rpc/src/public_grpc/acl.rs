@@ -64,7 +64,7 @@ pub(crate) async fn login(backend: Backend, request: LoginRequest) -> Result<Log
     })
 }
 
-/// Consul: a token that is gone already is no error.
+/// Deletes the token of a login. Consul: a token that is already gone is not an error.
 pub(crate) async fn logout(backend: &Backend, request: LogoutRequest) -> Result<(), Status> {
     let backend = for_logins(backend.with_sent_token(&request.token), &request.datacenter)?;
     if request.token.is_empty() {
@@ -76,7 +76,7 @@ pub(crate) async fn logout(backend: &Backend, request: LogoutRequest) -> Result<
     }
 }
 
-/// Consul: any token but the anonymous one will do, whatever its rules.
+/// Requires a valid token. Consul: any token except the anonymous one is accepted, whatever its rules.
 pub(super) async fn authenticate(backend: &Backend) -> Result<(), Status> {
     let is_anonymous = matches!(&*backend.secret(), "" | ANONYMOUS_SECRET);
     if is_anonymous && backend.has_access_control() {
@@ -85,7 +85,7 @@ pub(super) async fn authenticate(backend: &Backend) -> Result<(), Status> {
     backend.authorizer().boxed().await.map(drop).map_err(Status::Unauthenticated)
 }
 
-/// Returns the backend for the datacenter of a request, unless that is known to have no logins.
+/// Returns the backend for the datacenter of a request. Fails if that datacenter is known not to support logins.
 fn for_logins(backend: Backend, datacenter: &str) -> Result<Backend, Status> {
     if !backend.has_access_control() {
         return Err(Status::FailedPrecondition(ACL_DISABLED));

@@ -17,7 +17,8 @@ const EDGE_CERTIFICATE_MANAGEMENT: i32 = 2;
 const ENVOY_BOOTSTRAP_CONFIGURATION: i32 = 3;
 const FIPS: i32 = 4;
 
-/// Between two looks at servers and token. A watch of the members would wake for each client of the pool.
+/// How often the list of servers and the token are checked. Watching the members instead would wake the stream for
+/// every client in the pool.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, PartialEq, Message)]
@@ -46,7 +47,7 @@ pub(crate) struct Servers {
     pub(crate) servers: Vec<Server>,
 }
 
-/// The address has no port.
+/// A server in the discovery stream. `address` is a host without a port.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Server {
     #[prost(string, tag = "1")]
@@ -64,7 +65,7 @@ pub(crate) async fn features(backend: &Backend) -> Result<Features, Status> {
 }
 
 pub(crate) struct ServerWatch {
-    /// Has the client's token.
+    /// The backend, set to the client's token.
     backend: Backend,
     lan: Gossip,
     request: WatchRequest,

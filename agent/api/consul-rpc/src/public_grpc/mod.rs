@@ -1,7 +1,7 @@
 //! The listeners of `ports.grpc` and `ports.grpc_tls`.
 //!
-//! Programs without a local agent, such as the ACL job and the catalog sync of HashiCorp's Helm chart, log in and choose
-//! a server here, and then use its HTTP API.
+//! Programs without a local agent, such as the ACL job and the catalog sync of HashiCorp's Helm chart, log in and
+//! choose a server here, and then use its HTTP API.
 
 pub(crate) mod acl;
 pub(crate) mod discovery;
@@ -22,7 +22,8 @@ use crate::Context;
 use crate::connection::ReadError;
 use crate::grpc::{self, Api};
 
-/// Calls from one address at a time. A program keeps one open, and several may share an address.
+/// The most concurrent calls from one address. A program keeps one call open, and several programs may share an
+/// address.
 const CALLS_PER_ADDRESS_MAX: usize = 512;
 
 pub struct Options {

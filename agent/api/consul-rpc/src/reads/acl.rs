@@ -23,7 +23,8 @@ pub(crate) async fn token_read(_: &Context, mut incoming: Incoming) -> Answered 
     };
     let is_foreign = matches!(call, TokenRead::Secret(_)) && incoming.backend.lacks_tokens();
     let (meta, mut token) = incoming.read(call).await?;
-    // A local token of the primary does not exist here.
+    // A secondary datacenter without token replication reads tokens from the primary. The primary's local tokens are
+    // not valid here, so they are reported as missing.
     token.take_if(|row| is_foreign && row.token.fields.is_local);
     // Consul: a token that does not exist is no error before 1.15, and later clients still understand that.
     let out = meta.write().field("Token", &token.as_ref().map(Token::from)).field("Redacted", &false);
@@ -87,13 +88,13 @@ pub(crate) async fn role_list(_: &Context, mut incoming: Incoming) -> Answered {
     Ok(meta.with("Roles", &roles.iter().map(role).collect::<Vec<_>>()))
 }
 
-/// The arguments of Consul's methods that name entries of access control. Each uses some of them.
+/// The arguments of Consul's methods that select ACL objects. Each method uses only some of the fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct AclArgs {
     #[serde(rename = "TokenID")]
     pub(crate) token_id: Secret,
-    /// `secret`, or `accessor`.
+    /// Whether the token is selected by its `secret` or by its `accessor` ID.
     #[serde(rename = "TokenIDType")]
     token_id_type: String,
     #[serde(rename = "PolicyID")]

@@ -37,7 +37,7 @@ pub(crate) async fn service_nodes(_: &Context, mut incoming: Incoming) -> Answer
     let args: ServiceArgs = incoming.take_arguments()?;
     let service = args.service_name.clone();
     let tags = args.tags();
-    // Consul: a reverse lookup over DNS asks so, when no node has the address.
+    // Consul: a reverse DNS lookup sends a service address and no service name, when no node has that address.
     let address = service.is_empty().then(|| args.service_address.parse()).transpose();
     let address = address.map_err(|_| MethodError::MissingService)?;
     let filter = incoming.filter(&SERVICE_NODE)?;
@@ -95,7 +95,8 @@ pub(crate) async fn node_services(_: &Context, mut incoming: Incoming) -> Answer
 pub(crate) async fn node_service_list(_: &Context, mut incoming: Incoming) -> Answered {
     let filter = incoming.filter(&SERVICE)?;
     let (meta, mut found) = read_node(&mut incoming).await?;
-    // Anti-entropy gets the node as our own does, so that it registers a restored one again.
+    // A Consul client's anti-entropy gets the same node record as Quorate's own anti-entropy, so that the client
+    // registers a restored node again.
     if incoming.args.max_stale_duration == SYNC_STALE_NS
         && let Some(found) = found.as_mut()
         && let Some(info) = incoming.read_as_agent(NodeInfo { node: found.node.fields.name.clone() }).await?
@@ -117,7 +118,8 @@ async fn read_node(incoming: &mut Incoming) -> Result<(Meta, Option<NodeServices
     Ok((meta, found))
 }
 
-/// Consul: a node without services has nil, unless they were filtered.
+/// Returns the node's services that pass the filter. Consul: a node without services has nil, but a list emptied by the
+/// filter stays a list.
 fn selected_services(found: &NodeServices, filter: &RowFilter) -> Option<Vec<api::NodeService>> {
     let is_nil = found.services.is_empty() && filter.is_empty();
     (!is_nil).then(|| filter.select(found.services.iter().map(|service| api::NodeService::from(&**service))))
@@ -134,9 +136,10 @@ pub(super) struct ServiceArgs {
     pub(super) tag_filter: bool,
     service_address: String,
     pub(super) connect: bool,
-    /// Only ingress gateways are wanted, and there are none.
+    /// Asks only for ingress gateways. Quorate has none, so the result is empty.
     pub(super) ingress: bool,
-    /// 1: no critical instances; 2: only passing ones. Clients from Consul 1.19 on do not filter themselves.
+    /// 1 excludes critical instances, and 2 keeps only passing ones. Clients from Consul 1.19 on leave this filtering
+    /// to the server.
     pub(super) health_filter_type: u8,
 }
 

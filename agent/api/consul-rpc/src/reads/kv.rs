@@ -7,7 +7,7 @@ use shared_api::kv::KvPair;
 use crate::Context;
 use crate::incoming::{Answered, Incoming};
 
-/// The work of encoding a key without its value.
+/// The cost of encoding a key apart from its value, expressed in bytes.
 const ROW_WEIGHT: usize = 256;
 
 pub(crate) async fn kv_get(_: &Context, mut incoming: Incoming) -> Answered {
@@ -32,7 +32,7 @@ pub(crate) async fn kv_keys(_: &Context, mut incoming: Incoming) -> Answered {
     Ok(bulk::run(weight, || meta.with("Keys", &none_if_empty(keys))).await)
 }
 
-/// Go sends a list without rows as nil.
+/// Returns `None` for an empty list, because Go sends a list without rows as nil.
 fn none_if_empty<T>(rows: Vec<T>) -> Option<Vec<T>> {
     (!rows.is_empty()).then_some(rows)
 }

@@ -1,4 +1,4 @@
-//! Answers the methods that are one call of the backend, in a file for each of its families.
+//! Answers the RPC methods that map to one read of the backend, with a file for each family of methods.
 
 pub(crate) mod acl;
 pub(crate) mod ca;

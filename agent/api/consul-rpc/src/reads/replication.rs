@@ -23,7 +23,7 @@ pub(crate) async fn token_batch(_: &Context, mut incoming: Incoming) -> Answered
     Ok(out.field("Redacted", &is_redacted).finish())
 }
 
-/// Texts that are not UUIDs are skipped.
+/// Parses a list of IDs, sorted and without duplicates. Texts that are not UUIDs are skipped.
 fn ids(texts: Option<Vec<String>>) -> Vec<Uuid> {
     let mut ids: Vec<_> = texts.iter().flatten().filter_map(|text| Uuid::try_parse(text).ok()).collect();
     ids.sort_unstable();

@@ -28,7 +28,7 @@ pub(crate) async fn node_sessions(_: &Context, mut incoming: Incoming) -> Answer
     Ok(encode_sessions(meta, &sessions))
 }
 
-/// Takes the session that one of HashiCorp's clients names.
+/// Decodes the session ID from the arguments of a Consul client's call.
 pub(crate) fn named_session(incoming: &mut Incoming) -> Result<SessionGet, MethodError> {
     #[derive(Default, Deserialize)]
     #[serde(default)]

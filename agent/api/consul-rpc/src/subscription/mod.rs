@@ -1,7 +1,7 @@
 //! A subscription to the health of a service: all instances first, then what differs after each change.
 //!
-//! There is no buffer of past events, so a client that resumes gets a new snapshot. The subscribers of a service share one
-//! blocking query (`feed`), and those who may read all instances also the encoded changes (`state`).
+//! There is no buffer of past events, so a client that resumes gets a new snapshot. The subscribers of a service share
+//! one blocking query (`feed`), and those who may read all instances also the encoded changes (`state`).
 
 mod feed;
 mod state;
@@ -25,25 +25,26 @@ pub use self::feed::Feeds;
 
 const SERVICE_HEALTH: i32 = 1;
 const CONNECT_HEALTH: i32 = 2;
-/// A change of the token that only another datacenter knows of ends the subscription after this time at most.
+/// The wait of a blocking query to another datacenter. It bounds how long a subscription outlives a token change that
+/// only that datacenter knows of.
 const REMOTE_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Subscription {
-    /// Has the client's token.
+    /// The backend, set to the client's token.
     backend: Backend,
     query: HealthQuery,
     encoding: Encoding,
-    /// None for another datacenter.
+    /// The server's shared feeds; `None` for a subscription to another datacenter.
     feeds: Option<Feeds>,
-    /// None while the subscriber has a blocking query of its own at another server.
+    /// The feed that this subscriber has joined; `None` while it runs a blocking query of its own at another server.
     feed: Option<Feed>,
-    /// The client has instances from an earlier subscription.
+    /// Whether the client still has instances from an earlier subscription.
     resumes: bool,
     sent: Option<Arc<State>>,
 }
 
 impl Subscription {
-    /// For one of HashiCorp's clients.
+    /// Creates the subscription of a Consul client.
     pub(super) fn of_consul(context: &Context, request: SubscribeRequest) -> Result<Self, Status> {
         let subject = request.subject.unwrap_or_default();
         let service = if subject.key.is_empty() { request.key } else { subject.key };
@@ -72,12 +73,13 @@ impl Subscription {
         })
     }
 
-    /// For one of our clients.
+    /// Creates the subscription of a Quorate client's view.
     pub(super) fn of_view(context: &Context, request: ViewRequest) -> Result<Self, Status> {
         if request.datacenter != context.datacenter {
             return Err(Status::FailedPrecondition("this server belongs to another datacenter"));
         }
-        // Whether such a feed needs filtering would tell the health of hidden instances.
+        // Refuse a query for passing instances only: whether its result needs ACL filtering would reveal the health of
+        // hidden instances.
         if matches!(&request.query, HealthQuery::Service(call) if call.passing_only) {
             return Err(Status::InvalidArgument("a view has the instances of any status"));
         }
@@ -93,12 +95,13 @@ impl Subscription {
         })
     }
 
-    /// Admits the subscriber. Its stream must end when its permissions change.
+    /// Admits the subscriber. The returned watch reports a change of its permissions, at which the stream must end.
     pub(super) async fn start(&mut self, feeds: &Feeds) -> Result<PermissionWatch, Status> {
         self.refuse_if_outdated()?;
         let permissions = PermissionWatch::new(&self.backend).await;
         if !self.backend.is_remote() {
-            // The feed reads as the agent. This read of no service applies the rate limit, and refuses a bad token.
+            // The feed reads with the agent's permissions, so make one empty read with the client's token: it applies
+            // the rate limit and refuses a bad token.
             let admitted = self.backend.call(ServiceHealth::default(), ReadOptions::STALE).await;
             admitted.map_err(|error| self.status_of(error))?;
             self.feeds = Some(feeds.clone());
@@ -112,14 +115,16 @@ impl Subscription {
         let read = self.read().await;
         self.refuse_if_outdated()?;
         if self.feed.is_some() && self.backend.defers_to_leader() {
-            // The next read goes to the leader.
+            // This server's state has become outdated, so discard what the feed returned. The next read goes to the
+            // leader.
             return Ok(Bytes::new());
         }
         let Some(now) = read.map_err(|error| self.status_of(error))? else { return Ok(Bytes::new()) };
         let was_current = self.feed.is_some() && self.sent.as_ref().is_some_and(|sent| !sent.is_outdated());
         match self.encoding {
             Encoding::View if now.is_outdated() => return Err(Status::Outdated),
-            // The client tries its next server. It has no other source, so a new subscription gets any state.
+            // ABORTED makes a Consul client try its next server. It has no other source, so a new subscription is
+            // served even an outdated state.
             Encoding::Consul if now.is_outdated() && was_current => return Err(Status::Aborted),
             _ => {}
         }
@@ -131,12 +136,13 @@ impl Subscription {
         Ok(frames)
     }
 
-    /// Sends one of our clients to another server. HashiCorp's may have no choice, and get the leader's state instead.
+    /// Sends a Quorate client to another server if this server's state is outdated. A Consul client may have no other
+    /// server to ask, and gets the leader's state instead.
     fn refuse_if_outdated(&self) -> Result<(), Status> {
         if self.encoding == Encoding::View && self.backend.defers_to_leader() { Err(Status::Outdated) } else { Ok(()) }
     }
 
-    /// None: nothing has changed.
+    /// Waits for the next state of the service. Returns `None` if nothing has changed.
     async fn read(&mut self) -> Result<Option<Arc<State>>, Error> {
         if self.backend.defers_to_leader() {
             self.feed = None;
@@ -147,12 +153,14 @@ impl Subscription {
         let min_index = sent.map_or(0, State::index);
         let Some(feed) = &mut self.feed else {
             let options = ReadOptions { min_index, wait: REMOTE_WAIT, ..ReadOptions::STALE };
-            // Other permissions there give another reply at the same index.
+            // Do not skip a reply with an unchanged index: the other server gives a different reply at the same index
+            // if the token's permissions have changed there.
             return read_changed(&self.backend, &self.query, options, None).await;
         };
         let whole = feed.next().await?;
         let token = self.backend.authorizer().boxed().await?;
-        // An earlier read with the token may have been ahead of the feed.
+        // Use the feed's state only if it is not older than the last one sent, which an earlier read with the token may
+        // have fetched.
         if whole.index() >= min_index && whole.is_readable_by(&token) {
             return Ok(Some(whole));
         }
@@ -164,7 +172,8 @@ impl Subscription {
         let is_denied = matches!(error.origin(), Error::AclNotFound(_) | Error::PermissionDenied(_));
         match self.encoding {
             Encoding::View if is_denied => Status::PermissionDenied(error),
-            // It goes on serving its instances after any status but ABORTED, and learns the cause when it subscribes again.
+            // After any status other than ABORTED, a Consul client keeps serving the instances that it has. ABORTED
+            // makes it drop them, and it learns of the denial when it subscribes again.
             Encoding::Consul if is_denied && has_instances => Status::Aborted,
             _ => error.into(),
         }

@@ -41,7 +41,7 @@ impl Client {
         Self { body: soon(response).await.expect("a response").into_body(), received: BytesMut::new() }
     }
 
-    /// The next event in words, or the status of the call.
+    /// Returns the next event as text, or the status with which the call ended.
     async fn next(&mut self) -> String {
         loop {
             let length = self.received.get(1..5).map(|mut bytes| 5 + bytes.get_u32() as usize);

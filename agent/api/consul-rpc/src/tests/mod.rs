@@ -96,7 +96,7 @@ impl Fixture {
         install_handlers(&self.context.backend);
     }
 
-    /// Denies by default. The token `root` may do everything.
+    /// Starts a server whose ACLs deny by default, and whose token `root` may do everything.
     async fn with_root_token() -> Self {
         let mut fixture = Self::new().await;
         let root = AclBuiltin::MasterToken { accessor: uuid::Uuid::new_v4(), secret: "root".into() };
@@ -124,7 +124,8 @@ impl Fixture {
         assert_eq!(self.call("Catalog.Register", definition).await, Ok(json!({})));
     }
 
-    /// Serves connections on a port of its own. They have this time to name their protocol.
+    /// Serves connections on a new port. A connection has the time `handshake` to send the byte that names its
+    /// protocol.
     async fn listen(&self, handshake: Duration, certificates: Certificates) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -146,7 +147,7 @@ async fn exchange(address: SocketAddr, request: &[u8], length: u64) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).await.expect("connected");
     stream.write_all(request).await.expect("sent");
     let mut answer = Vec::new();
-    // An end by a reset is as good.
+    // The error is ignored, because a reset ends the connection just as well as a close.
     let _ = soon((&mut stream).take(length).read_to_end(&mut answer)).await;
     answer
 }
@@ -182,7 +183,7 @@ async fn a_server_that_demands_tls_refuses_plain_clients() {
     assert_eq!(exchange(address, &request, 1_000).await, b"");
     let Outgoing::Always(RpcClient { config, name, .. }) = certificates.outgoing() else { panic!("no certificate") };
     let mut stream = TcpStream::connect(address).await.expect("connected");
-    // This byte announces the handshake.
+    // The byte 3 announces a TLS handshake on the RPC port.
     stream.write_all(b"\x03").await.expect("sent");
     let mut stream = soon(TlsConnector::from(config).connect(name, stream)).await.expect("a handshake");
     stream.write_all(&request).await.expect("sent");
@@ -222,7 +223,7 @@ async fn connections_that_say_nothing_or_another_protocol_are_closed() {
     let address = fixture.listen(Duration::from_millis(200), Certificates::default()).await;
     for request in [&b""[..], b"\x00\x80", b"\x01", b"\x02", b"\x07", b"\x04not frames of yamux", b"\x05\xc1"] {
         let answer = exchange(address, request, 1_000).await;
-        // A connection with invalid frames may get a farewell.
+        // On invalid frames the server may send at most yamux's 12-byte "go away" frame.
         assert!(answer.len() <= 12, "{request:?}: {answer:?}");
     }
     fixture.server.end().await;

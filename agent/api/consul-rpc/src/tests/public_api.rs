@@ -43,7 +43,8 @@ impl Fixture {
         status(self.grpc(method, token, request).await).await
     }
 
-    /// Creates an auth method, and returns a login that it grants something if `team` is `a`.
+    /// Creates an auth method, and returns a login request for it. The binding rule grants something only if `team` is
+    /// `a`.
     async fn login_of(&self, team: &str) -> LoginRequest {
         let issuer = Issuer::new("first");
         let config = json!({"JWTValidationPubKeys": [issuer.pem()], "ClaimMappings": {"team": "team"}});

@@ -8,7 +8,7 @@
  * changed, `{ gone }` with the time since which the agent does not answer, and `{ back: true }` when it does again.
  */
 
-/** The agent sends an event at least every ten seconds. */
+/** The silence after which the stream counts as broken. The agent sends an event at least every ten seconds. */
 const SILENCE_MS = 25_000;
 const RETRY_MS = 1_000;
 
@@ -55,7 +55,7 @@ function open() {
   stream.onopen = heard;
   stream.onerror = () => {
     lost();
-    // After an error response the browser does not try again.
+    // The browser does not reconnect by itself after an error response, so open the stream again.
     if (stream.readyState === EventSource.CLOSED) {
       setTimeout(() => source === stream && open(), RETRY_MS);
     }
@@ -67,7 +67,7 @@ function open() {
   });
 }
 
-// A paused agent and a cut network end no connection.
+// A paused agent or a cut network does not close the connection, so a long silence is the only sign of either.
 setInterval(() => {
   if (source && Date.now() - heardAt > SILENCE_MS) {
     lost();

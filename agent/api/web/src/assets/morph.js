@@ -18,7 +18,7 @@ function keyOf(node) {
  * @param {Element} fresh
  */
 function morphAttributes(old, fresh) {
-  // The reader opens and closes details.
+  // The attribute `open` is left alone, because the user opens and closes `<details>` elements.
   const isKept = (/** @type {string} */ name) => name === "open";
   for (const { name } of [...old.attributes]) {
     if (!fresh.hasAttribute(name) && !isKept(name)) {
@@ -33,7 +33,8 @@ function morphAttributes(old, fresh) {
 }
 
 /**
- * Whether the reader has filled in this form. It then stays whole: its hidden fields say on what the change is based.
+ * Whether the user has filled in this form. Such a form is not updated at all, because its hidden fields record the
+ * state on which the user's change is based.
  * @param {Element} element
  */
 function isEdited(element) {
@@ -87,7 +88,8 @@ function morphChildren(old, fresh) {
   for (const next of [...fresh.childNodes]) {
     const key = keyOf(next);
     const match = key ? keyed.get(key) : at && !keyOf(at) ? at : undefined;
-    // Used once: two rows may have the same key, such as two checks of a node with the same output.
+    // Each old node is matched only once: two rows may have the same key, such as two checks of a node with the same
+    // output.
     keyed.delete(key ?? "");
     if (match?.nodeName !== next.nodeName) {
       old.insertBefore(next, at);

@@ -18,7 +18,7 @@ let clockOffset = 0;
 // Ages and times
 
 /**
- * The same form as the agent's: `0.4s` is `0s` here, then `12s`, `14m`, `3h12m`, `2d4h`.
+ * Formats an age as the agent does (`12s`, `14m`, `3h12m`, `2d4h`), but without fractions: `0.4s` is `0s` here.
  * @param {number} seconds
  */
 function age(seconds) {
@@ -76,7 +76,7 @@ function readClock(from) {
 let isStale = false;
 let isRefreshing = false;
 
-/** Fetches the page again, or once it is visible. */
+/** Fetches the page again. In a hidden tab, the fetch waits until the tab is visible. */
 async function refresh() {
   isStale = true;
   if (document.hidden || isRefreshing) {
@@ -93,7 +93,7 @@ async function refresh() {
         replace(new DOMParser().parseFromString(await response.text(), "text/html"));
       }
     } catch {
-      // The live stream reports that the agent does not answer, and when it does again.
+      // A failed fetch needs no message: the live stream reports when the agent stops answering, and when it is back.
     }
   }
   isRefreshing = false;
@@ -109,7 +109,8 @@ function replace(fresh) {
   showTimes(content);
   showAges(content);
   const focused = /** @type {HTMLElement | null} */ (document.activeElement);
-  // The address of an answer to a form shows the empty form, without the refusal and the typed text.
+  // On a page that answers a form, refresh only the header. Fetching its URL gives the empty form, without the error
+  // and the typed text.
   const isAnswer = texts["answer"] !== undefined;
   const old = isAnswer ? page.querySelector("header") : page;
   const next = isAnswer ? content.querySelector("header") : content;
@@ -172,13 +173,14 @@ stream.onmessage = (/** @type {MessageEvent} */ { data }) => {
 addEventListener("pagehide", unsubscribe);
 addEventListener("pageshow", (event) => {
   subscribe();
-  // The browser kept the page while another one was open.
+  // The browser restored the page from its back/forward cache, so its content is old.
   if (event.persisted) {
     refresh();
   }
 });
 document.addEventListener("visibilitychange", () => {
-  // A tab with a stream of its own needs one of the six connections.
+  // Without a shared worker, each tab's stream takes one of the browser's six connections to the agent, so hidden tabs
+  // close theirs.
   if (!("SharedWorker" in window)) {
     document.hidden ? unsubscribe() : subscribe();
     isStale ||= !document.hidden;

@@ -20,14 +20,14 @@ use crate::elements::{self, Age, marked, text};
 use crate::reader::Reader;
 use crate::request::Scene;
 
-/// Problems shown, and parts of one. The nodes and services have them all.
+/// The most problems shown, and the most parts of one problem. The pages of nodes and services list all of them.
 const CONCERNS_MAX: usize = 30;
 const PARTS_MAX: usize = 50;
-/// The worst services, of which it is read whether they are down.
+/// How many of the least healthy services are read to find out whether they are down.
 const SERVICES_MAX: u32 = 200;
-/// Nodes with a failing check of their own whose services are read, each by a query.
+/// For how many nodes with a failing node check the services are read. Each node takes one query.
 const NODES_MAX: usize = 32;
-/// The page must also come while no server answers.
+/// The time limit for reading the conditions. It is short because the page must load even while no server answers.
 const CONDITIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The conditions of all agents, as far as the reader may see them.
@@ -35,7 +35,8 @@ pub(super) async fn conditions(reader: &Reader) -> Option<Conditions> {
     timeout(CONDITIONS_TIMEOUT, reader.backend.conditions()).await.ok()?.ok()
 }
 
-/// The services that these checks concern, with the instances that they concern. A service that is down has no others.
+/// Returns the services that the failing checks affect, each with its affected instances. A service that is down has no
+/// other instances.
 pub(super) async fn affected_services(reader: &Reader, failing: &[Arc<Check>]) -> BTreeMap<String, Instances> {
     let mut services = BTreeMap::<String, Instances>::new();
     if failing.is_empty() {

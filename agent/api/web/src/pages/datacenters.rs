@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::elements::{marked, text};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// A silent datacenter holds the page up for this long.
+/// The longest time for which a datacenter that does not answer delays the page.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
@@ -82,7 +82,7 @@ async fn lag(backend: &Backend, status: &Replication) -> Option<u64> {
     }
     let primary = backend.clone().in_datacenter(&status.source_datacenter);
     let options = ReadOptions::STALE;
-    // No token has this role, so the list is short.
+    // Filter by a role that no token has, so that the reply is short.
     let tokens = TokenList { role: Some(Uuid::max()), ..TokenList::default() };
     let lists = try_join3(
         primary.call(PolicyList, options),

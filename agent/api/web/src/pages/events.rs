@@ -12,7 +12,7 @@ use crate::elements::{self, Clock, Column, column, glyph, text};
 use crate::links::{ListAddress, ROWS, query};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// The data of the list.
+/// The resources that the list of events is about, for the note on what a token may not read.
 const SHOWN: &[Resource] = &[Resource::Node, Resource::Service, Resource::Session, Resource::Key, Resource::Event];
 
 const COLUMNS: &[Column] = &[
@@ -22,7 +22,8 @@ const COLUMNS: &[Column] = &[
     column("EVENT", "", "wide"),
 ];
 
-/// Lines that are searched for the same text. Each server reports a new leader.
+/// How many preceding lines are searched for the same text, to merge repeats: each server reports a new leader, for
+/// example.
 const REPEATED_WITHIN: usize = 12;
 
 /// An event with its words.

@@ -37,7 +37,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     };
     let offset = request.parameter("offset").unwrap_or("0");
     let offset: u32 = offset.parse().map_err(|_| Failure::InvalidParameter("offset"))?;
-    // The last diff needs one more version.
+    // Read one version more than the page shows, because the last diff needs its predecessor.
     let limit = if view == Rows::Versions { VERSIONS_MAX + 1 } else { ROWS as usize };
     let query = HistoryQuery { keys, view, offset: offset as usize, limit };
     let history = request.reader.read(query.clone()).await?;
@@ -73,7 +73,7 @@ pub(super) fn tabs(links: &Links, prefix: &str, here: Option<Rows>) -> Markup {
     }
 }
 
-/// The change of value and flags between two versions. None: the key did not exist.
+/// Draws the change of value and flags between two versions. A version is `None` if the key did not exist.
 pub(super) fn difference(before: Option<&Version>, after: Option<&Version>) -> Markup {
     let absent = Version { deleted: true, ..Version::default() };
     let before = before.unwrap_or(&absent);
@@ -189,7 +189,8 @@ fn author(version: &Version) -> Markup {
     }
 }
 
-/// Pages have no numbers, since large values make them shorter.
+/// Draws the links to the newest and to older versions. Pages are not numbered, since large values make a page hold
+/// fewer versions.
 fn pager(links: &Links, query: &HistoryQuery, shown: usize, total: usize) -> Markup {
     let link = |offset| links.history_page(&query.keys, query.view, offset);
     let count = |count: usize| format::count(count as u64);

@@ -55,7 +55,8 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     View { notice, ..View::new("", draw) }.reply()
 }
 
-/// Draws no form: sent again from here, it would join this agent instead of the one that was meant.
+/// Draws the page for a form that another agent drew. It has no form: submitted from here, one would join this agent
+/// instead of the intended one.
 fn draw_misdirected(scene: &Scene<'_>) -> Drawn {
     let content = html! {
         h1 { (t!("Join")) }
@@ -64,7 +65,8 @@ fn draw_misdirected(scene: &Scene<'_>) -> Drawn {
     Drawn { title: t!("Join").to_owned(), content }
 }
 
-/// Joins every address of the text, and names those that failed. None without any address.
+/// Joins every address in the text, and returns a notice that names those that failed. Returns `None` if there is no
+/// address.
 ///
 /// Consul: a join succeeds if one address answers.
 async fn join(request: &PageRequest, text: &str, wan: bool) -> Option<Notice> {

@@ -26,7 +26,7 @@ use crate::failure::Failure;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
 
-/// The longest value that a page edits or shows. Pages stay small; `kv put` and `kv get` have no limit but Consul's.
+/// The longest value that a page edits or shows, so that pages stay small. `kv put` and `kv get` handle longer values.
 const SHOWN_BYTES_MAX: usize = 200 << 10;
 
 /// A value in the form.
@@ -35,7 +35,8 @@ struct Draft {
     text: String,
     index: u64,
     flags: u64,
-    /// The lines of the value end as in Windows. Browsers send all line ends like that.
+    /// Whether the stored value has CRLF line ends. It must be remembered, because browsers submit every line end as
+    /// CRLF.
     is_crlf: bool,
 }
 
@@ -44,7 +45,7 @@ impl Draft {
         if self.is_crlf { self.text.replace('\n', "\r\n") } else { self.text.clone() }
     }
 
-    /// Tells whether the text was edited again after its diff was shown.
+    /// Returns a fingerprint of the draft, which reveals whether the text was edited again after its diff was shown.
     fn fingerprint(&self) -> String {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);
@@ -72,7 +73,8 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     if matches!(request.submission, Submission::Stale(_)) {
         return show(&request, key, current, Some(draft), None).await;
     }
-    // Only the button sends this field, so the form of a script is written at once.
+    // Only the page's button sends the field `reviewed`, so a form that a script submits is written without the review
+    // step.
     if fields.get("reviewed").is_some_and(|reviewed| reviewed != draft.fingerprint()) {
         if current.modify_index != draft.index {
             return conflict(&request, key, draft).await;
@@ -133,7 +135,7 @@ async fn show(
 ) -> PageResult {
     let lock = lock::load(request, &entry).await?;
     let draw = move |scene: &Scene<'_>| Drawn { content: draw(scene, &key, &entry, &lock, draft), title: key };
-    // The form keeps its text while the page is refreshed.
+    // The page may refresh when keys change, because a refresh leaves a filled-in form alone.
     View { notice, ..View::new("kv", draw) }.reply()
 }
 
@@ -174,7 +176,7 @@ fn editable(entry: &KvEntry) -> Option<Draft> {
     let crlf = text.matches("\r\n").count();
     let cr = text.matches('\r').count();
     let is_crlf = crlf > 0;
-    // A form has one kind of line ends.
+    // A form cannot preserve a mix of line ends, so such a value is not editable.
     let is_uniform = cr == crlf && (crlf == 0 || crlf == ends);
     let draft = || Draft { text: text.replace("\r\n", "\n"), index: entry.modify_index, flags: entry.flags, is_crlf };
     is_uniform.then(draft)
@@ -200,7 +202,7 @@ fn value_form(scene: &Scene<'_>, draft: &Draft, is_review: bool) -> Markup {
             @if draft.is_crlf { input type="hidden" name="crlf" value="1"; }
             div .field {
                 label for="value" { (t!("Value")) }
-                // Browsers skip one line end at the beginning.
+                // Browsers drop one newline at the start of a `textarea`, so add one to preserve the value's own.
                 textarea #value name="value" spellcheck="false" rows="16" { "\n" (draft.text) }
             }
             div .actions {

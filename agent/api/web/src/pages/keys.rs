@@ -40,7 +40,8 @@ pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
     .reply()
 }
 
-/// The names on all levels. None if the filter needs more than names, or if they cannot be listed.
+/// Returns the names of all keys below the prefix, at any depth. Returns `None` if the filter needs more than names, or
+/// if the keys cannot be listed.
 async fn names_to_search(request: &PageRequest, prefix: &str, filter: &RowFilter) -> Option<Vec<String>> {
     if !filter.fields().all(|field| matches!(field, None | Some("key" | "name"))) {
         return None;

@@ -30,7 +30,7 @@ pub(super) fn log(request: &PageRequest) -> LockLog {
 
 pub(super) struct Lock {
     holder: Option<Uuid>,
-    /// The holder. None if it has just ended.
+    /// The session that holds the lock; `None` if that session has just ended.
     session: Option<Arc<Session>>,
     since: Option<WallTime>,
     /// The last change, if nobody holds the key.
@@ -67,7 +67,7 @@ pub(super) fn holder(scene: &Scene<'_>, session: &Session) -> Markup {
 }
 
 impl Lock {
-    /// Rows of the list of facts. None for a key that was never locked, as far as known.
+    /// Draws the lock's rows in a key's list of facts. Draws nothing for a key that is not known to have been locked.
     pub(super) fn facts(&self, scene: &Scene<'_>) -> Markup {
         let loss = self.change.as_ref().and_then(|change| Some((change, change.loss()?)));
         html! {

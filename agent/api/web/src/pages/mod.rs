@@ -36,7 +36,7 @@ use super::request::{PageRequest, PageResult, Reply};
 use crate::failure::Failure;
 
 pub(super) struct Entry {
-    /// The key that opens it. Pages without one are not in the head of the document.
+    /// The keyboard shortcut that opens the page. Pages without one are left out of the navigation.
     pub(super) key: &'static str,
     pub(super) title: fn() -> &'static str,
     pub(super) path: &'static str,

@@ -20,11 +20,11 @@ use crate::elements::{self, Age, first_line, host_port, text};
 use crate::links::query;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// Sessions on the page of their node.
+/// The most sessions listed on the page of a node.
 const SESSIONS_MAX: usize = 20;
 
 pub(super) async fn page(request: &PageRequest, node: Node) -> PageResult {
-    // Without a state there is still the pool.
+    // If the state cannot be read, show the node without sessions: its gossip membership is still known.
     let sessions = request.reader.read(NodeSessions { node: node.name.clone() }).await.unwrap_or_default();
     View::new("members catalog raft sessions", move |scene| Drawn {
         content: draw(scene, &node, &sessions),
@@ -152,7 +152,7 @@ fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Markup {
     let fields = &check.fields;
     let history = history(&node.histories, check);
     let line = first_line(&fields.output);
-    // Longer output opens on demand. That of a failing check is open at once.
+    // Output that does not fit on one line is folded away, except that of a failing check.
     let is_long = line != fields.output.trim();
     html! {
         div .check data-key=(fields.id) {

@@ -27,10 +27,10 @@ use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, V
 /// A change that the page of a node offers.
 pub(super) struct Change {
     pub(super) kind: OperationKind,
-    /// The console's key for it.
+    /// The key that triggers the same change in the console.
     pub(super) key: &'static str,
     pub(super) title: fn() -> &'static str,
-    /// The last segment of its address.
+    /// The last path segment of the change's URL.
     pub(super) path: &'static str,
 }
 
@@ -54,23 +54,24 @@ pub(super) fn is_offered(cluster: &Cluster, node: &Node, kind: OperationKind) ->
         OperationKind::Transfer => {
             server.is_some_and(|it| it.vote == Some(true) && it.up != Some(false) && it.role != ServerRole::Leader)
         }
-        // A running server would be added again.
+        // Removal is offered only for a server that is not known to be up, because a running server would be added
+        // again.
         OperationKind::RemovePeer => server.is_some_and(|server| server.up != Some(true)),
         kind => applies(node, kind),
     }
 }
 
-/// A dialog with what it knows now. The form is checked against the same.
+/// A dialog with the current facts about its change. A submitted form is checked against these same facts.
 struct Dialog {
     change: &'static Change,
     node: Node,
     impact: Option<QuorumImpact>,
-    /// None for a change that takes no instance out of service.
+    /// The effect on services; `None` for a change that takes no instance out of service.
     service_impact: Option<ServiceImpact>,
     confirmation: Confirmation,
     /// Whether autopilot removes servers that stay down. None if that is unknown, or for other changes than leave.
     removes_dead: Option<bool>,
-    /// The service instance whose maintenance mode changes. None: the whole node.
+    /// The service instance whose maintenance mode changes. `None` means the whole node.
     service: Option<String>,
     /// Turns maintenance mode on, not off.
     enables: bool,
@@ -152,7 +153,8 @@ impl Dialog {
         };
         let confirmation = Confirmation::required(change.kind, target);
         let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, id)| id.clone());
-        // A form keeps its direction, so that sending it twice does not undo it.
+        // The form carries whether it enables or disables maintenance, so that submitting it twice does not undo the
+        // change.
         let enables = match fields.get("enable") {
             Some(value) => value == "true",
             None => !node.is_in_maintenance(&maintenance_id(service.as_deref())),
@@ -172,7 +174,8 @@ impl Dialog {
         }
     }
 
-    /// Leave and maintenance act on the agent that is asked.
+    /// Whether the node's own agent must make the change. Leave and maintenance act on the agent that receives the
+    /// request.
     fn is_of_own_agent(&self) -> bool {
         matches!(self.change.kind, OperationKind::Leave | OperationKind::Maintain)
     }
@@ -291,7 +294,8 @@ impl Dialog {
         }
     }
 
-    /// The address of the agent that makes the change, with the port of this one, and with `https://` where that has TLS.
+    /// Returns the HTTP address of the agent that makes the change. It assumes this agent's port, and has `https://` if
+    /// that port serves TLS.
     fn address(&self, scene: &Scene<'_>) -> String {
         let member = if self.is_of_own_agent() { self.node.member.as_ref() } else { None };
         let own = scene.cluster.member(&scene.cluster.node_name);

@@ -34,7 +34,7 @@ pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
     let member = request.cluster.member(name).cloned();
     let page = match request.reader.list(ListOf::Node { node: name.to_owned() }, &ListAddress::default()).await {
         Ok(page) => page,
-        // Without a state there is still the pool.
+        // If the state cannot be read, a member is still shown with what gossip knows about it.
         Err(_) if member.is_some() => Arc::default(),
         Err(failure) => return Err(failure),
     };
@@ -62,7 +62,7 @@ impl Node {
     }
 }
 
-/// `◐ in maintenance: kernel update`, if these checks of a node have that of its maintenance mode.
+/// Draws `◐ in maintenance: kernel update` if a node's checks include the check of maintenance mode.
 pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Markup> {
     let id = maintenance_id(None);
     let check = checks.iter().find(|check| check.fields.id == id)?;

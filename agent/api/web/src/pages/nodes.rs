@@ -38,7 +38,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let members = &request.cluster.members;
     let page = match request.reader.list(with_members(members, |it| it.status != MemberStatus::Alive), &address).await {
-        // The pool is known also without a state.
+        // If the state cannot be read, list the members of the gossip pool instead.
         Err(Failure::NoState | Failure::TimedOut | Failure::Backend(_)) => {
             list_of_no_state(with_members(members, |_| true), &address)
         }
@@ -53,7 +53,8 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     .reply()
 }
 
-/// The nodes, and what gossip adds: the members that are selected, and programs other than the most frequent one.
+/// Returns the query for the list of nodes, with what only gossip knows: the selected members, and the members whose
+/// program is not the most common one.
 fn with_members(members: &[MemberState], is_selected: fn(&MemberState) -> bool) -> ListOf {
     let programs: Vec<String> = members.iter().map(program).collect();
     let mut counts: HashMap<&str, usize> = HashMap::new();
@@ -71,7 +72,8 @@ fn with_members(members: &[MemberState], is_selected: fn(&MemberState) -> bool) 
     ListOf::Nodes { members: listed.collect(), build: common.to_owned() }
 }
 
-/// The checks of maintenance mode, by node. A node whose check is not read still shows it as a critical one.
+/// Reads the checks of maintenance mode, by node. A node whose check could not be read is shown with a critical check
+/// instead.
 async fn maintenance_checks(request: &PageRequest, rows: &[ListedNode]) -> HashMap<String, Arc<Check>> {
     if rows.iter().all(|row| row.checks.critical == 0) {
         return HashMap::new();
@@ -151,7 +153,7 @@ fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>, drain
 }
 
 fn kind(scene: &Scene<'_>, row: &ListedNode) -> &'static str {
-    // The state knows a server by the service `consul`, which the token may not read.
+    // The store recognises a server by the service `consul`, which the token may not read, so ask gossip too.
     let is_server = || scene.cluster.member(&row.name).is_some_and(member::is_server);
     match row.status {
         None => "external",

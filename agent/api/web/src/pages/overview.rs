@@ -29,7 +29,7 @@ use super::{attention, elections, events};
 use crate::elements::{self, first_line, glyph, health, marked, text};
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
 
-/// Rows of the shorter lists.
+/// The number of rows in the overview's shorter lists.
 const ELECTIONS: usize = 5;
 const CHECKS: usize = 20;
 const EVENTS: usize = 15;
@@ -57,7 +57,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     .reply()
 }
 
-/// Sessions and locks are frequent: the overview has only those that were lost.
+/// Whether an event belongs on the overview. Events of sessions and locks are frequent, so only their losses are shown.
 fn is_important(line: &events::Line) -> bool {
     !matches!(line.event.body, Body::Session(_) | Body::Lock(_)) || line.mark == Mark::Warning
 }
@@ -328,7 +328,7 @@ fn check_row(scene: &Scene<'_>, check: &Check, page: Option<&Arc<ListPage>>) -> 
     }
 }
 
-/// A maintenance check has no output, and its reason in the notes.
+/// Returns a check's output, or its notes for a maintenance check, which has the reason there and no output.
 fn output_or_reason(check: &Check) -> String {
     first_line(if is_maintenance(&check.fields.id) { &check.fields.notes } else { &check.fields.output })
 }

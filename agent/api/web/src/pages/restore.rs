@@ -1,5 +1,5 @@
-//! The dialog that restores a key or a folder from the history. Its form has the index of the preview that it shows, so
-//! the servers make these changes or none.
+//! The dialog that restores a key or a folder from the history. The form carries the index of its preview, so the
+//! servers make exactly the previewed changes or none.
 
 use agent_store::history::{HistoryQuery, Point, RestoreTarget, Selection};
 use axum::http::StatusCode;
@@ -22,7 +22,7 @@ use crate::links::ROWS;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
 
-/// Versions of a key that are searched for the value to restore.
+/// The most versions of a key that are searched for the value to restore.
 const VERSIONS_MAX: usize = 1_000;
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
@@ -33,7 +33,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
         let outcome = send(&request, &keys, index, fields).await;
-        // A new preview, too, must have the change that was in the way.
+        // Wait until this server is up to date, so that a new preview includes the write that made the restore fail.
         request.reader.settle(query(0)).await;
         let Outcome::Refused(text) = outcome else {
             let text = request.say(|| t!("{name}: restored to index {index}", name = name(&keys), index));
@@ -42,7 +42,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         notice = Some(Notice { mark: Mark::Failed, text });
     }
     let plan = request.reader.read(RestoreTarget { keys: keys.clone(), point: Point::Index(index) }).await?;
-    // Read after the plan, so that a write between the two refuses the restore.
+    // Read the versions after the plan, so that a write between the two reads makes the restore fail.
     let versions = match keys {
         Selection::Key(_) => Some(request.reader.read(query(VERSIONS_MAX)).await?),
         Selection::Prefix(_) => None,
@@ -69,12 +69,13 @@ async fn send(request: &PageRequest, keys: &Selection, index: u64, fields: &Fiel
         return Outcome::unconfirmed(request);
     }
     let is_prefix = matches!(keys, Selection::Prefix(_));
-    // The API refuses an empty one.
+    // `cas` is passed on unchecked, because the API refuses an empty value.
     let cas = url::query(fields.text("cas"));
     let target = format!("{RESTORE_PATH}{}?recurse={is_prefix}&to-index={index}&cas={cas}", url::path(keys.name()));
     match change::call(request, "PUT", &target, String::new()).await {
         Ok(_) => Outcome::Done(None),
-        // The router's redirect to a clean path has no text, nor has its refusal of an unprintable one.
+        // A response without text comes from the router: it redirects a path that is not clean, and refuses an
+        // unprintable one.
         Err(CallError::Refused { status: 301 | 400, text }) if text.is_empty() => Outcome::Refused(
             request.say(|| t!("Consul's API cannot address {name}: choose a folder above", name = keys.name())),
         ),
@@ -86,7 +87,8 @@ fn name(keys: &Selection) -> &str {
     if keys.name().is_empty() { t!("all keys") } else { keys.name() }
 }
 
-/// The preview is inside the form, which a live page leaves alone: the reader confirms what they have read.
+/// Draws the form with the preview inside it. A live refresh leaves the form alone, so users confirm what they have
+/// read.
 fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Markup {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     let recurse = if is_prefix { " -recurse" } else { "" };

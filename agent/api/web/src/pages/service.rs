@@ -26,14 +26,14 @@ const COLUMNS: &[Column] = &[
     column("SINCE", "", "number tight rank-3"),
 ];
 
-/// Tags shown of each instance. The page of its node has them all.
+/// The most tags shown for each instance. The page of the instance's node shows all of them.
 const TAGS_MAX: usize = 20;
 /// The period in which the state counts status changes.
 const RECENT_US: u64 = 10 * 60 * 1_000_000;
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     let name = request.subject().unwrap_or_default().to_owned();
-    // Consul: an instance has an address of its own, which ends in node and ID.
+    // Consul's UI has a URL for each instance, which ends in the node and the instance's ID.
     if let [_, tab, node, id, ..] = &request.tail[..]
         && tab == "instances"
     {
@@ -121,13 +121,14 @@ pub(super) fn since(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Markup
     html! { @if let Some(since) = since { (Age { since, now: scene.cluster.now }) } @else { span .faint { "-" } } }
 }
 
-/// The number of recent status changes. The state counts up to its last log entry, and a quiet cluster writes none.
+/// Returns the number of recent status changes, as of now. The state counts only up to its last log entry, which is old
+/// in a quiet cluster.
 pub(super) fn recent_changes(scene: &Scene<'_>, history: Option<&CheckHistory>) -> usize {
     let age = |history: &CheckHistory| scene.cluster.now.micros_since(WallTime::from_micros(history.changed_at));
     history.filter(|history| age(history) <= RECENT_US).map_or(0, |history| history.recent as usize)
 }
 
-/// `flapped 4x in 10m`
+/// Draws a warning such as `flapped 4x in 10m` if the check is flapping.
 pub(super) fn flapping(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Markup {
     let count = recent_changes(scene, history);
     html! { @if is_flapping(count) { " " (marked(Mark::Warning, &t!("flapped {count}x in 10m", count))) } }

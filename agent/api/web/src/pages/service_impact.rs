@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::reader::Reader;
 use crate::request::PageRequest;
 
-/// Each read of locks returns as many as the state allows, which is 500.
+/// The most reads of locks for one dialog. Each read returns up to 500 locks, the limit of the store.
 const LOCK_READS_MAX: usize = 200;
 
 pub(super) async fn of_node(request: &PageRequest, disruption: Disruption) -> ServiceImpact {

@@ -12,7 +12,7 @@ use crate::elements::{self, Column, column, health, marked, text};
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// The data of the list.
+/// The resources that the list of services is about, for the note on what a token may not read.
 pub(super) const SHOWN: &[Resource] = &[Resource::Node, Resource::Service];
 
 const COLUMNS: &[Column] = &[

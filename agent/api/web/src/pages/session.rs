@@ -106,7 +106,7 @@ fn effect(session: &Session) -> &'static str {
 async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageResult {
     let id = session.fields.id;
     let impact = service_impact::of_session(&request, (&*session).into()).await;
-    // The name of a session may be empty or long.
+    // The words to type are the node's name, because the name of a session may be empty or long.
     let confirmation = impact.confirmation(Confirmation::Yes, &session.fields.node);
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {

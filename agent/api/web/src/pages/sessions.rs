@@ -13,7 +13,7 @@ use crate::elements::{self, Age, Column, column, text};
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// The data of both lists.
+/// The resources that the lists of sessions and locks are about, for the note on what a token may not read.
 const SHOWN: &[Resource] = &[Resource::Session, Resource::Key];
 
 const SESSIONS: &[Column] = &[
@@ -77,7 +77,7 @@ fn session_row(scene: &Scene<'_>, row: &ListedSession) -> Markup {
     }
 }
 
-/// `-` for a session that does not expire.
+/// Returns a session's TTL as text, or `-` if the session does not expire.
 pub(super) fn ttl(session: &Session) -> String {
     let ttl = &session.fields.ttl;
     if session.fields.ttl().is_none() { "-".to_owned() } else { text(ttl).into_owned() }
@@ -104,7 +104,7 @@ fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &L
     }
 }
 
-/// `total` counts the locks without the filter.
+/// Draws the table of locks. `total` is the number of locks before filtering.
 pub(super) fn locks_table(
     scene: &Scene<'_>,
     address: &ListAddress,

@@ -18,7 +18,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         if fields.get("sign-out").is_some() {
             return Ok(Reply::Token { to: request.links.page(&["sign-in"]), secret: String::new() });
         }
-        // The field `token` proves that the form is ours.
+        // The ACL token is in the field `secret`, since the field `token` holds the form's anti-forgery token.
         let secret = fields.text("secret");
         let text = match request.reader.check(secret).await {
             _ if secret.is_empty() => request.say(|| t!("The token is missing.")).to_owned(),
@@ -35,7 +35,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     View { notice, ..View::new("", draw) }.reply()
 }
 
-/// The token of the reader. Anybody may read the one that they have.
+/// Reads the user's own ACL token, which needs no permission.
 async fn own_token(request: &PageRequest) -> Option<AclTokenRow> {
     let secret = request.reader.secret().into();
     request.reader.read(TokenRead::Secret(secret)).await.ok()?

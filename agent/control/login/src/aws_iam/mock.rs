@@ -15,14 +15,14 @@ pub(super) const ROLE: &str = "<GetRoleResponse><GetRoleResult><Role>\
     <member><Key>team</Key><Value>shop</Value></member><member><Key>cost</Key><Value>7</Value></member>\
     </Tags></Role></GetRoleResult></GetRoleResponse>";
 
-/// Serves until it is dropped.
+/// A mock of AWS on loopback, which serves until it is dropped.
 pub struct MockAws {
     address: SocketAddr,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl MockAws {
-    /// Every caller is `arn:aws:iam::123:role/apps/web`, whose tag `team` is `shop`.
+    /// Starts the mock. It identifies every caller as `arn:aws:iam::123:role/apps/web`, whose tag `team` is `shop`.
     pub fn start() -> io::Result<Self> {
         Self::answering(200, CALLER.to_owned(), ROLE.to_owned())
     }
@@ -47,7 +47,7 @@ impl MockAws {
         format!("http://{}", self.address)
     }
 
-    /// Each with its head and body.
+    /// Returns the requests received so far, each with its head and body.
     pub fn requests(&self) -> Vec<String> {
         self.requests.lock().clone()
     }
@@ -55,7 +55,8 @@ impl MockAws {
 
 impl Drop for MockAws {
     fn drop(&mut self) {
-        // The thread ends at the first connection after its list is gone.
+        // The serving thread ends at the first connection after the list of requests is dropped, so drop it and connect
+        // once.
         self.requests = Arc::default();
         let _ = TcpStream::connect(self.address);
     }

@@ -40,10 +40,10 @@ const KEYS: [&str; 8] = [
     "ServerIDHeaderValue",
 ];
 const FIRST_PAUSE: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 500 });
-/// For all requests of a login, whatever `MaxRetries` says.
+/// The time limit for all requests to AWS of one login, regardless of `MaxRetries`.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Why a login is refused. No text has the value of a header.
+/// Why an AWS login is refused. No text contains the value of a header.
 #[derive(Debug, thiserror::Error)]
 pub enum AwsError {
     #[error("invalid token: it is no signed POST request to AWS")]
@@ -81,7 +81,7 @@ pub(super) struct AwsIam {
 }
 
 struct Service {
-    /// The first label of its hosts at AWS.
+    /// The first label of the service's host names at AWS.
     name: &'static str,
     endpoint: Option<Url>,
     provider: Provider,
@@ -167,7 +167,7 @@ impl AwsIam {
         request.check_action(caller.kind.action, Some(caller.kind.name_parameter))?;
         let xml = self.send(&self.iam, &request).await?;
         let entity = Entity::parse(&xml, caller.kind).ok_or(AwsError::Response("IAM"))?;
-        // Only STS proves who signed: a caller may be allowed to read any role.
+        // The IAM entity must be the caller: only STS proves who signed, and a caller may be allowed to read any role.
         if entity.id != caller.id {
             return Err(AwsError::EntityMismatch);
         }

@@ -1,5 +1,5 @@
-//! PURE: the signed requests in a bearer token. Anybody can write one, so it must choose neither who answers nor what is
-//! asked.
+//! PURE: the signed AWS requests in a bearer token. Anybody can write such a token, so it must not be able to choose
+//! who answers or what is asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::AwsError;
 
 const SERVER_ID: &str = "x-consul-iam-serverid";
 const HEADERS_MAX: usize = 64;
-/// What Amazon's SDKs send or sign.
+/// The headers that Amazon's SDKs send or sign.
 const ALLOWED_HEADERS: [&str; 12] = [
     "amz-sdk-invocation-id",
     "amz-sdk-request",
@@ -28,7 +28,7 @@ const ALLOWED_HEADERS: [&str; 12] = [
 ];
 
 pub(super) struct HeaderRules {
-    /// Besides [`ALLOWED_HEADERS`].
+    /// The headers that are allowed in addition to [`ALLOWED_HEADERS`].
     pub(super) allowed: Vec<String>,
     pub(super) server_id: Option<String>,
 }
@@ -61,7 +61,7 @@ impl SignedRequest {
         )
     }
 
-    /// The request to IAM, which is in the headers of that to STS.
+    /// Returns the request to IAM, which is embedded in the headers of this request to STS.
     pub(super) fn entity_request(&self) -> Option<Self> {
         let part = |name: &str| self.header(&format!("x-consul-iam-getentity-{name}"));
         Self::parse(part("method")?, part("url")?, part("headers")?, part("body")?)
@@ -86,7 +86,8 @@ impl SignedRequest {
         std::str::from_utf8(self.headers.get(name)?.as_bytes()).ok()
     }
 
-    /// Other actions echo their input, which could then pass for an identity.
+    /// Refuses a body with anything but the expected action. Other actions echo their input, which could then pass for
+    /// an identity.
     pub(super) fn check_action(&self, action: &'static str, parameter: Option<&str>) -> Result<(), AwsError> {
         let mut keys = BTreeSet::new();
         for pair in self.body.split('&') {
@@ -96,7 +97,7 @@ impl SignedRequest {
                 "Version" => true,
                 _ => Some(key) == parameter,
             };
-            // Some parsers also split at a semicolon.
+            // Allow only plain characters, because some parsers also split parameters at a semicolon.
             let is_plain = value.chars().all(|c| c.is_ascii_alphanumeric() || "%+,.@_-".contains(c));
             if !is_expected || !is_plain || !keys.insert(key) {
                 return Err(AwsError::Action(action));
@@ -127,12 +128,13 @@ impl SignedRequest {
                 return Err(AwsError::Header(name.to_owned()));
             }
         }
-        // The host is signed, so it stays also in a request to the endpoint of the auth method.
+        // `Host` is part of the signature, so it is kept even when the request goes to the auth method's own endpoint.
         forwarded.insert(HOST, HeaderValue::from_str(self.url.authority()).map_err(|_| AwsError::Malformed)?);
         Ok(forwarded)
     }
 
-    /// None unless `Authorization` has exactly its three parts: of two lists, AWS might read the other.
+    /// Returns the names of the signed headers, or `None` unless `Authorization` has exactly its three parts. With two
+    /// lists of headers, AWS might read a different one than this function.
     fn signed_headers(&self) -> Option<Vec<&str>> {
         let parts = self.header("authorization")?.strip_prefix("AWS4-HMAC-SHA256 ")?;
         let parts: Vec<&str> = parts.split([',', '=', ' ', '\t']).filter(|part| !part.is_empty()).collect();
@@ -141,7 +143,8 @@ impl SignedRequest {
     }
 }
 
-/// Where a request that is signed for `url` is sent. The rule also holds with an endpoint, which may route by `Host`.
+/// Returns where to send a request that is signed for `url`. The URL is checked even with a configured endpoint, which
+/// may route by `Host`.
 pub(super) fn destination(url: &Url, service: &'static str, endpoint: Option<&Url>) -> Result<Url, AwsError> {
     if endpoint.is_some_and(|endpoint| endpoint.as_str().trim_end_matches('/') == url.as_str().trim_end_matches('/')) {
         return Ok(url.clone());
@@ -149,7 +152,8 @@ pub(super) fn destination(url: &Url, service: &'static str, endpoint: Option<&Ur
     if is_of_aws(url, service) { Ok(endpoint.unwrap_or(url).clone()) } else { Err(AwsError::Url(service)) }
 }
 
-/// Customers own names below `amazonaws.com` too, such as the bucket `sts.example.s3.amazonaws.com`.
+/// Whether the URL is a host of this AWS service. The suffix is not enough, because customers own names below
+/// `amazonaws.com` too, such as the bucket `sts.example.s3.amazonaws.com`.
 fn is_of_aws(url: &Url, service: &str) -> bool {
     let labels = url.as_str().strip_prefix("https://").and_then(|rest| rest.strip_suffix(".amazonaws.com/"));
     let Some(rest) = labels.and_then(|labels| labels.strip_prefix(service)) else { return false };

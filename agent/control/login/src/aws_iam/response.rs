@@ -1,4 +1,5 @@
-//! PURE: the answers of STS and IAM. An element counts only at its place below the expected root.
+//! PURE: parses the XML responses of STS and IAM. An element is accepted only at its expected place below the expected
+//! root.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ const USER: EntityKind = EntityKind { element: "User", action: "GetUser", name_p
 /// Who has signed a request.
 pub(super) struct Caller {
     pub(super) kind: EntityKind,
-    /// That of the role or user, without path and session.
+    /// The ARN of the role or user, without its path and session name.
     pub(super) arn: String,
     pub(super) name: String,
     pub(super) id: String,

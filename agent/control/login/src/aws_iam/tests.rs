@@ -137,7 +137,7 @@ fn a_method_is_refused_with_its_fault() {
     }
 }
 
-/// Only the values are checked: nothing is sent to them.
+/// The test only validates these URLs, and sends nothing to them.
 #[test]
 fn a_token_cannot_choose_who_answers() {
     let endpoint = Url::parse("https://proxy.example").expect("a URL");

@@ -17,8 +17,8 @@ use super::connect;
 use super::legacy_tls::LegacyTls;
 use super::tls_error::TlsError;
 
-/// Each array has a client that verifies certificates and one that does not. They are built once, because loading the
-/// host's certificates takes time and memory.
+/// The TLS clients of the checks. Each array has a client that verifies certificates and one that does not. They are
+/// built once, because loading the host's certificates takes time and memory.
 #[derive(Default)]
 pub(crate) struct Clients {
     agent: Certificates,
@@ -73,7 +73,7 @@ impl Clients {
         self.connect_legacy_tls(address, &name, skip_verify, reason).await
     }
 
-    /// `reason` is why the handshake with newer versions failed.
+    /// Connects with an old version of TLS. `reason` is why the handshake with newer versions failed.
     #[cfg(feature = "legacy-tls")]
     async fn connect_legacy_tls(
         &self,
@@ -111,7 +111,7 @@ fn server_name(address: &str, tls: &Tls) -> Result<ServerName<'static>, TlsError
     let name = if tls.server_name.is_empty() { host } else { &tls.server_name };
     match ServerName::try_from(shared_x509::server_name(name)) {
         Ok(name) => Ok(name),
-        // For an address, no name is sent.
+        // Without verification any name will do. Use an IP address, for which no server name is sent.
         Err(_) if tls.skip_verify => Ok(Ipv4Addr::UNSPECIFIED.into()),
         Err(_) => Err(TlsError::InvalidName(name.to_owned())),
     }

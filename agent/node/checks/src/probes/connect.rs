@@ -18,7 +18,7 @@ use super::clients::{Clients, Stream};
 const UDP_ERROR_TIME_MAX: Duration = Duration::from_secs(1);
 /// Go: the delay before the next address is tried in parallel.
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
-/// Has the port numbers of service names.
+/// The file that maps service names to port numbers.
 const SERVICES: &str = "/etc/services";
 
 /// Why there is no connection. `network` is `tcp` or `udp`.
@@ -43,7 +43,7 @@ pub(crate) async fn tcp(address: &str, limit: Duration) -> (CheckStatus, String)
     }
 }
 
-/// The handshake must succeed too.
+/// Checks a TCP connection with TLS. The check passes only if the handshake succeeds too.
 pub(crate) async fn tls(clients: &Clients, address: &str, tls: &Tls, limit: Duration) -> (CheckStatus, String) {
     let timed_out = |_| Err(DialError::Timeout { network: "tcp", address: address.to_owned() }.into());
     match timeout(limit, clients.connect_tls(address, tls)).await.unwrap_or_else(timed_out) {
@@ -52,7 +52,7 @@ pub(crate) async fn tls(clients: &Clients, address: &str, tls: &Tls, limit: Dura
     }
 }
 
-/// Passes unless the host reports an error. Silence is a success.
+/// Checks a UDP address. The check passes unless the host reports an error, so silence is a success.
 pub(crate) async fn udp(address: &str, limit: Duration) -> (CheckStatus, String) {
     match within(limit, "udp", address, send_datagram(address, limit)).await {
         Ok(()) => (Passing, format!("UDP connect {address}: Success")),
@@ -140,7 +140,7 @@ pub(super) fn socket_path(address: &str) -> Option<&str> {
 /// Like [`open`], or connects to a Unix socket.
 pub(super) async fn open_any(address: &str) -> Result<Box<dyn Stream>, DialError> {
     let Some(path) = socket_path(address) else { return Ok(Box::new(open(address).await?)) };
-    // Go: `@` begins an abstract name.
+    // As in Go, a leading `@` names a socket in the abstract namespace.
     let name = path.strip_prefix('@').map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
     Ok(Box::new(UnixStream::connect(name).await.map_err(|cause| DialError::Unix { path: path.to_owned(), cause })?))
 }

@@ -1,4 +1,5 @@
-//! Docker checks: run a command in a container through Docker's Engine API. Its exit code counts as that of a script.
+//! Docker checks: run a command in a container through Docker's Engine API. The command's exit code is judged like a
+//! script's.
 //!
 //! Requests and errors are Consul's: an exec instance is created, started, which returns the output, and inspected.
 
@@ -24,11 +25,11 @@ use super::clients::Stream;
 use super::connect::{self, DialError};
 use super::{BODY_BYTES_MAX, script};
 
-/// Used if `DOCKER_HOST` is not set.
+/// The address of Docker's API if `DOCKER_HOST` is not set.
 const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
-/// The most that is read of responses without output.
+/// The most bytes read of a JSON response, as opposed to a command's output.
 const JSON_BYTES_MAX: usize = 64 << 10;
-/// The output can end before the command. Then its end is awaited.
+/// How often the exec instance is inspected while waiting for its exit code. A command can outlive its output.
 const INSPECT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Docker's API, for one check.
@@ -53,7 +54,7 @@ struct Inspected {
     exit_code: Option<i32>,
 }
 
-/// A response without output.
+/// A response of Docker's API other than a command's output.
 struct Response {
     code: u16,
     body: String,
@@ -114,7 +115,7 @@ impl Docker<'_> {
         }
     }
 
-    /// Returns the exit code. `output` has the output so far, also if this is cancelled.
+    /// Runs the command and returns its exit code. `output` holds the output so far even if this future is cancelled.
     async fn execute(&self, args: &[String], output: &mut Tail) -> Result<i32, ExecError> {
         let exec = self.create(args).await?;
         self.start(&exec, output).await?;
@@ -132,10 +133,10 @@ impl Docker<'_> {
         let step = "create";
         let container = self.container.to_owned();
         let host = self.host().to_owned();
-        // Without a terminal, and without standard input.
+        // The exec instance is created without a terminal and without standard input.
         let command =
             json!({ "AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": args });
-        // Consul: escapes these parts of the path as a query.
+        // Consul escapes the container's name like a query parameter, although it is part of the path.
         let path = format!("/containers/{}/exec", url::query(&container));
         let Response { code, body } =
             self.request(Method::POST, &path, Some(&command)).await.map_err(self.failed(step))?;
@@ -147,7 +148,7 @@ impl Docker<'_> {
         }
     }
 
-    /// Returns when the output ends.
+    /// Starts the exec instance and collects its output. Returns when the output ends.
     async fn start(&self, exec: &str, output: &mut Tail) -> Result<(), ExecError> {
         let step = "start";
         let container = self.container.to_owned();
@@ -221,7 +222,8 @@ impl Docker<'_> {
             Ok(head.status.as_u16())
         };
         let drive = async {
-            // The exchange gets the errors of the connection, and may have more of the body to read after its end.
+            // Ignore the end of the connection here: the request itself reports its errors, and may still have buffered
+            // body to read.
             let _ = connection.await;
             std::future::pending().await
         };
@@ -254,7 +256,7 @@ fn socket_advice(error: &io::Error) -> &'static str {
     }
 }
 
-/// In Go's words if the connection was closed or broke.
+/// Formats an HTTP error, in Go's words if the connection was closed or broke.
 fn http_error(error: &hyper::Error) -> String {
     match error.source().and_then(|source| source.downcast_ref()) {
         Some(cause) => os::error_text(cause),
@@ -275,8 +277,8 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    /// Status and body of the Engine API's response. The container's name says what happens to it, and is also the ID of
-    /// its exec instance.
+    /// Status and body of the Engine API's response. The container's name says what happens to it, and is also the ID
+    /// of its exec instance.
     fn answer(request: &str, inspections: usize) -> (&'static str, String) {
         let words: Vec<_> = request.split(['/', ' ']).collect();
         let kind = words[2];

@@ -15,9 +15,9 @@ use super::{connect, http2};
 
 /// One byte of flags, four of length.
 const FRAME_HEADER: usize = 5;
-/// A response has a few bytes.
+/// The size limit of a response. A real one has only a few bytes.
 const RESPONSE_BYTES_MAX: usize = 4096;
-/// `ServingStatus.SERVING`
+/// The value of `ServingStatus.SERVING` in gRPC's health protocol.
 const SERVING: u64 = 1;
 /// The names of the serving statuses and of the statuses of a call, by their numbers.
 const SERVING_STATUSES: &str = "UNKNOWN SERVING NOT_SERVING SERVICE_UNKNOWN";
@@ -57,7 +57,7 @@ fn unavailable(why: impl std::fmt::Display) -> GrpcError {
     error_status("Unavailable", &format!("connection error: desc = {:?}", format!("transport: {why}")))
 }
 
-/// Splits `SERVER/SERVICE`. The path of a socket ends with its first part that is no directory.
+/// Splits `SERVER/SERVICE`. The path of a Unix socket ends at its first component that is not a directory.
 async fn split(target: &str) -> (&str, &str) {
     let Some(path) = connect::socket_path(target) else { return target.split_once('/').unwrap_or((target, "")) };
     for (end, _) in path.match_indices('/').filter(|(end, _)| *end > 0) {

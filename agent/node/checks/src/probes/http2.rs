@@ -14,7 +14,7 @@ use super::connect;
 use super::go_errors::deadline_exceeded;
 use super::tls_error::TlsError;
 
-/// Responses have a few short headers.
+/// The size limit of a response's headers. A real response has only a few short ones.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 
 pub(crate) async fn ping(
@@ -26,7 +26,7 @@ pub(crate) async fn ping(
     let ping = async {
         let stream =
             dial(clients, address, tls).await.map_err(|error| format!("Failed to dial to {address}: {error}"))?;
-        // The connection ends with its sender.
+        // Keep the sender alive during the ping, because the connection closes when its sender is dropped.
         let pinged = converse(stream, async |_sender, mut pings| pings.ping(Ping::opaque()).await).await;
         pinged.flatten().map_err(|error| format!("HTTP2 ping failed: {error}"))
     };
@@ -53,7 +53,7 @@ pub(super) async fn converse<T>(
     let (sender, mut connection) =
         builder.max_header_list_size(HEADER_BYTES_MAX).enable_push(false).handshake(stream).await?;
     let pings = connection.ping_pong().ok_or(h2::Reason::INTERNAL_ERROR)?;
-    // `talk` learns of the end by itself, after it has read what has arrived.
+    // The connection's result is ignored: `talk` notices the end by itself, after it has read what has arrived.
     let drive = async {
         let _ = connection.await;
         std::future::pending().await

@@ -19,15 +19,15 @@ use tokio::net::TcpStream;
 use super::connect;
 use super::tls_error::TlsError;
 
-/// The first policy has P-521, the second 3DES. Policies with both also offer DHE, which old servers prefer, with keys
-/// that s2n-tls refuses as too short.
+/// The s2n-tls security policies to try in turn: the first has P-521, the second 3DES. Policies with both also offer
+/// DHE, which old servers prefer, with keys that s2n-tls refuses as too short.
 const POLICIES: [&str; 2] = ["ELBSecurityPolicy-Backend-2016-08", "ELBSecurityPolicy-TLS-1-0-2015-04"];
 /// How old servers react if they support nothing that is offered.
 const REFUSALS: [ErrorType; 3] = [ErrorType::Alert, ErrorType::ConnectionClosed, ErrorType::IOError];
 
 pub(super) struct LegacyTls {
     config: Config,
-    /// `None` accepts every certificate.
+    /// Verifies the server's certificate; `None` accepts every certificate.
     verifier: Option<Verifier>,
 }
 
@@ -35,11 +35,11 @@ impl LegacyTls {
     /// `trusted` are the root certificates; `None` accepts every certificate.
     pub(super) fn new(trusted: Option<Vec<CertificateDer<'static>>>) -> Result<Self, Error> {
         let mut config = Config::builder();
-        // No delay after a failed handshake: the check would time out before its reason is known.
+        // Turn off s2n-tls's delay after a failed handshake, or the check would time out before it learns the reason.
         config.set_max_blinding_delay(0)?.with_system_certs(false)?;
-        // `verifier` checks names and purposes.
+        // s2n-tls need not check names and key purposes, because `verifier` does that.
         config.disable_x509_intent_verification()?.set_verify_host_callback(AnyHost)?;
-        // s2n-tls returns only chains that it trusts itself.
+        // Give s2n-tls the trusted roots too, because it hands out only certificate chains that it trusts itself.
         for certificate in trusted.iter().flatten() {
             let text = BASE64_STANDARD.encode(certificate);
             let pem = format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
@@ -121,7 +121,7 @@ mod tests {
         let mut stream = client.connect(address, &name).await.map_err(|error| error.to_string())?.ok_or("refused")?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.expect("a reader");
         let mut answer = Vec::new();
-        // The server closes without a TLS alert.
+        // The read error is ignored, because this server closes the connection without a TLS alert.
         let _ = stream.read_to_end(&mut answer).await;
         Ok(String::from_utf8_lossy(&answer).lines().next().unwrap_or_default().to_owned())
     }

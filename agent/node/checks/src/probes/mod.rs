@@ -17,5 +17,5 @@ pub(super) mod script;
 mod tests;
 mod tls_error;
 
-/// More of the body of a response is not read.
+/// The most bytes that are read of a response's body.
 const BODY_BYTES_MAX: u64 = 16 << 20;

@@ -30,7 +30,7 @@ pub(crate) async fn run(
     }
 }
 
-/// The status for an exit code; none if a signal ended the program.
+/// Returns the check status for an exit code. `code` is `None` if a signal ended the program.
 pub(super) fn status(code: Option<i32>) -> CheckStatus {
     match code {
         Some(0) => CheckStatus::Passing,

@@ -10,7 +10,7 @@ pub(super) enum TlsError {
     Dial(#[from] DialError),
     #[error("x509: {0:?} is not a valid server name")]
     InvalidName(String),
-    /// Also a certificate that is not trusted.
+    /// The TLS handshake failed, which includes a certificate that is not trusted.
     #[error("{0}")]
     Handshake(Failure),
     #[cfg(not(feature = "legacy-tls"))]

@@ -1,4 +1,5 @@
-//! Why a template cannot be expanded. The texts are those of Go's `text/template` and of go-sockaddr where they have one.
+//! Why a template cannot be expanded. The texts are those of Go's `text/template` and of go-sockaddr where they have
+//! one.
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TemplateError {
@@ -18,19 +19,19 @@ pub(crate) enum TemplateError {
     InvalidNumber(String),
     #[error("unexpected {0:?} in the template")]
     UnexpectedCharacter(char),
-    /// Has the token as Go prints it.
+    /// A token that is not allowed at its place, as Go prints it.
     #[error("unexpected {0} in the template")]
     UnexpectedToken(String),
     #[error("variables are not supported in address templates: write one pipeline")]
     Variable,
-    /// Has the keyword, such as `range`.
+    /// A control structure, which is not supported. Holds its keyword, such as `range`.
     #[error("{{{{ {0} }}}} is not supported in address templates: write one pipeline")]
     ControlStructure(String),
     #[error("the template is nested too deeply")]
     TooDeep,
     #[error("missing value for command")]
     EmptyCommand,
-    /// Has the token as Go prints it.
+    /// A token that stands where a function is needed, as Go prints it.
     #[error("can't give argument to non-function {0}")]
     NotFunction(String),
     #[error("function {0:?} not defined")]

@@ -61,8 +61,8 @@ pub(super) fn public(host: &Host) -> Vec<Interface> {
     up(by_range(host, false))
 }
 
-/// Consul: `GetPrivateInterfaces` skips interfaces that are down and starts with the default route.
-/// `GetPrivateIPs` does neither.
+/// Keeps the interfaces that are up, with that of the default route first. Consul does so for `GetPrivateInterfaces`,
+/// but not for `GetPrivateIPs`.
 fn up(mut list: Vec<Interface>) -> Vec<Interface> {
     list.retain(Interface::is_up);
     list.sort_by_key(|one| !one.has_default_route);
@@ -97,7 +97,7 @@ pub(super) fn sort(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>,
             None => (false, criterion.strip_prefix('+').unwrap_or(&criterion)),
         };
         let compare: fn(&Interface, &Interface) -> Ordering = match name {
-            // Only comparable within one address family.
+            // Addresses and prefix lengths are only comparable within one address family.
             "address" => |a, b| a.addr.cmp(&b.addr),
             "size" => |a, b| a.prefix.cmp(&b.prefix),
             "default" => |a, b| b.has_default_route.cmp(&a.has_default_route),
@@ -148,7 +148,8 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, FunctionEr
                     None => return Err(FunctionError::UnknownFlag(name)),
                 }
             }
-            // Consul: the interface must have all of its own flags, or its address one of the flags in SCOPES.
+            // Consul: an interface matches if it has all requested interface flags, or if its address has one of the
+            // requested [`SCOPES`].
             let has = move |one: &Interface| bits != 0 && one.flags & bits == bits;
             Ok(Box::new(move |one| has(one) || scopes.iter().any(|scope| is_of_scope(one, scope))))
         }

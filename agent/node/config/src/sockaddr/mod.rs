@@ -15,7 +15,7 @@ use self::functions::{Value, call};
 use self::lexer::{Token, action};
 use super::Host;
 
-/// Limits nested parentheses, and with them the recursion.
+/// The deepest nesting of parentheses, which bounds the parser's recursion.
 const DEPTH_MAX: usize = 16;
 
 /// Replaces each pipeline in `text` by its result.

@@ -1,4 +1,4 @@
-//! The expected results are those of Consul 1.8.7 on a host with the same interfaces.
+//! Tests of address templates. The expected results are those of Consul 1.8.7 on a host with the same interfaces.
 
 use super::expand;
 use crate::{Host, Interface};

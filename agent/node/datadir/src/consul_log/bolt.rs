@@ -65,13 +65,13 @@ impl Database<'_> {
 
     /// Returns the root page of a bucket.
     fn bucket(&self, name: &[u8]) -> io::Result<u64> {
-        // Transactions write the first two pages in turn.
+        // BoltDB's transactions write the two meta pages in turn, so the one with the later transaction is current.
         let transaction = |meta: u64| number_at(self.file, meta + TRANSACTION_AT, 8);
         let meta = if transaction(0)? > transaction(self.page_size)? { 0 } else { self.page_size };
         let buckets = self.values_from(self.page_named_at(meta + ROOT_AT)?, name)?;
         let bucket = buckets.iter().find(|bucket| bucket.key == name).ok_or_else(damaged)?;
         let root = self.page_named_at(bucket.offset)?;
-        // A small bucket has its page after its header.
+        // A small bucket has no root page of its own; its page is stored inline, after its header.
         Ok(if root == 0 { bucket.offset + HEADER_BYTES } else { root })
     }
 
@@ -105,7 +105,7 @@ impl Database<'_> {
     }
 
     fn value_of(&self, element: u64) -> io::Result<Value> {
-        /// No key here is longer than an index.
+        /// The longest key that is read. No key of interest is longer than an 8-byte log index.
         const KEY_BYTES_MAX: u64 = 8;
         let key_at = element + number_at(self.file, element + 4, 4)?;
         let key_length = number_at(self.file, element + 8, 4)?;

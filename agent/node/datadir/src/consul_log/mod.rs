@@ -15,22 +15,22 @@ use agent_state_file::kind;
 
 /// Raft's type of an entry for the state machine.
 const COMMAND: u64 = 0;
-/// A flag in the first byte of a command.
+/// The flag in the first byte of a command by which Consul lets servers skip a command type that they do not know.
 const IGNORE_IF_UNKNOWN: u8 = 0x80;
 const FEDERATION_STATE: u8 = 30;
 const VERIFIER_CHECKPOINT: u8 = 41;
-/// An idle cluster writes these kinds.
+/// The kinds of commands that even an idle cluster writes, and that do not count as writes.
 const HOUSEKEEPING: [u8; 4] = [kind::TOMBSTONE, kind::COORDINATES, FEDERATION_STATE, VERIFIER_CHECKPOINT];
 
 pub(crate) struct Tail {
     pub(crate) writes: u64,
-    /// The last change of the files that have them.
+    /// The latest modification time of the files that hold these entries.
     pub(crate) modified: SystemTime,
 }
 
 /// Reads the entries after `index`.
 pub(crate) fn tail(raft_dir: &Path, index: u64) -> io::Result<Tail> {
-    // Consul: this file decides, whatever the configuration says.
+    // Consul uses BoltDB whenever `raft.db` exists, whatever log store its configuration names.
     let bolt = raft_dir.join("raft.db");
     if bolt.exists() {
         let file = File::open(bolt)?;
@@ -52,7 +52,7 @@ fn number_at(file: &File, offset: u64, width: usize) -> io::Result<u64> {
 }
 
 fn bytes_at(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-    /// Consul's limit of an entry.
+    /// The size limit of a log entry in Consul.
     const LENGTH_MAX: u64 = 64 << 20;
     if length > LENGTH_MAX {
         return Err(damaged());

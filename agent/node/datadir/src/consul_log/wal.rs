@@ -1,4 +1,5 @@
-//! `wal/`: segments that are named `FIRST_INDEX-ID.wal`. Each has a header, and frames of a type, a length and a payload.
+//! `wal/`: segments that are named `FIRST_INDEX-ID.wal`. Each has a header, and frames of a type, a length and a
+//! payload.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,16 +12,16 @@ use super::{Tail, bytes_at, damaged, is_write, number_at};
 
 const MAGIC: u64 = 0x58EB_6B0D;
 const SEGMENT_HEADER_BYTES: u64 = 32;
-/// Frames are aligned to this size too.
+/// The size of a frame's header, which is also the alignment of frames.
 const FRAME_HEADER_BYTES: u64 = 8;
-/// Has the four numbers that precede a command, and its first byte.
+/// How much of an entry is read: enough for the four numbers that precede a command, and the command's first byte.
 const ENTRY_HEAD_BYTES: u64 = 41;
 
 const UNWRITTEN: u64 = 0;
 const ENTRY: u64 = 1;
-/// Ends a full segment.
+/// The type of the index frame, which ends a full segment.
 const INDEX: u64 = 2;
-/// Has a checksum in the place of the length.
+/// The type of a commit frame, which has a checksum in place of the length.
 const COMMIT: u64 = 3;
 
 pub(super) fn tail(dir: &Path, index: u64) -> io::Result<Tail> {
@@ -37,7 +38,8 @@ pub(super) fn tail(dir: &Path, index: u64) -> io::Result<Tail> {
         let file = File::open(path)?;
         tail.writes += writes_in(&file, &wanted)?;
         tail.modified = tail.modified.max(file.metadata()?.modified()?);
-        // A segment keeps the entries that a later leader has replaced.
+        // Count entries of the older segments only below this segment's first index, because a segment keeps entries
+        // that a later leader has replaced.
         wanted.end = first;
     }
     Ok(tail)

@@ -14,7 +14,7 @@ use super::error::Error;
 use super::http::{Request, items, string};
 use super::instance_role::{Credentials, RoleService};
 
-/// At most 100.
+/// The page size to request. The API allows at most 100.
 const PAGE: u64 = 100;
 const UNESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
@@ -93,7 +93,7 @@ fn read_instances(json: &Value) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// The example in the reference of the API.
+    /// The input and the expected signature are from the example in Alibaba Cloud's API reference.
     #[test]
     fn signature_is_that_of_the_published_example() {
         let credentials = Credentials { key_id: "testid".to_owned(), secret: "testsecret".to_owned(), token: None };

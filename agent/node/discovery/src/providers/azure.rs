@@ -14,7 +14,7 @@ const CLOUDS: &[(&str, &str, &str)] = &[
     ("AzureChinaCloud", "https://management.chinacloudapi.cn", "https://login.chinacloudapi.cn"),
     ("AzureUSGovernmentCloud", "https://management.usgovcloudapi.net", "https://login.microsoftonline.us"),
 ];
-/// The oldest one, which all clouds have.
+/// The version of Azure's network API to request: the oldest, which all Azure clouds support.
 const NETWORK_API: &str = "2015-06-15";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
@@ -45,7 +45,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let request = |url: &String| Request::get("azure networkInterfaces", url.clone()).bearer(&token).advice(advice);
     let read = |_: &String, answer: &Answer| {
         let (addresses, next) = read_interfaces(&answer.json()?, tag);
-        // The token is for the Resource Manager only.
+        // Refuse a next page on another host, because the token must only be sent to the Resource Manager.
         if next.as_ref().is_some_and(|next| !has_same_origin(next, &manager)) {
             return Err(Error::AzureForeignPage);
         }
@@ -54,7 +54,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     context.http.pages(first, request, read).await
 }
 
-/// Azure may write the default port into the link to the next page.
+/// Whether two URLs have the same origin. They are not compared as texts, because Azure may write the default port into
+/// the link to the next page.
 fn has_same_origin(one: &str, other: &str) -> bool {
     matches!((Url::parse(one), Url::parse(other)), (Ok(one), Ok(other)) if one.origin() == other.origin())
 }
@@ -130,7 +131,7 @@ mod tests {
         check("/subscriptions", false);
     }
 
-    /// Only the values are checked: nothing is sent to them.
+    /// The test only inspects the URLs, and sends nothing to them.
     #[test]
     fn clouds_have_their_published_urls() {
         assert_eq!(CLOUDS[0].1, "https://management.azure.com");

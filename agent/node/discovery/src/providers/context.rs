@@ -30,7 +30,7 @@ impl Environment {
         self.0.insert(name.to_owned(), value.to_owned());
     }
 
-    /// An empty variable counts as missing.
+    /// Returns the value of a variable. An empty variable counts as missing.
     fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
@@ -47,7 +47,7 @@ impl<'a> Context<'a> {
         Self { entry, environment, http: Http::new(Tls::default()) }
     }
 
-    /// The same with another HTTP client.
+    /// Returns a copy of this context whose HTTP client has other TLS settings.
     #[must_use]
     pub(super) fn with_tls(&self, tls: Tls) -> Self {
         Self { entry: self.entry, environment: self.environment, http: Http::new(tls) }
@@ -91,7 +91,7 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// A URL without a slash at its end. One without a scheme gets `scheme`.
+    /// Returns a required argument as a URL without a trailing slash. A URL without a scheme gets `scheme`.
     pub(super) fn url(&self, name: &'static str, scheme: &str) -> Result<String, Error> {
         Ok(with_scheme(self.need(name)?, scheme))
     }

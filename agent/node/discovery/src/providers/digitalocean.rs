@@ -6,7 +6,7 @@ use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
 
-/// At most 200.
+/// The page size to request. The API allows at most 200.
 const PAGE: &str = "200";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
@@ -23,7 +23,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         .http
         .pages(1, request, |page, answer| {
             let json = answer.json()?;
-            // Only the number of the next page is used: its URL could lead the token to another host.
+            // Count the pages instead of following the URL of the next one, which could send the token to another host.
             let next = string(&json, "/links/pages/next").map(|_| page + 1);
             Ok((read_droplets(&json, region), next))
         })

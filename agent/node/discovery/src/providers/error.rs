@@ -14,7 +14,7 @@ use reqwest::{StatusCode, Url};
 use shared_client::Failure;
 use shared_x509::identity::IdentityError;
 
-/// In all variants, `advice` is the next step for the operator.
+/// Why a provider found no addresses. In all variants, `advice` is the next step for the operator.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("the provider {0} has no code")]
@@ -35,7 +35,8 @@ pub(super) enum Error {
     ReadFile { path: PathBuf, source: io::Error },
     #[error("{} is longer than {bytes_max} bytes", .path.display())]
     FileTooLong { path: PathBuf, bytes_max: u64 },
-    /// The source is the error of the file's format: its encoding, a list of addresses, a key or a kubeconfig.
+    /// A file has invalid contents. The source is the error of its format: its encoding, a list of addresses, a key or
+    /// a kubeconfig.
     #[error("{}", .path.display())]
     InvalidFile { path: PathBuf, source: Box<dyn std::error::Error + Send + Sync> },
 
@@ -216,7 +217,7 @@ fn unreachable(failure: &Failure) -> String {
 mod tests {
     use super::*;
 
-    /// A region that does not exist has no host.
+    /// The host name of a region that does not exist cannot be resolved, so the error should point at the region.
     #[test]
     fn unknown_host_hints_at_the_region() {
         let failure = Failure::NoSuchHost { host: "ec2.mars-1.example".to_owned() };

@@ -22,7 +22,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     parse_addresses(&read(path).await?).map_err(|error| Error::invalid_file(path, error))
 }
 
-/// Reads a text file. Also for the credentials of other providers.
+/// Reads a text file of limited size. Other providers use this for their credentials too.
 pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     let path = path.as_ref();
     let failed = |source| Error::ReadFile { path: path.to_owned(), source };

@@ -15,11 +15,11 @@ use super::file;
 use super::http::{Request, items, query, string};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
-/// Issues tokens for the credentials of a person.
+/// Google's endpoint that issues access tokens for a user's credentials.
 const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
-/// At most 500.
+/// The page size to request. The API allows at most 500.
 const PAGE: &str = "200";
-/// The parts of a page that are needed. The metadata of one instance alone may have 512 KiB.
+/// The fields to request of each page. They are limited because the metadata of a single instance may have 512 KiB.
 const FIELDS: &str = "nextPageToken,items/*/instances(tags/items,networkInterfaces/networkIP)";
 
 /// Why a credentials file cannot be used.
@@ -48,7 +48,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let zones = context.get("zone_pattern").map(|pattern| regex_lite::Regex::new(&format!("^(?:{pattern})$")));
     let zones = zones.transpose().map_err(Error::GceZonePattern)?;
     let tag = context.get("tag_value");
-    // The API filters by labels, not by network tags.
+    // The API can filter by labels. Network tags are matched here instead.
     let label = context.get("label_key").map(|key| format!("labels.{key} = {}", Quoted(context.text("label_value"))));
     let request = |page: &String| {
         let mut pairs = vec![("maxResults", PAGE), ("returnPartialSuccess", "true"), ("fields", FIELDS)];
@@ -94,7 +94,7 @@ async fn token(context: &Context<'_>) -> Result<String, Error> {
             let key =
                 serde_json::from_str(&file::read(&path).await?).map_err(|error| Error::invalid_file(&path, error))?;
             let now = clock::wall().micros() / 1_000_000;
-            // Built once to report what is wrong with the file.
+            // Build the request once, before sending, so that a fault in the credentials file is reported as such.
             let request = token_request(&key, now).map_err(|error| Error::invalid_file(&path, error))?;
             context.http.send(|| request.clone()).await?
         }
@@ -106,7 +106,7 @@ async fn token(context: &Context<'_>) -> Result<String, Error> {
     string(&answer.json()?, "/access_token").ok_or(Error::GceNoToken)
 }
 
-/// `now` in seconds since 1970.
+/// Builds the request for an access token from a credentials file. `now` is in seconds since 1970.
 fn token_request(key: &Value, now: i64) -> Result<Request, KeyError> {
     let need = |name| string(key, &format!("/{name}")).ok_or(KeyError::MissingField(name));
     let url = string(key, "/token_uri").unwrap_or_else(|| TOKEN_URL.to_owned());

@@ -19,17 +19,18 @@ use tokio::time::{sleep, timeout};
 
 use super::error::{Error, HttpError};
 
-/// For a request and its answer.
+/// The time limit for one request and its response.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// A metadata service is on the same host. Outside of the cloud nothing answers at its address.
+/// The time limit for the metadata service. It is short because the service is on the same host, and outside of the
+/// cloud nothing answers at its address.
 const METADATA_TIME_MAX: Duration = Duration::from_secs(3);
-/// A page with hundreds of instances takes a few MiB.
+/// The size limit of a response. A page with hundreds of instances takes a few MiB.
 const BODY_BYTES_MAX: usize = 16 << 20;
 const PAGES_MAX: usize = 100;
-/// Requests that an overloaded API answers with an error are repeated.
+/// How often a request is tried while the API answers that it is overloaded.
 const ATTEMPTS_MAX: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// `retry_join` asks again by itself, so a longer wait is left to it.
+/// The longest pause before a request is repeated. Longer waits are left to `retry_join`, which asks again anyway.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const REASON_CHARS_MAX: usize = 300;
 
@@ -44,7 +45,7 @@ pub(super) struct Request {
     pub url: String,
     pub headers: Vec<(&'static str, String)>,
     pub body: String,
-    /// Sent to this host's own service, and never to a proxy.
+    /// Whether the request goes to this host's metadata service, and so must never use a proxy.
     pub is_metadata: bool,
     pub attempts_max: u32,
 }
@@ -71,7 +72,7 @@ impl Request {
         Self { is_metadata: true, ..Self::get("the metadata service", url) }
     }
 
-    /// The name must be in lower case.
+    /// Adds a header, whose name must be in lower case.
     #[must_use]
     pub(super) fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
@@ -83,7 +84,7 @@ impl Request {
         self.header("authorization", format!("Bearer {token}"))
     }
 
-    /// An error with the status of an overload has another meaning here.
+    /// Disables retries, for an API in which a status that usually means overload has another meaning.
     #[must_use]
     pub(super) fn once(self) -> Self {
         Self { attempts_max: 1, ..self }
@@ -122,7 +123,7 @@ impl Answer {
     }
 
     fn is_overload(&self, reason: &str) -> bool {
-        // AWS and Alibaba Cloud may also refuse with status 400.
+        // AWS and Alibaba Cloud may report throttling with status 400, so check the error's name too.
         let is_named = ["Throttl", "RequestLimitExceeded", "SlowDown"].iter().any(|name| reason.contains(name));
         self.status == StatusCode::TOO_MANY_REQUESTS || self.status.is_server_error() || is_named
     }
@@ -162,7 +163,8 @@ impl Tls {
     }
 }
 
-/// The clients are built when first needed: loading the host's certificates takes time.
+/// The HTTP clients of a provider. They are built when first needed, because loading the host's certificates takes
+/// time.
 pub(super) struct Http {
     tls: Tls,
     clients: [OnceLock<Client>; 4],
@@ -175,8 +177,8 @@ impl Http {
         Self { tls, clients: Default::default(), first_pause }
     }
 
-    /// Sends a request and returns a successful answer. `request` is called for each attempt, because a signature may be
-    /// valid only once.
+    /// Sends a request and returns a successful answer. `request` is called for each attempt, because a signature may
+    /// be valid only once.
     pub(super) async fn send(&self, request: impl Fn() -> Request) -> Result<Answer, HttpError> {
         let mut pause = self.first_pause;
         let mut attempts = 1;
@@ -226,7 +228,7 @@ impl Http {
         let url = Url::parse(&request.url).map_err(|source| HttpError::InvalidUrl { call, source })?;
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let address = shared_go::addr::host_port(&host, url.port_or_known_default().unwrap_or(80));
-        // Go sends nothing for loopback to a proxy.
+        // Loopback addresses bypass any proxy, as in Go.
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
         #[cfg(test)]
         assert!(is_loopback, "a test must not send a request to {host}");
@@ -321,7 +323,7 @@ fn reason(body: &[u8]) -> String {
         Some(format!("{}: {}", element("Code")?, element("Message")?))
     };
     let found = serde_json::from_slice(body).ok().and_then(from_json).or_else(from_xml);
-    // A page for browsers explains nothing.
+    // An HTML error page is dropped, since it gives no useful reason.
     let found =
         found.unwrap_or_else(|| if text.trim_start().starts_with('<') { String::new() } else { text.into_owned() });
     found.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(REASON_CHARS_MAX).collect()
@@ -349,7 +351,7 @@ mod tests {
             Tls { identity, is_insecure: true, ..Tls::default() }.config().is_ok()
         };
         assert!(is_loaded(include_str!("../../../../../shared/x509/tests/certificates/version-1.pem")));
-        // The certificate of another key.
+        // A certificate that belongs to another key must be refused.
         assert!(!is_loaded(include_str!("../../../../../shared/x509/tests/certificates/authority.pem")));
     }
 

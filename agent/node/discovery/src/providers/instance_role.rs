@@ -1,5 +1,5 @@
 //! Temporary credentials of the role that this instance has. The metadata services of AWS, Alibaba Cloud and Tencent
-//! Cloud have them in the same way: a path lists the role, and below it is a JSON object.
+//! Cloud serve them in the same way: a path lists the role, and below it is a JSON object.
 
 use serde_json::Value;
 
@@ -17,7 +17,7 @@ pub(super) struct Credentials {
 
 /// The words in which Alibaba Cloud and Tencent Cloud differ.
 pub(super) struct RoleService {
-    /// Its name in the path of the metadata service.
+    /// The provider's own name in the path of its metadata service.
     pub name: &'static str,
     /// JSON pointers to the key's ID, its secret and the token.
     pub fields: [&'static str; 3],
@@ -47,7 +47,7 @@ impl RoleService {
     }
 }
 
-/// `advice` says what to do when there is no role.
+/// Reads the credentials of the instance's role. `advice` says what to do when there is no role.
 pub(super) async fn credentials(
     context: &Context<'_>,
     list: &str,

@@ -6,7 +6,7 @@ use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
 
-/// At most 500.
+/// The page size to request. The API allows at most 500.
 const PAGE: &str = "200";
 const ADVICE: &str = "the token needs the scope linodes:read_only";
 
@@ -29,7 +29,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         Ok((ids, json["pages"].as_u64().filter(|pages| page < pages).map(|_| page + 1)))
     });
     let mut addresses = Vec::new();
-    // Only this list tells which addresses are private.
+    // Each instance needs a request of its own, because only its list of addresses says which are private.
     for id in ids.await? {
         let url = format!("{endpoint}/v4/linode/instances/{id}/ips");
         let request = || Request::get("linode list addresses", url.clone()).bearer(token).advice(ADVICE);

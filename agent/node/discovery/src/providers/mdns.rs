@@ -32,7 +32,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
                     }
                 }
             };
-            // The responses have no end, so only the timeout ends the query.
+            // Multicast responses may keep arriving, so the timeout is the normal end of the query.
             let _ = tokio::time::timeout(limit.min(TIME_MAX), listen).await;
             Ok(found.iter().map(ToString::to_string).collect())
         }

@@ -90,7 +90,7 @@ async fn ask(
         return answer.addresses.clone();
     }
     let context = Context::new(entry, environment);
-    // In a box, because this future is large and waits with the task that joins.
+    // The future is boxed because it is large, and would otherwise be part of the long-lived task that joins.
     let found = find(entry, &context).boxed().await;
     let addresses = match found {
         Ok(mut found) => {

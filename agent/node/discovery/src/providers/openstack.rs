@@ -11,7 +11,7 @@ const PAGE: &str = "200";
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let is_insecure = context.get("insecure").is_some_and(|text| shared_go::strconv::to_bool(text) != Some(false));
     let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
-    // An argument comes before a variable.
+    // A `project_name` in the entry takes precedence over a project ID from the environment.
     let id = if context.written("project_name").is_some() {
         context.written("project_id")
     } else {

@@ -35,7 +35,8 @@ fn list(text: &str) -> Vec<&str> {
     text.split(',').filter(|item| !item.is_empty()).collect()
 }
 
-/// A device needs one of the facilities and one of the tags. An empty list allows all.
+/// Returns the addresses of the devices that are in one of the facilities and have one of the tags. An empty list
+/// allows all.
 fn read_devices(json: &Value, kind: &str, facilities: &[&str], tags: &[&str]) -> Vec<String> {
     let is_in = |value: &Value, names: &[&str]| value.as_str().is_some_and(|name| names.contains(&name));
     let is_member = |device: &&Value| {

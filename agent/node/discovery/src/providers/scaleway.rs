@@ -6,7 +6,7 @@ use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
 
-/// At most 100.
+/// The page size to request. The API allows at most 100.
 const PAGE: usize = 100;
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {

@@ -26,7 +26,7 @@ pub(super) fn chain(secret: &str, parts: &[&str]) -> Vec<u8> {
 pub(super) fn canonical(request: &Request) -> (String, String) {
     let url = Url::parse(&request.url).ok();
     let host = url.as_ref().and_then(|url| Some((url.host_str()?.to_owned(), url.port())));
-    // As reqwest writes it: without the scheme's own port.
+    // The signed host must match what reqwest sends, which omits the scheme's default port.
     let host = host.map_or_else(String::new, |(host, port)| port.map_or(host.clone(), |port| format!("{host}:{port}")));
     let mut headers = vec![("host", host)];
     headers.extend(

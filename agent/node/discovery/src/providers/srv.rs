@@ -21,9 +21,10 @@ use super::file;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 const PORT: u16 = 53;
-/// For one name at one server, as in the C library.
+/// The time limit for one name at one server, as in the C library's resolver.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Servers truncate responses to 512 bytes for queries without EDNS.
+/// The size of the UDP receive buffer. It is ample, since servers truncate responses to 512 bytes for queries without
+/// EDNS.
 const UDP_BYTES_MAX: usize = 4_096;
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
@@ -117,7 +118,8 @@ fn targets(response: &Message) -> Vec<String> {
         RData::SRV(srv) if !srv.target.is_root() => Some(srv),
         _ => None,
     });
-    // The resolver of this host may not know the targets of another name server.
+    // Prefer the addresses in the response, because this host's resolver may not know the targets of another name
+    // server.
     let address_of = |target: &Name| {
         response.additionals.iter().filter(|record| record.name == *target).find_map(|record| record.data.ip_addr())
     };

@@ -11,7 +11,7 @@ use super::http::{Request, items, string};
 use super::instance_role::{Credentials, RoleService};
 use super::signature;
 
-/// At most 100.
+/// The page size to request. The API allows at most 100.
 const PAGE: u64 = 100;
 
 const ROLES: RoleService = RoleService {
@@ -45,7 +45,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         .http
         .pages(0, request, |offset, answer| {
             let json = answer.json()?;
-            // Errors have the status 200.
+            // Tencent Cloud reports errors in the body of a response with status 200.
             if let Some(code) = string(&json, "/Response/Error/Code") {
                 return Err(refusal(&code, &string(&json, "/Response/Error/Message").unwrap_or_default()));
             }
@@ -88,7 +88,7 @@ fn sign(credentials: &Credentials, request: Request, at: WallTime) -> Request {
 mod tests {
     use super::*;
 
-    /// The example in the reference of the API.
+    /// The input and the expected signature are from the example in Tencent Cloud's API reference.
     #[test]
     fn signature_is_that_of_the_published_example() {
         let key = "Gu5t9xGARNpq86cd98joQYCN3*******".to_owned();

@@ -229,7 +229,8 @@ const CREDENTIALS: &[Credentials] = &[
             INTERFACES,
         ],
     ),
-    // The answer with the token does not reach a container. An invalid one fails as a lost one does, but at once.
+    // In a container, the response with the session token may be lost. An invalid response has the same effect, without
+    // making the test wait.
     (
         AWS,
         &[],
@@ -450,7 +451,7 @@ async fn files_are_read_for_each_attempt_and_clouds_are_asked_less_often() {
     assert_eq!(mock.requests().len(), requests);
 }
 
-/// Only the values are checked: nothing is sent to them.
+/// The test only compares the URLs, and sends nothing to them.
 #[test]
 fn default_endpoints_are_the_published_ones() {
     let default = |provider: &str, name: &str| {

@@ -31,7 +31,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let id = id.as_str().ok_or(Error::IncompleteResponse { call: "the vSphere login", field: "session" })?.to_owned();
     let session = Session { context, url, id };
     let found = session.find().await;
-    // Sessions are limited, and each attempt to join opens one.
+    // Close the session, because vSphere limits their number and each attempt to join opens one.
     let _ = session.request(Method::DELETE, "close session", "/session", None).await;
     found
 }
@@ -90,17 +90,17 @@ impl Session<'_> {
         let request = || {
             let request = Request::post(call, format!("{}/api{path}", self.url), "application/json", body.clone());
             let request = request.header("vmware-api-session-id", &self.id);
-            // Status 503 means that VMware Tools do not run.
+            // Do not retry: here status 503 means that VMware Tools do not run, and not an overload.
             let request = Request { method: method.clone(), ..request }.once();
             request.advice("the user needs permission to read tags and virtual machines")
         };
         let answer = self.context.http.send(request).await?;
-        // Closing a session has an empty answer.
+        // The request that closes a session has an empty response.
         if answer.text().is_empty() { Ok(Value::Null) } else { answer.json() }
     }
 }
 
-/// Consul: all addresses but those that only mean something on the machine or its link.
+/// Returns a machine's addresses. Consul: loopback, link-local and multicast addresses are left out.
 fn read_interfaces(json: &Value) -> Vec<String> {
     let is_reachable = |text: &String| match text.parse() {
         Ok(IpAddr::V4(ip)) => !(ip.is_loopback() || ip.is_link_local() || ip.is_multicast()),

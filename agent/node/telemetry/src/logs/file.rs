@@ -18,13 +18,14 @@ const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Debug)]
 pub struct FileSettings {
-    /// A folder if it ends with a slash. The names of older files get their time.
+    /// The path of the log file, or of its folder if it ends with a slash. Rotated files get a timestamp in their
+    /// names.
     pub path: PathBuf,
-    /// Size from which a new file is started; 0 for none.
+    /// The size at which a new file is started; 0 disables rotation by size.
     pub bytes_max: u64,
-    /// Zero for [`AGE_MAX`].
+    /// The age at which a new file is started; zero selects [`AGE_MAX`].
     pub age_max: Duration,
-    /// Older files to keep: 0 for all, less for none.
+    /// How many rotated files to keep: 0 keeps all, and a negative number keeps none.
     pub archives_max: i64,
     /// Permissions of a new file, before the umask.
     pub mode: u32,
@@ -39,11 +40,11 @@ pub struct LogFile {
     file: File,
     bytes: u64,
     opened_at: Moment,
-    /// The age of the file at that time.
+    /// How old the current file already was when it was opened.
     age_when_opened: Duration,
-    /// A device, a pipe, or a link such as `/dev/stdout`, which a rotation must not rename.
+    /// Whether the path is a device, a pipe, or a link such as `/dev/stdout`, which a rotation must not rename.
     is_stream: bool,
-    /// Standard output or error, which the log shares.
+    /// Whether the file is standard output or error, which the agent's own log shares.
     is_standard: bool,
 }
 
@@ -71,13 +72,14 @@ impl LogFile {
             opened_at: clock::now(),
             age_when_opened,
         };
-        // An agent that restarts more often than it rotates would never remove any.
+        // Remove old files at the start too. An agent that restarts more often than it rotates would otherwise never
+        // remove any.
         log.remove_oldest();
         Ok(log)
     }
 
     pub fn write(&mut self, line: &str) -> io::Result<()> {
-        // Without a new file the log goes on in the old one.
+        // If the rotation fails, keep writing to the old file.
         if !self.is_stream
             && self.is_full()
             && let Ok(file) = self.rotate()
@@ -87,13 +89,14 @@ impl LogFile {
             self.remove_oldest();
         }
         let line = format!("{line}\n");
-        // A pipe would mix the parts of long lines.
+        // Hold the lock of standard output, because a pipe would interleave the parts of long lines from two writers.
         let _turn = self.is_standard.then(|| io::stdout().lock());
         let written = self.file.write_all(line.as_bytes());
         match written {
             Ok(()) => self.bytes += line.len() as u64,
             Err(_) if self.is_stream => {}
-            // No part of a line stays in front of the next one, unless another program has changed the file.
+            // Cut off a partly written line so that it does not precede the next one, unless another program has
+            // changed the file.
             Err(_) if (self.bytes..self.bytes + line.len() as u64).contains(&self.file.metadata()?.len()) => {
                 self.file.set_len(self.bytes)?
             }
@@ -108,7 +111,7 @@ impl LogFile {
         inode(self.current.metadata()) != inode(self.file.metadata())
     }
 
-    /// Gives the current file its time, and returns the next.
+    /// Renames the current file to a name with its timestamp, and returns a new file.
     fn rotate(&self) -> io::Result<File> {
         let (stem, extension) = &self.name;
         let older = self.directory.join(format!("{stem}-{:0TIME_DIGITS$}.{extension}", clock::wall().micros() * 1_000));
@@ -137,19 +140,21 @@ impl LogFile {
         files.sort_unstable();
         let kept = usize::try_from(self.settings.archives_max).unwrap_or(0);
         for (_, path) in files.iter().rev().skip(kept) {
-            // It is tried again with the next file.
+            // A failed removal is ignored, and tried again at the next rotation.
             let _ = fs::remove_file(path);
         }
     }
 }
 
-/// Takes only what a rotation writes, here and in Consul: `audit-2025.json` is an operator's file.
+/// Parses the timestamp in the name of a rotated file. Accepts only what a rotation writes, here or in Consul, so that
+/// an operator's file such as `audit-2025.json` is never removed.
 fn rotation_time(digits: &str) -> Option<i64> {
     let is_time = digits.len() == TIME_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
     if is_time { digits.parse().ok() } else { None }
 }
 
-/// The open descriptor that a link such as `/dev/stdout` leads to. A socket or another user's pipe cannot be opened again.
+/// Returns the already open standard output or error if a link such as `/dev/stdout` leads to it. Opening the path
+/// again would fail for a socket or another user's pipe.
 fn standard_stream(path: &Path) -> Option<File> {
     if !path.is_symlink() {
         return None;

@@ -1,10 +1,11 @@
-//! The agent's log: writes lines in Consul's format to standard output, a file and syslog, and to subscribers with their
-//! own levels (`/v1/agent/monitor`, the event stream).
+//! The agent's log: writes lines in Consul's format to standard output, a file and syslog, and to subscribers with
+//! their own levels (`/v1/agent/monitor`, the event stream).
 //!
-//! Code logs with `tracing`; the target is the name of the logger, such as `agent.server.raft`. Other targets belong
-//! to libraries and are dropped. Lines are buffered until the banner was printed ([`Logs::flush_buffered`]).
+//! Code logs with `tracing`; the target is the name of the logger, such as `agent.server.raft`. Other targets belong to
+//! libraries and are dropped. Lines are buffered until the banner was printed ([`Logs::flush_buffered`]).
 //!
-//! A warning or an error that repeats is a condition, at any level of the log, unless it has `name: EXPLAINED`.
+//! A warning or an error that repeats is reported as a condition, at any level of the log, unless it has
+//! `name: EXPLAINED`.
 
 mod file;
 mod outputs;
@@ -50,7 +51,7 @@ const SUBSCRIBER_QUEUE: usize = 1_024;
 pub struct LogLine {
     pub at: WallTime,
     pub level: Level,
-    /// `agent.server.raft`
+    /// The name of the logger, such as `agent.server.raft`.
     pub logger: String,
     /// The message and its `key=value` fields.
     pub message: String,
@@ -92,7 +93,7 @@ pub struct Settings {
     /// Standard output is systemd's journal, which reads a line's priority from its start.
     pub is_journal: bool,
     pub file: Option<FileSettings>,
-    /// The facility of messages to syslog.
+    /// The syslog facility; `None` if nothing is sent to syslog.
     pub syslog: Option<u8>,
 }
 
@@ -147,7 +148,7 @@ struct Inner {
     subscriptions: Mutex<Vec<SubscriptionSender>>,
     /// Buffered lines; None after the banner was printed.
     buffered: Mutex<Option<VecDeque<String>>>,
-    /// Empty until the configuration is known.
+    /// The outputs and format of the log, which are unset until the configuration is known.
     opened: OnceLock<Opened>,
     recent: Mutex<RecentLines>,
 }
@@ -205,14 +206,15 @@ impl Logs {
         }
     }
 
-    /// Consul: with `log_json`, standard output has only log lines.
+    /// Whether the log is in JSON. Consul: with `log_json`, standard output has only log lines, and no banner.
     fn is_json(&self) -> bool {
         self.inner.opened.get().is_some_and(|opened| opened.json)
     }
 
     /// Logs the events of this thread until the result is dropped, for tests.
     pub fn capture(&self) -> impl Sized + use<> {
-        // With only one dispatcher, tracing asks that of whichever thread updates its cache, and may silence this one.
+        // Keep a second dispatcher alive. With only one, tracing asks the dispatcher of whichever thread updates its
+        // cache, and may silence this thread.
         let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
         (tracing::subscriber::set_default(Registry::default().with(self.layer())), second)
     }
@@ -393,7 +395,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         if self.wants(metadata) { Interest::always() } else { Interest::never() }
     }
 
-    /// Call sites below this level cost one comparison. A write passes hundreds of them in openraft.
+    /// Lets call sites below this level cost only one comparison. A single write passes hundreds of them in openraft.
     fn max_level_hint(&self) -> Option<LevelFilter> {
         let is_verbose = self.logs.inner.lowest.load(Ordering::Relaxed) < rank(Level::Info);
         Some(if is_verbose { LevelFilter::TRACE } else { LevelFilter::INFO })
@@ -437,7 +439,8 @@ struct Text {
 }
 
 impl Text {
-    /// Every text of every log line passes here, so no caller has to remember to hide a token.
+    /// Appends a field and hides any token in it. Every text of every log line passes here, so no caller has to
+    /// remember that.
     fn push(&mut self, field: &Field, value: &str) {
         let value = &*shared_text::stray_tokens::hide(value);
         if field.name() == "message" {

@@ -1,4 +1,5 @@
-//! Writes the log to a file and to syslog, on a thread of its own: a slow or full disk costs lines, never the agent.
+//! Writes the log to a file and to syslog, on a thread of its own: a slow or full disk then only loses lines, and never
+//! blocks the agent.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
@@ -14,14 +15,14 @@ use super::syslog::Syslog;
 
 /// Lines that wait for the disk. Further ones are lost and counted.
 const QUEUE: usize = 8_192;
-/// How often the end is tried while the queue is full.
+/// How often the request to flush is retried while the queue is full.
 const END_TRIES: usize = 100;
 const END_PAUSE: Duration = Duration::from_millis(10);
 const END_MAX: Duration = Duration::from_secs(1);
 
 enum Message {
     Line(Arc<LogLine>),
-    /// Answered when all lines before it are written.
+    /// A request to flush, which is answered when all lines before it are written.
     End(SyncSender<()>),
 }
 
@@ -73,14 +74,15 @@ fn run(lines: &Receiver<Message>, mut file: Option<LogFile>, mut syslog: Option<
             file_state.observe(file.write(&text));
         }
         if let Some(syslog) = &mut syslog {
-            // It has time and level of its own.
+            // Leave out time and level, which syslog adds itself.
             let text = if as_json { line.to_json() } else { format!("{}: {}", line.logger, line.message) };
             syslog_state.observe(syslog.write(&line, &text));
         }
     }
 }
 
-/// Reports the first failure of an output and its end, not each lost line.
+/// Tracks the failures of one output, so that only the start and the end of an outage are reported, and not each lost
+/// line.
 struct Health {
     output: &'static str,
     lost: u64,

@@ -1,4 +1,5 @@
-//! PURE: keeps the newest warnings and errors for the self-test. A flood of similar lines replaces only its own.
+//! PURE: keeps the newest warnings and errors for the self-test. A flood of similar lines displaces only lines like
+//! them.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,7 +12,7 @@ use super::LogLine;
 
 const AGE_MAX: Duration = Duration::from_secs(15 * 60);
 const LINES_MAX: usize = 1_000;
-/// The most lines of one statement in the code.
+/// The most lines kept from one log statement in the code.
 const PER_STATEMENT_MAX: usize = 250;
 /// The most lines that differ only in their digits.
 const PER_SHAPE_MAX: usize = 100;
@@ -23,14 +24,14 @@ pub struct RecentLine {
     pub level: Level,
     /// `logger: message`. A long one is cut, and ends in `…`.
     pub text: String,
-    /// It makes no condition of its own.
+    /// Whether the line is marked as explained, so that repeating it raises no condition.
     pub is_explained: bool,
     statement: u64,
     shape: u64,
 }
 
 impl RecentLine {
-    /// `statement` names the place in the code.
+    /// Creates the record of a line. `statement` identifies the log statement in the code.
     pub(super) fn new(at: Moment, statement: impl Hash, line: &LogLine, is_explained: bool) -> Self {
         let kept = &line.message[..line.message.floor_char_boundary(TEXT_BYTES_MAX)];
         let ellipsis = if kept.len() < line.message.len() { "…" } else { "" };
@@ -52,7 +53,7 @@ fn hash<'a>(parts: impl IntoIterator<Item = &'a str>) -> u64 {
     hasher.finish()
 }
 
-/// Oldest first.
+/// The recent warnings and errors, oldest first.
 #[derive(Default)]
 pub(super) struct RecentLines(VecDeque<RecentLine>);
 

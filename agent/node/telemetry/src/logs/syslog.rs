@@ -34,7 +34,8 @@ impl Syslog {
         };
         let message = message(self.facility, line, text);
         match socket.send(message.as_bytes()) {
-            // The next line would continue this one: it needs a new stream.
+            // After a partial write the next line would continue this one, so treat it as an error, which opens a new
+            // stream.
             Ok(sent) if sent < message.len() => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
             // A full queue is no reason to connect again.
@@ -55,7 +56,7 @@ impl Syslog {
     }
 }
 
-/// Most syslogs take datagrams; syslog-ng may be configured for a stream.
+/// Connects to a syslog socket. Most syslogs take datagrams, but syslog-ng may be configured for a stream.
 fn connect(path: &Path) -> io::Result<Socket> {
     let open = |kind| {
         let socket = Socket::new(Domain::UNIX, kind, None)?;

@@ -1,5 +1,5 @@
-//! PURE: the messages of `consul exec`: the event that announces a command, the job in the key-value store, and the keys
-//! of the answers.
+//! PURE: the messages of `consul exec`: the event that announces a command, the job in the key-value store, and the
+//! keys of the answers.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct Job {
     /// A file to run, in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub script: String,
-    /// Nanoseconds. An answer without output is due after this time.
+    /// The time in nanoseconds after which a command without output must send an empty answer.
     pub wait: u64,
 }
 
@@ -69,7 +69,7 @@ impl Job {
 mod tests {
     use super::*;
 
-    /// The texts are those of Consul 1.8.7.
+    /// The expected texts are those of Consul 1.8.7.
     #[test]
     fn messages_are_those_of_consul() {
         let id = "1d0e79b6-9116-7f76-4fe6-5c19e7fa79e0";

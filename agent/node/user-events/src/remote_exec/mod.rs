@@ -30,9 +30,9 @@ const WAITING_MAX: usize = 32;
 /// Consul: the bytes of one part of the output, and how long an incomplete part waits for more.
 const PART_BYTES: usize = 4096;
 const PART_TIME: Duration = Duration::from_millis(500);
-/// The least time between two answers without output.
+/// The shortest interval between the empty answers that show that a quiet command still runs.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
-/// Parts of output of one command, 16 MiB. It is ended when it writes more.
+/// The most parts of output of one command, 16 MiB in all. A command that writes more is ended.
 const PARTS_MAX: u32 = 4096;
 /// Consul: the exit code of a command that did not start or was interrupted.
 const NOT_RUN: i32 = 255;
@@ -61,7 +61,7 @@ enum Error {
     Program(#[from] subprocess::Error),
     #[error("the command wrote more than {} MiB", (PARTS_MAX as usize * PART_BYTES) >> 20)]
     OutputTooLong,
-    /// `name` is the last part of the key.
+    /// Writing an answer failed. `name` is the last part of its key.
     #[error("write {name}")]
     Write { name: String, source: agent_backend::Error },
     #[error("write {name}: the session has expired or was destroyed")]
@@ -74,7 +74,7 @@ impl Error {
     }
 }
 
-/// Starts the task that runs commands. It gets the events that announce them.
+/// Starts the task that runs commands. Returns the sender for the events that announce them.
 pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
     let (events, mut announced) = mpsc::channel::<ConsulEvent>(WAITING_MAX);
     let host = Arc::new(settings);
@@ -147,7 +147,7 @@ impl Settings {
         let mut command = Program { words: &words, descriptors: self.descriptors, ..Program::default() }.start()?;
         self.send_output(announcement, job, &mut command).await?;
         let exit = command.ended(&mut Tail::new(0)).await.map_err(subprocess::Error::Wait)?;
-        // Go: -1 after a signal.
+        // As in Go, the exit code is -1 if a signal ended the command.
         Ok(exit.code().unwrap_or(-1))
     }
 
@@ -188,7 +188,7 @@ impl ScriptFile {
 
 impl Drop for ScriptFile {
     fn drop(&mut self) {
-        // It is only a leftover in the temporary directory.
+        // A failed removal is ignored: it only leaves a file in the temporary directory.
         let _ = std::fs::remove_file(&self.0);
     }
 }

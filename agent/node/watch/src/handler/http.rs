@@ -1,4 +1,4 @@
-//! Handlers that are HTTP servers. They get the value as the body of a request, which is never repeated.
+//! Handlers that are HTTP servers. Such a handler gets the value as the body of a request, which is never repeated.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 use crate::definition::HttpHandler;
 
-/// The part of a response that is read. Its end is logged.
+/// The most bytes that are read of a response. The end of what was read is logged.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
-/// Consul's, unless the handler configures another. Firewalls refuse requests without one.
+/// The user agent that Consul sends, used unless the handler configures another. Firewalls refuse requests without one.
 const USER_AGENT: &str = "Go-http-client/1.1";
 
 /// Why a handler did not respond, in the words of Go.
@@ -33,16 +33,16 @@ pub(super) enum HttpError {
     InvalidHeaderValue(String),
     #[error("{0}: unsupported protocol scheme \"\"")]
     InvalidUrl(Operation),
-    /// The handler may have got the value.
+    /// The request failed. The handler may still have received the value.
     #[error("{0}: {1}")]
     Failed(Operation, Failure),
-    /// The handler may have got the value.
+    /// The request timed out. The handler may still have received the value.
     #[error("{0}: context deadline exceeded")]
     Timeout(Operation),
 }
 
 impl HttpError {
-    /// The URL of a handler may be its secret.
+    /// Returns the error text without the handler's URL, which may be a secret.
     pub(super) fn without_url(&self) -> String {
         match self {
             Self::InvalidUrl(_) => "its URL is invalid".to_owned(),
@@ -77,7 +77,7 @@ impl Clients {
             let verifier = if skip_verify { Verifier::insecure() } else { Verifier::system() };
             let tls = Arc::new(verifier).into_config().with_no_client_auth();
             let builder = Client::builder().pool_max_idle_per_host(0).tls_backend_preconfigured(tls);
-            // Handlers that compare names by case expect them as Go writes them.
+            // Send header names in Go's title case, which handlers that compare them case-sensitively expect.
             builder.http1_title_case_headers().user_agent(USER_AGENT).build().map_err(Arc::new)
         });
         client.as_ref().map_err(|error| HttpError::Client(Arc::clone(error)))
@@ -118,7 +118,7 @@ impl Clients {
     }
 }
 
-/// Consul: configured headers are added to its own.
+/// Builds the headers of a request. Consul: configured headers are added to the standard ones.
 fn headers(handler: &HttpHandler, index: u64) -> Result<HeaderMap, HttpError> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -135,7 +135,8 @@ fn headers(handler: &HttpHandler, index: u64) -> Result<HeaderMap, HttpError> {
     Ok(headers)
 }
 
-/// The status counts, even if the body is incomplete.
+/// Reads the response's body into `tail`. Errors are ignored, because the status decides even if the body is
+/// incomplete.
 async fn read(mut response: Response, tail: &mut Tail) {
     while let Ok(Some(chunk)) = response.chunk().await {
         tail.push(&chunk);

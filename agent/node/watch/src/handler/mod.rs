@@ -26,12 +26,12 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// `descriptors` is the limit of open files for programs, if it is not that of this process.
+    /// Creates the caller. `descriptors` is the limit of open files for programs, if it differs from this process's.
     pub(super) fn new(descriptors: Option<u64>) -> Self {
         Self { programs: Programs::new(descriptors), clients: Clients::default() }
     }
 
-    /// Calls the handler with a value and waits until it has ended. `end` asks it to do so.
+    /// Calls the handler with a value and waits until it has ended. Cancelling `end` asks the handler to stop.
     pub(super) async fn call(&self, watch: &Definition, index: u64, value: Bytes, end: &CancellationToken) {
         metrics::counter!("quorate.watch.calls").increment(1);
         let mut tail = Tail::new(OUTPUT_MAX);
@@ -60,7 +60,7 @@ impl Caller {
     }
 }
 
-/// The short hash tells watches with the same program apart.
+/// Returns the subject of a watch's condition. It includes a short hash that tells watches with the same program apart.
 pub(super) fn subject(watch: &Definition) -> String {
     let mut hasher = DefaultHasher::new();
     format!("{watch:?}").hash(&mut hasher);

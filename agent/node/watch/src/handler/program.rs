@@ -1,4 +1,4 @@
-//! Handlers that are programs. They read the value from standard input and its index from `CONSUL_INDEX`.
+//! Handlers that are programs. Such a handler reads the value from standard input and its index from `CONSUL_INDEX`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Programs that start together, as when an agent with many watches starts. Others wait.
+/// The most programs that start at the same time, as when an agent with many watches starts. Others wait.
 const STARTING_MAX: usize = 16;
 /// A program counts as starting for at most this long, so that hanging ones do not delay others.
 const STARTING_TIME: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ pub(super) enum ProgramError {
     Failed(#[from] subprocess::Error),
     #[error("timed out after {}", shared_go::duration::format(*.0))]
     Timeout(Duration),
-    /// The program was terminated, or not started.
+    /// The agent is shutting down, so the program was terminated or not started.
     #[error("the agent ends")]
     Shutdown,
 }
@@ -66,7 +66,7 @@ impl Programs {
             }
         };
         program.terminate();
-        // Dropped unfinished, the program and its children are killed.
+        // If the program does not end in time, dropping it kills it and its children.
         let _ = timeout(TERMINATION_TIME, program.ended(tail)).await;
         Err(unfinished)
     }
@@ -124,7 +124,7 @@ mod tests {
         let hanging =
             futures_util::future::join_all((0..STARTING_MAX).map(|_| run(&programs, "sleep 600", LONG, &end)));
         let other = async {
-            // Polled after the others.
+            // Yield first, so that this call is polled after the others.
             tokio::task::yield_now().await;
             run(&programs, "true", LONG, &end).await.0
         };

@@ -20,14 +20,15 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// `usual` is the confirmation for an item without dependents.
+    /// Reads the dependents of an item. `usual` is the confirmation to ask for unless the dependents call for typed
+    /// words.
     pub(super) async fn read(request: &PageRequest, kind: Kind, item: &Item, usual: Confirmation) -> Self {
         let unknown = |failure: Failure| Dependents {
             unreadable: Some(request.say(|| failure.words().1)),
             ..Dependents::default()
         };
         let dependents = dependents(request, kind, item).await.unwrap_or_else(unknown);
-        // The description of a token may be long.
+        // A token is confirmed by the start of its accessor ID, because its description may be long.
         let words = if kind == Kind::Token { format!("{:.8}", item.id.to_string()) } else { item.name.clone() };
         let confirmation = if dependents.is_severe() { Confirmation::Words(words) } else { usual };
         Self { dependents, confirmation }

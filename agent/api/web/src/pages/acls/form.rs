@@ -15,7 +15,7 @@ use crate::form::Fields;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
 
-/// The fields as typed.
+/// The fields of the form as the user typed them.
 #[derive(Default)]
 struct Draft {
     name: String,
@@ -31,18 +31,18 @@ struct Draft {
     is_local: bool,
 }
 
-/// One line each: the name, and the datacenters in which it is valid.
+/// Returns a line for each service identity: its name, and the datacenters in which it is valid.
 pub(super) fn services(grants: &AclGrants) -> Vec<String> {
     let line = |name: &str, datacenters: &[String]| [&[name.to_owned()], datacenters].concat().join(" ");
     grants.service_identities.iter().map(|identity| line(&identity.service, &identity.datacenters)).collect()
 }
 
-/// One line each: the name and the datacenter.
+/// Returns a line for each node identity: its name and its datacenter.
 pub(super) fn nodes(grants: &AclGrants) -> Vec<String> {
     grants.node_identities.iter().map(|identity| format!("{} {}", identity.node, identity.datacenter)).collect()
 }
 
-/// One line each: the template with its variable, and the datacenters in which it is valid.
+/// Returns a line for each templated policy: the template with its variable, and the datacenters in which it is valid.
 pub(super) fn templates(grants: &AclGrants) -> Vec<String> {
     grants.templated_policies.iter().map(|it| [&[it.label()], &it.datacenters[..]].concat().join(" ")).collect()
 }
@@ -133,7 +133,7 @@ impl Draft {
     }
 }
 
-/// `item` is none for a new one.
+/// Shows the form, or handles its submission. `item` is `None` when a new object is created.
 pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -> PageResult {
     let id = item.as_ref().map(|item| item.id);
     let mut notice = None;
@@ -225,7 +225,7 @@ fn area(name: &str, title: &str, value: &str, hint: &str, rows: u8) -> Markup {
     html! {
         div .field {
             label for=(name) { (title) }
-            // Browsers skip one line end at the beginning.
+            // Browsers drop one newline at the start of a `textarea`, so add one to preserve the value's own.
             textarea id=(name) name=(name) spellcheck="false" rows=(rows) { "\n" (value) }
             span .faint { (hint) }
         }

@@ -1,4 +1,5 @@
-//! The auth methods with their binding rules. They are changed with `acl auth-method` and `acl binding-rule`.
+//! The page of the auth methods with their binding rules. It is read-only; `acl auth-method` and `acl binding-rule`
+//! change them.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::failure::{Failure, Hidden};
 use crate::links::query;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// Consul's view has the same.
+/// The path segment of this page, as in Consul's UI.
 pub(super) const PATH: &str = "auth-methods";
 
 pub(super) async fn page(request: PageRequest) -> PageResult {

@@ -53,7 +53,7 @@ enum Kind {
 impl Kind {
     const ALL: [Self; 3] = [Self::Token, Self::Policy, Self::Role];
 
-    /// The segment of its pages. Consul's view has the same.
+    /// Returns the path segment of this kind's pages, as in Consul's UI.
     fn path(self) -> &'static str {
         match self {
             Self::Token => "tokens",
@@ -62,7 +62,7 @@ impl Kind {
         }
     }
 
-    /// The endpoint of the API that changes it.
+    /// Returns the API endpoint that writes objects of this kind.
     fn endpoint(self) -> &'static str {
         match self {
             Self::Token => "/v1/acl/token",
@@ -92,7 +92,7 @@ impl Kind {
 #[derive(Clone, Default)]
 struct Item {
     id: Uuid,
-    /// A token has its description here, or the accessor if it has none.
+    /// The name of a policy or role. For a token, its description, or its accessor ID if it has none.
     name: String,
     description: String,
     rules: String,
@@ -100,7 +100,7 @@ struct Item {
     policies: Vec<AclLink>,
     roles: Vec<AclLink>,
     grants: AclGrants,
-    /// Only of a token.
+    /// The secret ID of a token; empty for a policy or role.
     secret: String,
     auth_method: String,
     is_local: bool,
@@ -355,7 +355,7 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
     }
 }
 
-/// Closed at first, since others may see the screen.
+/// Draws a token's secret, folded away at first, since others may see the screen.
 fn secret(secret: &str) -> Markup {
     html! {
         @if secret == Secret::HIDDEN { (marked(Mark::Unknown, t!("your token may not read it"))) } @else {

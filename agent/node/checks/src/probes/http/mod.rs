@@ -26,13 +26,13 @@ use super::clients::{Clients, Stream};
 use super::connect::{self, DialError};
 use super::tls_error::TlsError;
 
-/// Go: its limit.
+/// The most redirects that a check follows, as in Go's HTTP client.
 const REDIRECTS_MAX: usize = 10;
-/// Not copied from the definition of the check: `encode` writes them itself or, as Go does, omits them.
+/// Headers that are not copied from the check's definition: `encode` writes them itself or, as Go does, omits them.
 const OWN_HEADERS: [&str; 5] = ["Content-Length", "Host", "Trailer", "Transfer-Encoding", "User-Agent"];
-/// Not sent to another host after a redirect.
+/// Headers with credentials, which are not sent to another host after a redirect.
 const SECRET_HEADERS: [&str; 4] = ["authorization", "cookie", "cookie2", "www-authenticate"];
-/// Go's text.
+/// The error text of Go's HTTP client for a timeout while reading the body.
 const BODY_TIMEOUT: &str = "context deadline exceeded (Client.Timeout or context cancellation while reading body)";
 
 pub(crate) async fn run(
@@ -103,7 +103,7 @@ struct Request<'a> {
     url: Url,
     headers: BTreeMap<String, Vec<String>>,
     body: &'a str,
-    /// `host:port` of the check itself.
+    /// The `host:port` of the check's own URL, before any redirect.
     origin: String,
 }
 
@@ -184,7 +184,8 @@ impl<'a> Request<'a> {
         exchange(stream, self, &request, output_max, response).await
     }
 
-    /// Head and body, with the headers in Go's order. Consul: header names are case-sensitive here.
+    /// Encodes the request's head and body, with the headers in Go's order. Consul: header names are case-sensitive
+    /// here.
     fn encode(&self) -> Result<Vec<u8>, HttpError> {
         let own = |name: &str| {
             let value = self.headers.get(name).and_then(|values| values.first());
@@ -237,7 +238,8 @@ async fn exchange(
     let (read, mut write) = tokio::io::split(stream);
     let mut read = BufReader::new(read);
     let send = async {
-        // After a failure, reading returns the error or a response that was sent early.
+        // Write errors are ignored, because the reading side reports the failure, or finds a response that was sent
+        // early.
         let _ = write.write_all(encoded).await;
         let _ = write.flush().await;
         std::future::pending().await
@@ -263,7 +265,7 @@ fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_part)
 }
 
-/// Go: the form of the method in its errors.
+/// Returns the method as Go writes it in errors: `Get` for `GET`.
 fn capitalised(method: &str) -> String {
     let (first, rest) = method.split_at(method.chars().next().map_or(0, char::len_utf8));
     format!("{}{}", first.to_uppercase(), rest.to_lowercase())

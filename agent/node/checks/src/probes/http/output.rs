@@ -22,7 +22,7 @@ impl Output {
         }
     }
 
-    /// `None` if the body is too long or cannot be decompressed.
+    /// Adds bytes of the body. Returns `None` if the body is too long or cannot be decompressed.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Option<()> {
         let tail = match self {
             Self::Plain(tail) => {

@@ -8,13 +8,13 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use super::output::Output;
 
-/// Go: its limit.
+/// The size limit of a response's head, as in Go's HTTP client.
 const HEAD_BYTES_MAX: u64 = 10 << 20;
-/// Go: its limit.
+/// The most informational (1xx) responses before the final one, as in Go's HTTP client.
 const INFORMATIONAL_MAX: usize = 5;
-/// A chunk's size and its extensions.
+/// The longest line with a chunk's size and extensions.
 const CHUNK_LINE_BYTES_MAX: u64 = 4096;
-/// Other headers are skipped.
+/// The headers that a check needs. All others are skipped.
 const KNOWN_HEADERS: [&str; 4] = ["content-encoding", "content-length", "location", "transfer-encoding"];
 
 /// Why there is no response.
@@ -73,7 +73,7 @@ pub(super) struct Head {
 /// How the end of the body is recognised.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Framing {
-    /// At the end of the connection.
+    /// The body ends when the connection closes.
     #[default]
     UntilClose,
     ContentLength(u64),
@@ -81,7 +81,7 @@ enum Framing {
 }
 
 impl Head {
-    /// Go: a 307 or 308 without a location is the final response.
+    /// Whether the response is a redirect to follow. As in Go, a 307 or 308 without a location is the final response.
     pub(super) fn is_redirect(&self) -> bool {
         matches!(self.code, 301..=303 | 307 | 308) && self.header("location").is_some_and(|to| !to.is_empty())
     }
@@ -115,7 +115,7 @@ struct Lines<'a, R> {
 }
 
 impl<R: AsyncBufRead + Unpin> Lines<'_, R> {
-    /// `None` at the end of the connection.
+    /// Reads the next line. Returns `None` at the end of the connection.
     async fn next(&mut self) -> Result<Option<String>, HeadError> {
         let mut line = Vec::new();
         let count = (&mut *self.from).take(self.left).read_until(b'\n', &mut line).await.map_err(HeadError::Read)?;
@@ -204,7 +204,7 @@ fn framing(head: &Head, method: &str, has_chunks: bool) -> Result<Framing, HeadE
     }
 }
 
-/// As Go prints a list of texts.
+/// Formats a list of strings as Go prints it: `["a" "b"]`.
 fn list(texts: &[String]) -> String {
     format!("{texts:?}").replace("\", \"", "\" \"")
 }
@@ -218,17 +218,18 @@ pub(super) async fn read_body(head: &Head, from: &mut (impl AsyncBufRead + Unpin
     }
 }
 
-/// `None` after the last chunk, or if the body is malformed.
+/// Reads one chunk into the output. Returns `None` after the last chunk, or if the body is malformed.
 async fn read_chunk(from: &mut (impl AsyncBufRead + Unpin), into: &mut Output) -> Option<()> {
     let mut lines = Lines { from: &mut *from, left: CHUNK_LINE_BYTES_MAX };
     let line = lines.next().await.ok()??;
     let size = u64::from_str_radix(line.split(';').next()?.trim(), 16).ok().filter(|size| *size > 0)?;
     copy(size, from, into).await?;
-    // The line end behind the chunk.
+    // Skip the line end that follows the chunk's data.
     Lines { from, left: CHUNK_LINE_BYTES_MAX }.next().await.ok()?.map(drop)
 }
 
-/// `None` if the connection ends before `length` bytes, or the output takes no more.
+/// Copies `length` bytes into the output. Returns `None` if the connection ends before that, or if the output takes no
+/// more.
 async fn copy(length: u64, from: &mut (impl AsyncBufRead + Unpin), into: &mut Output) -> Option<()> {
     let mut left = length;
     while left > 0 {
@@ -271,7 +272,7 @@ mod tests {
         check("HTTP/1.1 200\r\n: x\r\nX(\u{fc}) /: a\0b\r\n\r\nok", Ok("200|ok"));
         check("HTTP/1.1  200 OK\r\nContent-Length:\r\n\r\nok", Ok("200 OK|ok"));
         check(&format!("HTTP/1.0 200 OK\r\n{}\r\nok", "X: a\r\n".repeat(5000)), Ok("200 OK|ok"));
-        // As many folded lines as fit into a head take linear time.
+        // A head filled with folded lines must be parsed in linear time, or this test would hang.
         check(&format!("HTTP/1.1 200 OK\nLocation: a\n{}\nok", " b\n".repeat(3_000_000)), Ok("200 OK|ok"));
         let hints = "HTTP/1.1 103 Early Hints\r\n\r\n".repeat(5);
         check(&format!("{hints}HTTP/1.1 204 No Content\r\n\r\nok"), Ok("204 No Content|"));

@@ -14,18 +14,18 @@ const HOST: &[u8] = b"!$&'()*+,;=:[]<>\"";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Url {
-    /// In lower case.
+    /// The scheme, in lower case.
     pub(super) scheme: String,
     /// `user:password`, escaped.
     user: Option<String>,
-    /// With its port, if given.
+    /// The host, with its port if the URL has one.
     pub(super) host: String,
-    /// Escaped.
+    /// The path, in escaped form.
     path: String,
     query: Option<String>,
 }
 
-/// Go's errors, without the URL.
+/// Why a URL is invalid. The texts are Go's, without the URL itself.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UrlError {
     #[error("net/url: invalid control character in URL")]
@@ -124,7 +124,7 @@ impl Url {
     }
 }
 
-/// For errors: without the password.
+/// Formats the URL for error texts, without its password.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.scheme.is_empty() {
@@ -212,7 +212,7 @@ fn unescaped(text: &str) -> Result<Vec<u8>, UrlError> {
     Ok(plain)
 }
 
-/// RFC 3986, section 5.2.4.
+/// Resolves the segments `.` and `..` of a path, by RFC 3986, section 5.2.4.
 fn without_dots(path: &str) -> String {
     let mut kept = Vec::new();
     for part in path.split('/') {

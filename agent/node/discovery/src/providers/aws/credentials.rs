@@ -1,5 +1,5 @@
-//! Finds AWS credentials where Amazon's own tools find them: arguments, environment, web identity (EKS), credentials file,
-//! container (ECS and EKS), and the role of the instance.
+//! Finds AWS credentials where Amazon's own tools find them: arguments, environment, web identity (EKS), credentials
+//! file, container (ECS and EKS), and the role of the instance.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::providers::http::{Request, string};
 use crate::providers::instance_role::Credentials;
 use crate::providers::{file, instance_role};
 
-/// Serves the credentials of ECS tasks.
+/// The address at which the ECS agent serves the credentials of tasks.
 const CONTAINER_URL: &str = "http://169.254.170.2";
 
 pub(super) async fn find(context: &Context<'_>, region: &str, advice: &'static str) -> Result<Credentials, Error> {
@@ -39,7 +39,8 @@ pub(super) async fn find(context: &Context<'_>, region: &str, advice: &'static s
     from_json(&instance_role::credentials(context, &list, &metadata.headers, advice).await?, advice)
 }
 
-/// From the arguments, or else from the environment: a token from there does not belong to a key from here.
+/// Returns the credentials from the arguments, or else from the environment. The two are never mixed, since a session
+/// token from one does not belong to a key from the other.
 fn set(context: &Context<'_>) -> Result<Option<Credentials>, Error> {
     let is_written = context.written("access_key_id").or(context.written("secret_access_key")).is_some();
     let get = |name: &str| if is_written { context.written(name) } else { context.get(name) }.map(str::to_owned);
@@ -50,7 +51,7 @@ fn set(context: &Context<'_>) -> Result<Option<Credentials>, Error> {
     }
 }
 
-/// The role of a Kubernetes service account.
+/// Gets credentials for the IAM role of a Kubernetes service account, in exchange for its web identity token.
 async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &str) -> Result<Credentials, Error> {
     let token = file::read(path).await?;
     let url = super::endpoint(context, "sts", region);
@@ -107,7 +108,7 @@ fn parse_file(text: &str, profile: &str) -> Option<Credentials> {
 
 /// Reads a setting of a profile from an INI file.
 fn setting(text: &str, profile: &str, name: &str) -> Option<String> {
-    // The configuration file has the word `profile` before the name.
+    // In the configuration file a section is `[profile NAME]`; in the credentials file it is `[NAME]`.
     let is_header = |line: &str| {
         let name = line.strip_prefix('[').and_then(|rest| rest.split_once(']')).map(|(name, _)| name.trim());
         name.is_some_and(|name| name.strip_prefix("profile ").unwrap_or(name).trim() == profile)
@@ -149,8 +150,8 @@ pub(super) struct InstanceMetadata {
     pub headers: Vec<(&'static str, String)>,
 }
 
-/// Gets a session token, or goes on without one as Amazon's SDKs do. Older services refuse the request, and with a hop
-/// limit of 1 its answer does not reach a container.
+/// Gets a session token for the metadata service, or goes on without one as Amazon's SDKs do. Older services refuse the
+/// request, and with a hop limit of 1 the answer does not reach a container.
 pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static str) -> Result<InstanceMetadata, Error> {
     let url = context.url("metadata_endpoint", "http")?;
     let request = || {
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!((read("sso"), read("none")), (None, None));
     }
 
-    /// Only the value is checked: nothing is sent to it.
+    /// The test only compares the URL, and sends nothing to it.
     #[test]
     fn container_credentials_come_from_the_address_of_the_ecs_agent() {
         assert_eq!(CONTAINER_URL, "http://169.254.170.2");

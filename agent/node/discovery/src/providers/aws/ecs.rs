@@ -8,7 +8,7 @@ use crate::providers::context::Context;
 use crate::providers::error::Error;
 use crate::providers::http::{Answer, Request, items, string};
 
-/// The limit of DescribeTasks.
+/// The most tasks that one DescribeTasks request may name.
 const TASKS_MAX: usize = 100;
 
 pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<String>, Error> {

@@ -47,7 +47,7 @@ impl AwsLogin<'_> {
         })
     }
 
-    /// That of the process, in which each flag replaces its variable.
+    /// Returns the environment of the process, in which each given flag replaces its variable.
     fn environment(&self) -> Environment {
         let mut environment = Environment::of_process();
         if !self.access_key_id.is_empty() {
@@ -132,7 +132,7 @@ fn headers_json(request: &Request) -> String {
     json!(headers).to_string()
 }
 
-/// Consul: its servers find a header only in Go's spelling, such as `X-Amz-Date`.
+/// Converts a header name to Go's spelling, such as `X-Amz-Date`, the only one that Consul's servers recognise.
 fn capitalized(name: &str) -> String {
     name.split_inclusive('-').map(|word| word[..1].to_ascii_uppercase() + &word[1..]).collect()
 }

@@ -16,7 +16,7 @@ use super::http::{Request, string};
 use super::instance_role::Credentials;
 use super::signature;
 
-/// At most 1,000.
+/// The page size to request. The API allows at most 1,000.
 const PAGE: &str = "200";
 
 /// Signs requests to the services of a region.
@@ -48,7 +48,7 @@ async fn region(context: &Context<'_>) -> Result<String, Error> {
     }
     if let Some(url) = context.variable("ECS_CONTAINER_METADATA_URI_V4") {
         let task = context.http.send(|| Request::metadata(format!("{url}/task")).advice(ADVICE)).await?.json()?;
-        // arn:aws:ecs:REGION:ACCOUNT:task/CLUSTER/ID
+        // The ARN has the form `arn:aws:ecs:REGION:ACCOUNT:task/CLUSTER/ID`.
         let arn = string(&task, "/TaskARN").unwrap_or_default();
         return arn.split(':').nth(3).map(str::to_owned).ok_or(Error::AwsNoRegion { subject: "task", advice: ADVICE });
     }
@@ -67,7 +67,8 @@ fn public_endpoint(service: &str, region: &str) -> String {
 /// The URL of a service, with a slash at its end.
 fn endpoint(context: &Context<'_>, service: &str, region: &str) -> String {
     let default = || public_endpoint(service, region);
-    // The argument names the service that lists members, not the one that issues credentials.
+    // The argument `endpoint` is for the service that lists members, so it does not apply to STS, which issues
+    // credentials.
     let set = if service == "sts" { context.variable("AWS_ENDPOINT_URL") } else { context.get("endpoint") };
     set.map_or_else(default, |url| super::context::with_scheme(url, "https")) + "/"
 }
@@ -141,14 +142,14 @@ impl Signer {
 mod tests {
     use super::*;
 
-    /// Only the values are checked: nothing is sent to them.
+    /// The test only compares the URLs, and sends nothing to them.
     #[test]
     fn each_region_has_its_endpoint() {
         assert_eq!(public_endpoint("ec2", "eu-west-1"), "https://ec2.eu-west-1.amazonaws.com");
         assert_eq!(public_endpoint("ec2", "cn-north-1"), "https://ec2.cn-north-1.amazonaws.com.cn");
     }
 
-    /// The example of Amazon's test suite for signatures.
+    /// The input and the expected signature are from Amazon's test suite for signatures.
     #[test]
     fn signature_is_that_of_the_published_example() {
         let credentials = Credentials {

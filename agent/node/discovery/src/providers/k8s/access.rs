@@ -1,5 +1,5 @@
-//! Finds the API server and the credentials: from a kubeconfig file as `kubectl` does, or else from the service account of
-//! this pod.
+//! Finds the API server and the credentials: from a kubeconfig file as `kubectl` does, or else from the service account
+//! of this pod.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -20,7 +20,7 @@ use crate::providers::file;
 use crate::providers::http::{Tls, string};
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// For a program that gets a token from a cloud.
+/// The time limit for a kubeconfig's plugin, which may have to get a token from a cloud.
 const PLUGIN_TIME_MAX: Duration = Duration::from_secs(30);
 const PLUGIN_BYTES_MAX: u64 = 1 << 20;
 
@@ -35,7 +35,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Access, Error> {
     if let Some(path) = context.written("kubeconfig") {
         return from_file(Path::new(path)).await;
     }
-    // `kubectl` merges several files; here the first one counts.
+    // Of several listed files only the first that exists is read, whereas `kubectl` merges them.
     let listed = context.get("kubeconfig").unwrap_or_default().split(':').map(Path::new).find(|path| path.is_file());
     let default = context.in_home(".kube/config").filter(|path| path.is_file());
     match listed.or(default.as_deref()) {
@@ -80,7 +80,7 @@ async fn from_file(path: &Path) -> Result<Access, Error> {
     Ok(Access { server, tls: Tls { ca_certificates, identity, is_insecure, server_name }, authorization })
 }
 
-/// Paths are relative to the folder of the kubeconfig file.
+/// Loads inline content or a file. A path is relative to `folder`, the folder of the kubeconfig file.
 async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>, Error> {
     match content {
         Some(Content::Data(data)) => Ok(Some(data)),

@@ -10,7 +10,7 @@ use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
 
-/// Names the port to join, or has its number.
+/// The annotation of a pod that has the name or the number of the port to join.
 const PORT_ANNOTATION: &str = "consul.hashicorp.com/auto-join-port";
 const PAGE: &str = "100";
 
@@ -37,7 +37,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     context.http.pages(String::new(), request, |_, answer| Ok(read(&answer.json()?))).await
 }
 
-/// Consul: a pod without the condition `Ready` counts as ready.
+/// Whether a pod is ready. Consul: a pod without the condition `Ready` counts as ready.
 fn is_ready(pod: &Value) -> bool {
     let is_unready = |condition: &Value| condition["type"] == "Ready" && condition["status"] != "True";
     pod["status"]["phase"] == "Running" && !items(pod, "/status/conditions").iter().any(is_unready)

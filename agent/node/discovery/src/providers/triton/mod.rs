@@ -9,7 +9,7 @@ use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
 
-/// At most 1,000.
+/// The page size to request. The API allows at most 1,000.
 const PAGE: usize = 200;
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {

@@ -17,22 +17,23 @@ const REQUEST_IDENTITIES: u8 = 11;
 const IDENTITIES_ANSWER: u8 = 12;
 const SIGN_REQUEST: u8 = 13;
 const SIGN_RESPONSE: u8 = 14;
-/// Asks for SHA-256 instead of SHA-1.
+/// The flag of a signing request that asks for SHA-256 instead of SHA-1.
 const RSA_SHA2_256: u32 = 2;
-/// The limit of OpenSSH's agent.
+/// The size limit of a message, as in OpenSSH's agent.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
-/// An agent may ask its user before it signs.
+/// The time limit for the SSH agent. It is long because the agent may ask its user before it signs.
 const TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Signature {
     /// The MD5 fingerprint of the key, as `aa:bb:…`.
     pub fingerprint: String,
-    /// In base64.
+    /// The signature, in base64.
     pub signature: String,
 }
 
-/// `key_id` is a fingerprint by MD5 or SHA-256, with or without the name of the algorithm.
+/// Has the SSH agent sign `text`. `key_id` is the key's MD5 or SHA-256 fingerprint, with or without the name of the
+/// algorithm.
 pub(super) async fn sign(socket: &str, key_id: &str, text: &str) -> Result<Signature, SshAgentError> {
     let failed = |source| SshAgentError::Io { socket: socket.to_owned(), source };
     let exchange = async {
@@ -88,7 +89,7 @@ fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 fn read_keys(answer: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (&IDENTITIES_ANSWER, rest) = answer.split_first()? else { return None };
-    // The number of keys is not needed.
+    // Skip the count at the start of the list; the keys are read until the message ends.
     let mut rest = rest.get(4..)?;
     let mut keys = Vec::new();
     while let Some(key) = take(&mut rest) {
@@ -130,7 +131,7 @@ pub(super) mod tests {
         key
     }
 
-    /// An agent with an RSA key and an Ed25519 key. It signs with the text itself.
+    /// Plays an SSH agent with an RSA key and an Ed25519 key. Its "signature" is the text itself.
     async fn serve(listener: UnixListener) {
         while let Ok((mut client, _)) = listener.accept().await {
             while let Ok(length) = client.read_u32().await {
