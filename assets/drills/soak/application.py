@@ -1,11 +1,11 @@
 """An application on an agent's host. It repeats what fails, since each jump of the clocks ends the open requests."""
 
 import contextlib
-import http.client
 import json
 import socket
 from typing import Any
 
+from lab.http_client import HTTP_ERRORS, Client
 from lab.launcher import wait_for
 
 from ..cluster import TOKEN, Cluster
@@ -23,7 +23,7 @@ class Application:
     def __init__(self, cluster: Cluster, host: str) -> None:
         self.cluster = cluster
         self.host = host
-        self.connection = http.client.HTTPConnection("127.0.0.1", 8500)
+        self.client = Client("127.0.0.1", timeout_s=30, connect=self.connect)
         self.resolver = cluster.lab.open_socket(host, lambda: socket.socket(type=socket.SOCK_DGRAM))
         self.resolver.connect(("127.0.0.1", 8600))
         self.resolver.settimeout(5)
@@ -48,30 +48,27 @@ class Application:
     def call(self, method: str, path: str, body: str | None, token: str) -> bytes:
         def attempt() -> bytes:
             self.cluster.check_crashes()
-            try:
-                return self.exchange(method, path, body, token)
-            except (OSError, http.client.HTTPException):
-                self.connection.close()
-                raise
+            return self.exchange(method, path, body, token)
 
-        errors = (OSError, http.client.HTTPException, RefusedError)
+        errors = (*HTTP_ERRORS, RefusedError)
         return wait_for(f"{method} {path}", attempt, PATIENCE_S, 0.1, errors)
+
+    def connect(self, seconds: float) -> socket.socket:
+        connection = self.cluster.lab.connect(self.host, 8500, seconds)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
 
     def exchange(self, method: str, path: str, body: str | None, token: str) -> bytes:
         self.requests += 1
-        if not self.connection.sock:
-            self.connection.sock = self.cluster.lab.connect(self.host, 8500, 30)
-            self.connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.connection.request(method, f"/v1/{path}", body, {"X-Consul-Token": token})
-        response = self.connection.getresponse()
-        text = response.read()
+        response = self.client.request(method, f"/v1/{path}", body, token=token)
+        text = response.body
         if response.status not in (200, 404):
             raise RefusedError(f"{response.status} {text[:300]!r}")
-        self.index = int(response.getheader("X-Consul-Index", "0"))
+        self.index = int(response.headers.get("X-Consul-Index", "0"))
         return text if text and response.status == 200 else b"null"
 
     def watch(self, path: str) -> socket.socket:
-        """Sends a request, and leaves its connection to the caller."""
+        """Sends a request and returns its open socket. It writes raw bytes, since `Client` would await the response."""
         self.requests += 1
         connection = self.cluster.lab.connect(self.host, 8500, PATIENCE_S)
         connection.sendall(f"GET /v1/{path} HTTP/1.1\r\nHost: agent\r\nX-Consul-Token: {TOKEN}\r\n\r\n".encode())
