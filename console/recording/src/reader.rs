@@ -29,8 +29,8 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 /// Size of the screen that derived state is computed for.
 const SCREEN: (u16, u16) = (120, 36);
-/// Earlier segments are read until this many events precede the wanted segment. The next constant limits the number of
-/// those segments.
+/// Earlier segments are read until this many events precede the wanted segment. [`EARLIER_SEGMENTS_MAX`] limits the
+/// number of those segments.
 const EARLIER_EVENTS: usize = 50;
 const EARLIER_SEGMENTS_MAX: usize = 3;
 

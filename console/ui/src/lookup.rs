@@ -11,9 +11,9 @@ use crate::kind::json::JsonRequest;
 pub enum Lookup {
     /// More fields of an object, by the request of its kind.
     Object { kind: &'static ObjectKind, id: String },
-    /// One field with the text of an object.
+    /// The JSON of an object, which arrives as a single field.
     Json(JsonRequest),
-    /// The result is a [`Msg::Inquired`](crate::msg::Msg::Inquired).
+    /// A question of the operator, such as `who-may`. The result is a [`Msg::Inquired`](crate::msg::Msg::Inquired).
     Question { question: Question, argument: String },
     /// The names of all keys, for the palette.
     Keys,

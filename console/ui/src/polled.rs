@@ -76,7 +76,7 @@ pub enum Polled {
     AutopilotConfiguration(AutopilotConfiguration),
     /// `/v1/agent/metrics`, from both kinds of agent
     Metrics(Sample),
-    /// The response to the request of a kind
+    /// The response to the request that lists the objects of one kind
     List(ListResponse),
     /// The part of [`Self::Metrics`] that recordings of 0.1.0 have: the duration of Raft log syncs
     LogSyncTimes { mean_ms: f64, max_ms: f64 },
@@ -123,7 +123,8 @@ impl Polled {
         })
     }
 
-    /// Whether it is neither kept in the history nor recorded. Past events name keys.
+    /// Whether this response is neither kept in the history nor recorded. That includes past events, because they name
+    /// keys.
     pub fn is_confidential(&self) -> bool {
         let is_confidential = |source| ObjectKind::all().any(|kind| kind.is_confidential && kind.reads(source));
         matches!(self, Self::PastEvents(_)) || Source::of(self).is_some_and(is_confidential)
@@ -134,7 +135,7 @@ impl Polled {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AgentView {
     pub identity: Identity,
-    /// As [`Polled::Stats`]
+    /// `Stats.raft` of `/v1/agent/self`, undecoded
     pub stats: BTreeMap<String, String>,
     pub members: Vec<AgentMember>,
     /// Raft address of the leader; empty without one, `None` if the request failed
@@ -159,7 +160,7 @@ impl From<HealthCheck> for CheckRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CheckAges {
-    /// A check that is not listed has had its status at least since then.
+    /// A check that is not listed has had its status at least since this time.
     pub since: WallTime,
     pub checks: Vec<CheckAge>,
 }
@@ -178,7 +179,7 @@ pub struct CheckAge {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SessionEntry {
-    /// May be empty.
+    /// The name of the session, which may be empty.
     pub name: String,
     pub node: String,
 }
@@ -189,7 +190,8 @@ pub struct SessionEntry {
 pub struct InstanceEntry {
     pub node: EntryNode,
     pub service: EntryService,
-    /// A `Vec` would have room for four checks, of which most instances have one or two.
+    /// The checks of the instance, as a boxed slice to save memory: a `Vec` would have room for four, and most
+    /// instances have one or two.
     pub checks: Option<Box<[HealthCheck]>>,
 }
 

@@ -116,7 +116,7 @@ impl TextField {
         self.cursor
     }
 
-    /// Returns whether the text fits.
+    /// Inserts text at the cursor. Returns false, and inserts nothing, if it does not fit.
     pub fn insert(&mut self, more: &str) -> bool {
         self.cursor.insert(&mut self.text, more, self.bytes_max)
     }

@@ -171,7 +171,7 @@ impl Theme {
         match self.capabilities.colors {
             Colors::None => Style::default(),
             Colors::Sixteen => Style::default().fg([Color::Cyan, Color::Blue, Color::Magenta][hue % 3]),
-            // The bright end is not visible on white.
+            // The bright end of a gradient is not visible on white, so a light background uses only the darker half.
             Colors::Indexed => Style::default()
                 .fg(Color::Indexed(GRADIENTS[hue % 3][if self.capabilities.light { shade / 2 } else { shade }])),
         }

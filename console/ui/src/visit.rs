@@ -1,4 +1,4 @@
-//! Leaves a datacenter, and returns to it. Its [`Cluster`] is kept as over a lost connection.
+//! Leaves a datacenter, and returns to it. Meanwhile its [`Cluster`] is kept, as it is while a connection is lost.
 
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
@@ -10,7 +10,7 @@ use crate::model::task::TaskState;
 use crate::msg::Effect;
 use crate::subjects::events::log_entries;
 
-/// Returns all that outlives the connections. No response to a running request will arrive.
+/// Ends a model, and returns the part that outlives its connections. No response to a running request will arrive.
 pub fn leave(mut model: Model) -> Cluster {
     let now = model.now;
     let text = t!("switched to another datacenter: events here are not read until you return");

@@ -19,7 +19,7 @@ use shared_text::{error, format};
 
 use crate::output::{print, remark};
 
-/// As that of `backup.retain`.
+/// The number of backups that are kept by default, the same as for the agent's `backup.retain`.
 const RETAIN_DEFAULT: usize = 48;
 
 pub(crate) fn run(agents: &[Settings], options: &Options) -> Result<ExitCode> {
@@ -85,7 +85,7 @@ async fn follow_schedule(
 }
 
 struct Cluster<'a> {
-    /// Tried in this order.
+    /// The agents to ask for a snapshot, tried in this order.
     agents: &'a [Settings],
     datacenter: String,
     command_timeout: Duration,
@@ -103,7 +103,8 @@ impl<'a> Cluster<'a> {
         bail!("find the datacenter: {}", format::clean(&failures.join("; ")))
     }
 
-    /// Builds a new client, which reads token and certificates again.
+    /// Requests a snapshot with a new client, so that the files of token and certificates are read again for each
+    /// backup.
     async fn request(&self, agent: &Settings) -> Result<Answer> {
         let client = Client::new(agent)?;
         let found = datacenter(&client).await?;
@@ -144,7 +145,8 @@ impl Source for Cluster<'_> {
     }
 }
 
-/// The list begins with the agent's own datacenter, and needs no permission.
+/// The agent's datacenter. It is taken from the list of datacenters, which begins with the agent's own and needs no
+/// permission.
 async fn datacenter(client: &Client) -> Result<String> {
     if let Some(name) = address::datacenter(client.address()) {
         return Ok(name.to_owned());

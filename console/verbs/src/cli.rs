@@ -25,13 +25,13 @@ use crate::{
 
 #[derive(Clone, Copy)]
 pub struct Verb {
-    /// Empty for the screen itself.
+    /// The name of the verb; empty for the screen itself.
     pub name: &'static str,
-    /// Placeholder of its arguments; empty if it takes none.
+    /// The placeholder of the verb's arguments in the help; empty if it takes none.
     pub arguments: &'static str,
-    /// Lines of its help. The first one also stands in the list of verbs.
+    /// The lines of the verb's help. The first one also stands in the list of verbs.
     pub help: &'static str,
-    /// The flags in its help, besides those whose own help names the verb.
+    /// The flags that the verb's help lists, besides those whose own help names the verb.
     pub flags: &'static [&'static str],
     run: Run,
 }
@@ -73,7 +73,8 @@ pub fn verbs() -> impl Iterator<Item = Verb> {
     BEFORE_LISTS.iter().copied().chain(questions).chain(lists).chain(AFTER_LISTS.iter().copied())
 }
 
-/// To add a verb, add a row here or to [`AFTER_LISTS`]. Its flags are rows of `options::FLAGS`.
+/// The verbs that the help lists before those that print lists. To add a verb, add a row here or to [`AFTER_LISTS`].
+/// Its flags are rows of `options::FLAGS`.
 const BEFORE_LISTS: &[Verb] = &[
     Verb {
         name: "",
@@ -344,7 +345,7 @@ fn target(options: &Options) -> Result<Target> {
     Ok(target_with_mode(options)?.0)
 }
 
-/// The same for a verb that changes the cluster.
+/// The agents of a verb that changes the cluster. Fails in read-only mode.
 fn target_to_change(options: &Options, verb: &str) -> Result<Target> {
     let (target, is_read_only) = target_with_mode(options)?;
     if is_read_only {
@@ -353,7 +354,7 @@ fn target_to_change(options: &Options, verb: &str) -> Result<Target> {
     Ok(target)
 }
 
-/// The same, and whether nothing may be changed.
+/// The agents of a verb without a screen, and whether the console is read-only.
 fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
     let configuration = Configuration::load(options.config.as_deref())?;
     let (agents, is_read_only) = cluster(options, &configuration, context_name(options, &configuration))?;
@@ -472,7 +473,7 @@ pub fn closing_message(closed: &Closed) -> String {
     }
 }
 
-/// Removes the rest of a URL: its user part can contain a password.
+/// The host and port of an address, without the rest of a URL, whose user part can contain a password.
 fn host_and_port(address: &str) -> String {
     let address = address.split_once("://").map_or(address, |(_, rest)| rest);
     let authority = address.split(['/', '?', '#']).next().unwrap_or_default();

@@ -67,7 +67,7 @@ fn zsh(verbs: &[Verb]) -> String {
             Some("WHEN") => format!(":when:({COLORS})"),
             Some(value) => format!(":{}: ", value.replace(':', "\\:")),
         };
-        // An address may be repeated.
+        // `--addr` may be repeated, which zsh marks with a star.
         let star = if flag.name == "addr" { "*" } else { "" };
         let _ = writeln!(text, "    {} \\", quoted(&format!("{star}--{}[{help}]{value}", flag.name)));
     }
@@ -101,7 +101,8 @@ fn summary(flag: &Flag) -> &'static str {
     flag.help.lines().next().and_then(|line| line.split("  [").next()).unwrap_or_default()
 }
 
-/// For all three shells. The texts of the tables have neither backslashes nor quotes.
+/// Quotes a text in a way that works in all three shells, given that the texts of the tables have neither backslashes
+/// nor quotes.
 fn quoted(text: &str) -> String {
     format!("'{text}'")
 }

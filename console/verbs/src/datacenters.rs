@@ -13,7 +13,7 @@ use shared_text::format;
 
 use crate::status::Report;
 
-/// Exit codes: 0 if each has a leader and replicates, 2 if not.
+/// Reports all datacenters. Exit codes: 0 if each has a leader and replicates, 2 if not.
 pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Report> {
     if arguments.len() > 1 {
         bail!("datacenters takes one service at most");

@@ -17,7 +17,7 @@ use shared_text::format::{self, clean};
 
 use crate::status::Report;
 
-/// Findings of one rule that are printed. `--json` has all.
+/// The most findings of one rule that are printed. `--json` has all.
 const PRINTED_MAX: usize = 10;
 
 /// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
@@ -57,7 +57,8 @@ fn with_progress<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// `agents` have answered. The gaps come first if the findings say little without them.
+/// The doctor's report as text. `agents` is the number of agents that have answered. What was not checked comes first
+/// if the findings say little without it.
 fn to_text(findings: &[Finding], well: &[String], agents: usize, is_token_weak: bool) -> String {
     let (mut omissions, found): (Vec<&Finding>, Vec<&Finding>) =
         findings.iter().partition(|it| it.id == Rule::NotChecked);
@@ -83,7 +84,7 @@ fn to_text(findings: &[Finding], well: &[String], agents: usize, is_token_weak: 
         }
         text.push('\n');
     }
-    // A serious gap decides the exit code, so it counts.
+    // A serious omission decides the exit code, so it is counted like a finding.
     let counted = || found.iter().chain(omissions.iter().filter(|omission| omission.severity != Severity::Advice));
     let count = |severity| counted().filter(|finding| finding.severity == severity).count();
     let critical = count(Severity::Critical);
@@ -101,7 +102,7 @@ fn omissions_text(omissions: &mut [&Finding]) -> String {
         return String::new();
     }
     let mut text = "not checked\n".to_owned();
-    // Gaps with one reason share their lines.
+    // Omissions with the same reason share their lines.
     omissions.sort_by_key(|omission| (omission.severity, &omission.evidence, &omission.fix));
     for alike in omissions.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
         let Finding { severity, evidence, fix, .. } = alike[0];

@@ -67,7 +67,8 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
         if !confirm(&proposal)? {
             return Ok(not_applied("the plan was not confirmed"));
         }
-        // Each write checks its own object. This finds a change before the first of them.
+        // Plan again after the confirmation. Each write checks only its own object, and this finds a change before the
+        // first write.
         if propose()?.id() != proposal.id() {
             return Ok(not_applied("somebody else has changed the cluster meanwhile; run apply again"));
         }
@@ -130,7 +131,8 @@ async fn connect(target: &Target) -> Result<Client> {
     bail!("{}", failures.join("\n"))
 }
 
-/// The text of such an error has its cause already, and may quote a name with a line break.
+/// Turns an error into a report of one line. The error's text has its cause already, and may quote a name with a line
+/// break.
 fn one_line(error: impl std::error::Error) -> color_eyre::Report {
     eyre!("{}", clean(&error.to_string()))
 }
@@ -171,7 +173,7 @@ fn show_progress(journal: &Journal) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-/// Overwrites the current line of a terminal. A log gets nothing.
+/// Overwrites the current line of the terminal. Nothing is written if the output is no terminal.
 fn set_status_line(text: &str) {
     if io::stderr().is_terminal() {
         let _ = write!(io::stderr(), "\r{text:60}\r");

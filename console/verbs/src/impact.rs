@@ -103,9 +103,9 @@ struct Impact {
     leave: Quorum,
     /// The leader is among the nodes.
     leads: bool,
-    /// A leader shows that the running voters reach each other.
+    /// Whether there is a leader, which shows that the running voters reach each other.
     has_leader: bool,
-    /// Some votes are unknown.
+    /// Whether it is unknown for some servers if they have a vote.
     is_hidden: bool,
 }
 
@@ -113,7 +113,7 @@ impl Impact {
     fn of(servers: &[ServerRow], nodes: &[String]) -> Self {
         let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
         let (crash, leads) = impact::crashing(servers, &names);
-        // Leaving one after the other gives the same result.
+        // All nodes are removed at once, which gives the same result as leaving one after the other.
         let stays = |row: &&ServerRow| !names.contains(&row.node.as_str()) && !names.contains(&row.id.as_str());
         let left: Vec<ServerRow> = servers.iter().filter(stays).cloned().collect();
         let is_hidden = servers.iter().any(|row| row.in_raft && row.vote.is_none());
@@ -188,7 +188,8 @@ impl Impact {
 mod tests {
     use super::*;
 
-    /// `L` leader, `f` follower, `x` down, `l` learner
+    /// Asserts the exit code for a cluster. `spec` has a letter for each server: `L` leader, `f` follower, `x` down,
+    /// `l` learner.
     #[track_caller]
     fn check(spec: &str, nodes: &[&str], expected: u8) {
         let row = |(at, c): (usize, char)| ServerRow {

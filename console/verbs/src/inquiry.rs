@@ -16,7 +16,7 @@ use shared_text::format;
 
 use crate::status::Report;
 
-/// A longer cell shifts the rest of its own row only.
+/// The widest that a column is padded to. A longer cell shifts only the rest of its own row.
 const COLUMN_WIDTH_MAX: usize = 48;
 
 pub(crate) fn help(question: Question) -> &'static str {

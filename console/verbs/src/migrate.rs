@@ -29,7 +29,8 @@ pub fn run(target: Target, options: &Options) -> Result<ExitCode> {
         Ok(Ending::Undone) => 2,
         Ok(Ending::Unfinished) => 3,
         Ok(Ending::Different) => 4,
-        // A script may run the command again until it succeeds.
+        // A migration that is already done counts as success, since a script may run the command again until it
+        // succeeds.
         Err(done @ Error::AlreadyThere(_)) => {
             shell.report(Mark::Good, done.to_string());
             0
@@ -38,7 +39,7 @@ pub fn run(target: Target, options: &Options) -> Result<ExitCode> {
             shell.report(Mark::Failed, refusal.to_string());
             2
         }
-        // Its text has the cause, for the screen.
+        // Print only the error's own text, which already includes its cause because the screen needs that.
         Err(error) => bail!("{}", clean(&error.to_string())),
     };
     Ok(ExitCode::from(code))
@@ -51,7 +52,8 @@ struct Shell {
 }
 
 impl Shell {
-    /// From here on, neither a closed terminal nor Control-Z may leave the cluster without a quorum.
+    /// Ignores the signals that would interrupt a migration: from now on, neither a closed terminal nor Control-Z may
+    /// leave the cluster without a quorum.
     fn catch_signals(&self) -> Result<()> {
         let executor = Executor::new()?;
         let mut signals = executor.block_on(async { Signals::new() })?;

@@ -9,7 +9,8 @@ pub(crate) fn print(text: &str) {
     let _ = try_print(text);
 }
 
-/// The same for a verb that ends when nobody reads its output.
+/// Writes to standard output, and returns the error of a closed pipe, for a verb that ends when nobody reads its
+/// output.
 pub(crate) fn try_print(text: &str) -> io::Result<()> {
     io::stdout().write_all(clean_document(text).as_bytes())
 }

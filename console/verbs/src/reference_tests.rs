@@ -112,7 +112,8 @@ fn verb_row(verb: Verb) -> Vec<String> {
     vec![format!("`{}`", usage.trim_end()), verb.summary().to_owned(), codes.replace("; 1 on an error", "")]
 }
 
-/// `None` for the flags that only `console migrate` has, which `assets/docs/migrate.md` explains.
+/// The row of a flag in the reference. `None` for the flags that only `console migrate` has, which
+/// `assets/docs/migrate.md` explains.
 fn flag_row(flag: &Flag) -> Option<Vec<String>> {
     if flag.help.starts_with("migrate: ") {
         return None;

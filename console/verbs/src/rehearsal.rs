@@ -6,7 +6,8 @@ use console_config::options::Options;
 
 use crate::status::Report;
 
-/// Only reads the cluster. Exit codes: 0 for go, 2 for no go. Fails if it could not rehearse.
+/// Rehearses a migration, which only reads the cluster. Exit codes: 0 for go, 2 for no go. Fails if it could not
+/// rehearse.
 pub fn report(target: &Target, options: &Options) -> Result<Report> {
     let outcome =
         console_rehearsal::rehearse(target, &options.migration.server_configs, options.migration.dns_address)?;

@@ -75,7 +75,7 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
     let title = format!("Cluster report: {}", model.cluster.datacenter.as_deref().unwrap_or("?"));
     let elections: Vec<&Election> =
         model.cluster.raft.elections.newest().filter(|election| election.until >= start).collect();
-    // Locks name keys, which stay out of a ticket.
+    // Leave out the events of locks, because they name keys, which must stay out of a ticket.
     let is_shown = |entry: &&Entry| {
         entry.at >= start
             && entry.level >= Level::Info

@@ -40,7 +40,7 @@ pub(crate) fn exit_code(verdict: Verdict) -> u8 {
     }
 }
 
-/// Scripts compare these words: they do not change.
+/// The verdict as one word. Scripts compare these words, so they must not change.
 fn verdict_word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Ok(_) => "ok",

@@ -80,7 +80,7 @@ pub fn report(
     if let Some(text) = (verb.remark)(&model) {
         remark(text);
     }
-    // The agent's own report is more complete.
+    // Use the recording only if the agent reports no rows, because the agent's own report is more complete.
     if verb.past == Some(PastRows::Recording)
         && kind.list.is_some_and(|list| list.total(&model) == 0)
         && let Some(recorded) = recorded_model(&model, recordings)
@@ -130,7 +130,7 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
     let model = &mut observer.model;
     let recorded = recorded_model(model, recordings);
     recorded.iter().for_each(|recorded| model.cluster.event_log.merge(&recorded.cluster.event_log));
-    // Without the permission, the agent's kind is unknown too.
+    // Do not remark on missing past events if the agent refuses the token, since its kind is then unknown too.
     if model.cluster.past_events != PastEvents::Logged && !model.cluster.is_refused() {
         let lack = if is_ours(model) { "reports no past events but elections" } else { "keeps no past events" };
         let source = match recorded {
@@ -156,7 +156,7 @@ fn write_new_events(model: &mut Model, is_json: bool) -> io::Result<()> {
     for at in first..model.cluster.event_log.shown() {
         try_print(&format!("{}\n", export::line(model, &EVENT_ROWS, at, format(is_json))))?;
     }
-    // A repetition of a written event becomes an event of its own.
+    // Freeze the log, so that a repetition of a printed event becomes a new entry instead of raising a count.
     model.cluster.event_log.freeze();
     Ok(())
 }

@@ -12,7 +12,7 @@ use shared_text::format::clean;
 
 use crate::status::Report;
 
-/// Rows that are printed for writes, and for reads. `--json` has all.
+/// The most rows that are printed for writes, and for reads. `--json` has all.
 const PRINTED_MAX: usize = 10;
 
 /// Exit codes: 0, or 2 if nothing could be measured.

@@ -68,7 +68,8 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
     }
 }
 
-/// The reports may be from before a server stopped, so a condition that holds by them needs a roll call too.
+/// The state of the condition on the servers. Their reports may be from before one stopped, so a condition that holds
+/// by them must also pass a quorum check.
 fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result<State> {
     let reported = servers(&observer.model, can_lose)?;
     if !reported.0 {
@@ -108,7 +109,7 @@ fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
     Ok((holds, format!("{leader} leads, {healthy} of {voters} healthy, can lose {spare}")))
 }
 
-/// Asks the first agent that answers.
+/// The state of the condition on a service, from the first agent that answers.
 async fn service(clients: &[Client], name: &str, wanted: usize, limit: Duration) -> Result<State> {
     let mut state = String::new();
     for client in clients {

@@ -1,4 +1,4 @@
-//! Kinds whose rows are the response of one endpoint. They need no code in messages, model or client.
+//! Kinds whose rows are the response of one endpoint. Such kinds need no code in messages, model or client.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -24,34 +24,34 @@ use crate::model::table_state::TableState;
 use crate::msg::Screen;
 use crate::view::resource_pane;
 
-/// A row of such a response. It must have no field for a secret.
+/// A row in the response of a list endpoint. The type must have no field for a secret.
 pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// Watched with a blocking query while the screen is open.
+    /// The endpoint of the list, which is watched with a blocking query while the kind's screen is open.
     const PATH: &'static str;
     /// Endpoints with more rows, read after each response of the first. An agent may lack some of them.
     const MORE_PATHS: &'static [&'static str] = &[];
-    /// The rows are picked from all keys below the path, which the agent sends with their values.
+    /// Whether the rows are picked from all keys below the path, which the agent sends with their values.
     const IS_KEY_SCAN: bool = false;
     const PERMISSION: &'static str;
-    /// The endpoint fails in a cluster without ACLs.
+    /// Whether the endpoint fails in a cluster without ACLs.
     const NEEDS_ACLS: bool;
-    /// The first one sorts the rows until the user chooses another one.
+    /// The columns of the list. The first one sorts the rows until the user chooses another.
     const COLUMNS: &'static [Column<Self>];
 
     fn kind() -> &'static ObjectKind;
     /// The title of the pane, and the hint in its border.
     fn title_and_hint() -> (&'static str, &'static str);
     fn id(&self) -> &str;
-    /// Fields without a value are left out.
+    /// The details of the row. Fields without a value are left out.
     fn detail(&self) -> Detail;
-    /// The values that `y` copies.
+    /// The values of the row that the key `y` copies.
     fn copied(&self) -> Vec<String>;
 
     fn json(&self) -> JsonRequest {
         JsonRequest::new(Self::PATH).with("ID", self.id())
     }
 
-    /// Names it in a dialog that changes it.
+    /// The ID and the name by which a dialog that changes this object refers to it.
     fn named(&self) -> Named {
         Named::new(self.id(), &self.detail().title)
     }
@@ -65,13 +65,13 @@ pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 
     }
 }
 
-/// Go encodes an empty list as null.
+/// Decodes a JSON list, and takes null for an empty one, since Go encodes it so.
 pub(crate) fn decode_list<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<Vec<T>> {
     serde_json::from_reader(BufReader::new(body)).map(Option::unwrap_or_default)
 }
 
 impl ObjectKind {
-    /// The definition that follows from a [`Resource`]. It is confidential unless the kind says otherwise.
+    /// The definition that follows from a [`Resource`]. The kind is confidential unless its definition overrides that.
     pub(crate) const fn of_resource<R: Resource>(
         name: &'static str,
         screen: Screen,
@@ -102,7 +102,7 @@ impl ObjectKind {
             row: |model| selected::<R>(model).map(R::copied),
             pane: PaneSpec {
                 draw: |scene, area, buf| resource_pane::draw(scene, R::kind(), R::title_and_hint(), area, buf),
-                // Borders and header.
+                // The lines that hold no rows: two borders and the header.
                 overhead: |_, _| 3,
                 keeps_selection: false,
                 ..PaneSpec::DEFAULT
@@ -162,7 +162,7 @@ impl ListResponse {
         self.rows.count()
     }
 
-    /// Empty for rows of another kind, and once the response has been cloned.
+    /// The rows, for changes. The slice is empty if they are of another kind, or once the response has been cloned.
     pub(crate) fn rows_mut<R: Resource>(&mut self) -> &mut [R] {
         let Some(rows) = Arc::get_mut(&mut self.rows) else { return &mut [] };
         let rows: &mut dyn Any = rows;
@@ -211,7 +211,7 @@ impl Resources {
     pub(crate) fn set(&mut self, response: ListResponse) {
         let list = self.0.entry(response.kind).or_default();
         list.response = Some(response);
-        // A column may show the rows of another list.
+        // Invalidate all lists, because a column of one may show the rows of another.
         self.0.values_mut().for_each(|list| list.table.invalidate());
     }
 

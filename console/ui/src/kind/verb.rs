@@ -5,13 +5,15 @@ use crate::model::Model;
 #[derive(Clone, Copy)]
 pub struct ListVerb {
     pub name: &'static str,
-    /// The first line also stands in the list of verbs and in completions.
+    /// The help of the verb. Its first line also stands in the list of verbs and in completions.
     pub help: &'static str,
-    /// Gets the exit code of `console status`. 0 is fine, 2 degraded, 3 without a quorum or a leader.
+    /// Computes the verb's exit code from the model and from the exit code that `console status` would have: 0 is fine,
+    /// 2 degraded, 3 without a quorum or a leader.
     pub exit_code: fn(&Model, u8) -> u8,
-    /// The permission without which the list is empty, if the token lacks it. A request names its own.
+    /// The permission without which the list is empty, if the token lacks it. A kind with a request names the
+    /// permission there instead.
     pub missing_permission: fn(&Model) -> Option<&'static str>,
-    /// A remark on standard error.
+    /// A remark that the verb prints on standard error, if any.
     pub remark: fn(&Model) -> Option<&'static str>,
     /// Columns that scripts rely on, although the screen hides them at first.
     pub extra_columns: &'static [&'static str],
@@ -21,7 +23,7 @@ pub struct ListVerb {
 /// The origin of rows from before the console connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PastRows {
-    /// The recording, if the agent reports none.
+    /// Past rows come from the recording, if the agent reports none.
     Recording,
     /// The agent's buffer of events, merged with the recording. New rows can be followed.
     EventLog,

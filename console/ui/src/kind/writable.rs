@@ -11,14 +11,14 @@ use crate::model::Model;
 
 #[derive(Clone, Copy)]
 pub struct Writable {
-    /// Has the paths, the template and the syntax of its documents.
+    /// The type of the objects, which determines the paths, the template and the syntax of their documents.
     pub object: ObjectType,
     /// The objects of the marked rows or else of the selected one, if their pane has the focus.
     pub(crate) chosen: fn(&Model) -> Vec<Named>,
 }
 
 impl Writable {
-    /// For a list whose rows have the IDs of `object`.
+    /// The declaration for a [`Resource`] whose rows have the IDs of objects of the type `object`.
     pub(crate) const fn of<R: Resource>(object: ObjectType) -> Self {
         Self { object, chosen: |model| marks::resources::<R>(model).into_iter().map(R::named).collect() }
     }
@@ -29,12 +29,12 @@ impl Writable {
 pub struct Named {
     pub id: String,
     pub label: String,
-    /// The operator types this to confirm a severe change.
+    /// The word that the operator types to confirm a severe change of this object.
     pub(crate) word: String,
 }
 
 impl Named {
-    /// The beginning of the ID stands in for an empty name.
+    /// Creates a target. If the name is empty, the beginning of the ID stands in for it.
     pub(crate) fn new(id: &str, name: &str) -> Self {
         let name = if name.is_empty() { short_id(id) } else { name };
         Self { id: id.to_owned(), label: name.to_owned(), word: name.to_owned() }
@@ -47,14 +47,14 @@ pub(crate) fn short_id(id: &str) -> &str {
 }
 
 impl ObjectKind {
-    /// Whether its objects belong to the service mesh, which the agent in use lacks.
+    /// Whether the objects of this kind belong to the service mesh, and the agent in use has none.
     pub fn lacks_mesh(&self, model: &Model) -> bool {
         let is_of_mesh =
             self.writable.is_some_and(|it| matches!(it.object, ObjectType::ConfigEntry | ObjectType::Intention));
         is_of_mesh && model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate))
     }
 
-    /// Whether these keys act on its rows.
+    /// Whether this group of keys acts on the rows of this kind.
     pub(crate) fn has_keys(&self, keys: KeySet) -> bool {
         if keys == KeySet::Objects { self.writable.is_some() } else { self.actions.contains(&keys) }
     }

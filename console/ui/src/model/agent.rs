@@ -17,9 +17,9 @@ pub struct Agent {
     pub connection: ConnectionState,
     /// Time of the last event or response.
     pub last_contact: Option<WallTime>,
-    /// Time when the connection was lost, while it is.
+    /// The time at which the connection was lost, or `None` if it is not lost now.
     pub lost_at: Option<WallTime>,
-    /// Its address has refused connections since this time.
+    /// Since when the agent's address has been refusing connections.
     pub refused_since: Option<WallTime>,
     pub leader_view: Option<LeaderView>,
     pub rtt_us: Option<u64>,
@@ -29,13 +29,13 @@ pub struct Agent {
     pub identity: Option<Identity>,
     /// Start time of a Quorate agent's process.
     pub started: Option<WallTime>,
-    /// The protection of a Quorate agent.
+    /// The security settings that a Quorate agent reports.
     pub protection: Option<Protection>,
     pub certificates: Vec<CertificateExpiry>,
     pub retry_join: RetryJoin,
     /// The lists of which this agent says that ACLs hide rows.
     pub filtered: BTreeSet<Listing>,
-    /// Found in the member list. Connected with the settings of another agent.
+    /// Set if the agent was found in the member list. It is then connected with the settings of another agent.
     pub discovered: Option<Discovered>,
     /// See [`crate::msg::DiscoveredServer::proven_name`].
     pub proven_name: Option<String>,
@@ -43,7 +43,7 @@ pub struct Agent {
     /// Whether the token may change anything, and when that was last asked.
     pub can_write: Option<bool>,
     pub authorized_at: Option<WallTime>,
-    /// Go's count of allocations, during a rolling restart.
+    /// Go's count of allocations in the agent, which is polled during a rolling restart to detect a new process.
     pub allocations: Option<u64>,
 }
 
@@ -52,32 +52,33 @@ impl Agent {
         matches!(self.route, Route::Balancer(_))
     }
 
-    /// It is read through another agent or a balancer.
+    /// Whether this agent is read through another agent or a balancer.
     pub fn is_relayed(&self) -> bool {
         address::node(&self.address).is_some()
     }
 
-    /// It was given, accepted or proven, and not only found in the member list.
+    /// Whether this agent gets the token: it was given, accepted or proven by TLS, and not only found in the member
+    /// list.
     pub fn gets_token(&self) -> bool {
         self.discovered.is_none_or(|discovered| discovered.with_token)
     }
 
-    /// Whether it can be the agent in use.
+    /// Whether this agent can become the agent in use.
     pub fn can_be_used(&self) -> bool {
         self.discovered.is_none() || !(self.is_relayed() || self.has_departed())
     }
 
-    /// It was found in the member list, and is no server any more.
+    /// Whether this agent was found in the member list, and is no longer a server there.
     pub fn has_departed(&self) -> bool {
         self.discovered.is_some_and(|discovered| discovered.has_departed)
     }
 
-    /// Its data are those of another datacenter, by `?dc=`.
+    /// Whether this agent's data are those of another datacenter, read by `?dc=`.
     pub fn is_remote(&self) -> bool {
         address::datacenter(&self.address).is_some()
     }
 
-    /// Whether this node, and no other, answers at its address.
+    /// Whether this node, and no other, answers at the agent's address.
     pub fn is_node(&self, node: &str) -> bool {
         !self.is_balancer() && self.identity.as_ref().is_some_and(|identity| identity.node == node)
     }

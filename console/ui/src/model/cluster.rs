@@ -72,7 +72,7 @@ pub struct Cluster {
     /// Reason for the current snapshot, until it is logged.
     pub reset_reason: Option<String>,
 
-    // Derived from the fields above by `update::refresh_derived`.
+    // The rows of the servers, which `update::refresh_derived` derives from members and Raft.
     pub servers: Vec<ServerRow>,
     pub impacts: Vec<Impact>,
     pub attention: Attention,
@@ -81,7 +81,8 @@ pub struct Cluster {
     pub operations: Operations,
     /// Last value sent with [`crate::msg::Effect::WatchProcesses`].
     pub process_watch: Vec<AgentId>,
-    /// A token was asked for because the agent refused. Later ones are asked for by a key.
+    /// Whether the console has already prompted for a token because the agent refused it. Further prompts open only on
+    /// a key press.
     pub was_token_asked: bool,
 }
 
@@ -109,7 +110,7 @@ impl Cluster {
         identity.map_or("", |identity| identity.node.as_str())
     }
 
-    /// The conditions that the agents report. `None` if the agent in use does not tell it.
+    /// The conditions that the agents report. `None` if the agent in use does not provide them.
     pub fn conditions(&self) -> Option<&Conditions> {
         let (agent, conditions) = self.last_conditions.as_ref()?;
         let is_quorate = self.agent()?.kind == Some(AgentKind::Quorate);
@@ -144,12 +145,12 @@ impl Cluster {
         self.agent().is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. }))
     }
 
-    /// At least one snapshot was received, however old.
+    /// Whether at least one snapshot was received, however old.
     pub fn has_data(&self) -> bool {
         self.members.known || self.raft.peers_known
     }
 
-    /// Whether the agent in use refuses what every token of an operator may read.
+    /// Whether the agent in use refuses even the requests that any operator's token may make.
     pub fn is_refused(&self) -> bool {
         match self.agent().map(|agent| &agent.connection) {
             Some(ConnectionState::Live { .. }) => self.is_forbidden(Source::Identity),
@@ -163,7 +164,8 @@ impl Cluster {
         self.poll_errors.get(&source) == Some(&PollError::Forbidden)
     }
 
-    /// Whether the cluster has access control, so that lists lack what the token may not read. Gossip says so.
+    /// Whether the cluster has access control, so that lists lack what the token may not read. This is known from
+    /// gossip.
     pub fn has_access_control(&self) -> bool {
         let is_on = |tag: &String| tag == "1";
         self.is_refused() || self.members.lan().any(|member| member.state.tags.get("acls").is_some_and(is_on))
@@ -178,7 +180,7 @@ impl Cluster {
         };
     }
 
-    /// The token may not read any member: with `node:read`, an agent lists at least itself.
+    /// Whether the token may not read any member. With `node:read`, an agent would list at least itself.
     pub fn sees_no_members(&self) -> bool {
         self.members.known && self.members.counts.total() == 0
     }
@@ -188,12 +190,12 @@ impl Cluster {
         self.sees_no_members() || self.has_access_control()
     }
 
-    /// The token may not read any service: every server registers one.
+    /// Whether the token may not read any service. Every server registers one, so the list is otherwise never empty.
     pub fn sees_no_services(&self) -> bool {
         self.services.count() == 0 && self.may_hide_catalog()
     }
 
-    /// The token may not read any check: every node has one.
+    /// Whether the token may not read any check. Every node has one, so the list is otherwise never empty.
     pub fn sees_no_checks(&self) -> bool {
         self.checks.rows().is_empty() && self.may_hide_catalog()
     }
@@ -212,17 +214,17 @@ impl Cluster {
         self.servers.iter().all(|server| !server.in_raft || server.vote.is_some())
     }
 
-    /// The console is connected again, and the picture is still that from before.
+    /// Whether the console has reconnected, but still shows the state from before the connection was lost.
     pub fn is_catching_up(&self) -> bool {
         self.is_live() && self.raft.unobserved_since.is_some()
     }
 
-    /// The active agent is a server outside the Raft configuration, and no other agent shows the cluster.
+    /// Whether the active agent is a server outside the Raft configuration, and no other agent shows the cluster.
     pub fn is_outside_raft(&self) -> bool {
         self.verdict() == Verdict::NotInRaft
     }
 
-    /// The verdict rests on one agent, in a cluster that has more servers.
+    /// Whether the verdict rests on the view of a single agent, in a cluster that has more servers.
     pub fn has_one_leader_view(&self) -> bool {
         let is_alone = |peer| self.raft.report_of(peer).is_some();
         self.raft.reports.len() == 1 && !self.raft.peers.iter().all(is_alone)

@@ -12,8 +12,8 @@ use crate::change_request::AddressProbe;
 use crate::job::NewSecret;
 use crate::text_field::{Edit, TextField};
 
-/// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it.
-/// The keys may have been meant for the screen below, pasted text for another window.
+/// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it. Such
+/// keys may have been meant for the screen below, or be pasted text for another window.
 const UNREAD_US: i64 = 300_000;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,12 +28,12 @@ pub enum Dialog {
 /// The part of a task that ends with its dialog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TaskDialog {
-    /// `None` if the dialog was opened again.
+    /// The action that has started the task; `None` if the dialog was closed and opened again.
     pub(crate) action: Option<Box<AnyAction>>,
     pub(crate) secret: Option<(NewSecret, Disclosure)>,
     /// The action that is offered when the task has succeeded.
     pub(crate) offered: Option<Box<AnyAction>>,
-    /// Closing was tried, and would have lost a secret or an edited text.
+    /// Whether the operator has already been warned that closing would lose a secret or an edited text.
     pub(crate) was_warned: bool,
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum Disclosure {
 }
 
 impl TaskDialog {
-    /// The action, if it has input that a failure must not lose.
+    /// The action to offer again after a failure, if it has input that must not be lost.
     pub(crate) fn retry(&self) -> Option<&AnyAction> {
         self.action.as_deref().filter(|action| !action.get().fields().is_empty())
     }
@@ -54,7 +54,8 @@ impl TaskDialog {
         matches!(self.secret, Some((_, Disclosure::Hidden)))
     }
 
-    /// The next action, once the operator has the secret: its dialog replaces this one.
+    /// The follow-up action, whose dialog replaces this one. It is withheld until the operator has seen the secret of a
+    /// new token.
     pub(crate) fn sequel(&self) -> Option<AnyAction> {
         if self.has_unread_secret() { None } else { self.offered.as_deref().cloned() }
     }
@@ -71,10 +72,10 @@ impl Model {
     }
 }
 
-/// A place for the focus.
+/// A field or button of a dialog that can have the focus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Field {
-    /// The name tells the text fields of one action apart.
+    /// A text field. The name tells the text fields of one action apart.
     Text(&'static str),
     /// An optional text, such as a reason. It also receives the letters that are typed outside of any text field.
     Remark,
@@ -121,20 +122,20 @@ pub struct Form {
     pub focus: Field,
     /// Required confirmation, as of the last refresh.
     pub confirmation: Confirmation,
-    /// The count that confirms too, as of the last refresh.
+    /// The count that also confirms the action when it is typed, as of the last refresh.
     count: Option<String>,
     /// The required confirmation became stronger while the dialog was open.
     pub is_worse: bool,
-    /// The addresses of its probe that wait for the operator to accept them.
+    /// The addresses of the dialog's probe that get no token until the operator accepts them.
     pub(crate) withheld: Vec<String>,
     awaits_forecast: bool,
     /// The editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
-    /// Its probe has not been sent yet.
+    /// Whether the dialog's probe still has to be sent.
     pub(crate) is_probe_due: bool,
-    /// The last key tried to close it, which would have lost an edited text.
+    /// Whether the last key tried to close the dialog, and was refused because an edited text would have been lost.
     pub(crate) was_warned: bool,
-    /// The operator is typing, or the remark awaits text. Tab or enter clears this.
+    /// Whether the operator is typing, or the remark field awaits text. Tab or Enter clears this flag.
     is_typing: bool,
     /// Time of the last letter, or of the enter that ended a text.
     typed_at: WallTime,
@@ -206,7 +207,7 @@ impl Form {
         self.action.get().fields().contains(&field)
     }
 
-    /// Whether `y` confirms now, and is no letter of a text.
+    /// Whether the key `y` confirms now, instead of being typed into a text.
     pub(crate) fn is_sent_by_key(&self) -> bool {
         let continues_text = self.is_harmless() && self.is_typing;
         !self.needs_words() && !self.focus.is_text() && !continues_text
@@ -229,7 +230,8 @@ impl Form {
         self.kind().is_harmless() && !self.action.is_batch()
     }
 
-    /// Takes a `y` that follows other text at once for a part of it. It must not let the enter after it through.
+    /// Treats a `y` that directly follows other text as a part of that text, so that the Enter after it cannot confirm
+    /// either.
     pub(crate) fn note_key(&mut self, now: WallTime) {
         let follows_text = is_recent(self.typed_at, now) || is_recent(self.unread_since, now);
         if follows_text && self.is_harmless() {
@@ -237,7 +239,8 @@ impl Form {
         }
     }
 
-    /// Notes that closing was refused once. Keys that were meant for the screen below must not send the edit.
+    /// Notes that closing was refused once, and moves the focus to Cancel, so that keys that were meant for the screen
+    /// below do not send the edit.
     pub(crate) fn warn(&mut self) {
         self.was_warned = true;
         if self.is_harmless() {
@@ -246,7 +249,7 @@ impl Form {
         }
     }
 
-    /// The text field that shows the cursor, if one of the action does.
+    /// The text field that shows the cursor, if it is one of the action's own fields.
     pub(crate) fn field_with_cursor(&self) -> Option<Field> {
         if self.focus.is_text() {
             return Some(self.focus);
@@ -271,7 +274,7 @@ impl Form {
         has_digits && !self.needs_words() && !self.has_typed_count()
     }
 
-    /// Whether `e` opens the editor, and is no letter of a text.
+    /// Whether the key `e` opens the editor, instead of being typed into a text.
     pub(crate) fn is_edited_by_letter(&self) -> bool {
         self.has_field(Field::Edit) && !self.focus.is_text() && !self.needs_words()
     }
@@ -311,8 +314,8 @@ impl Form {
         }
     }
 
-    /// The required confirmation was given and the target is valid. With [`Confirmation::Key`], the key `y` itself
-    /// sends the request.
+    /// Whether the required confirmation was given and the target is valid. With [`Confirmation::Key`], the key `y`
+    /// itself sends the request.
     pub fn is_unlocked(&self) -> bool {
         let is_confirmed = match &self.confirmation {
             Confirmation::Key => true,
@@ -325,7 +328,7 @@ impl Form {
     pub fn follow_typed_words(&mut self, focus_before: Field) {
         let has_chosen_focus = self.focus != focus_before;
         let is_typed = self.needs_words() || self.has_typed_count();
-        // Enter on a choice would change it.
+        // Also move the focus away from a choice, where Enter would change the option instead of confirming.
         let leaves_choice = self.focus == Field::Choice && self.count.is_some();
         if has_chosen_focus || !is_typed || !(self.focus.is_button() || leaves_choice) {
             return;
@@ -342,7 +345,8 @@ impl Form {
         if self.has_field(Field::Edit) { Field::Edit } else { Field::Cancel }
     }
 
-    /// Re-evaluates what blocks the operation and required confirmation. A changed question must be read again.
+    /// Re-evaluates what blocks the operation, and which confirmation it requires. If the question has changed, the
+    /// operator must read it again.
     pub fn refresh(&mut self, model: &Model) {
         let probe = self.probe();
         if self.action.get_mut().refresh(model) {
@@ -381,7 +385,7 @@ fn awaits_forecast(model: &Model, action: &dyn DialogAction) -> bool {
     action.change(model).is_some_and(|change| model.forecast_of(&change).is_none())
 }
 
-/// A clock that was set back makes nothing recent.
+/// Whether `at` was only a moment before `now`. If the clock was set back, nothing counts as recent.
 fn is_recent(at: WallTime, now: WallTime) -> bool {
     (0..UNREAD_US).contains(&(now.micros() - at.micros()))
 }

@@ -18,7 +18,7 @@ use crate::subjects::raft::public_status::{self, PublicStatus};
 pub enum Discover {
     #[default]
     Off,
-    /// Only a server that TLS proves gets the token.
+    /// The console connects to the other servers, and only a server that TLS proves gets the token.
     WithoutToken,
     /// The operator agreed to send the token to addresses that the member list names.
     WithToken,
@@ -29,7 +29,7 @@ pub enum Discover {
 pub struct Discovered {
     /// The agent whose settings are used.
     pub like: AgentId,
-    /// It gets the token: the operator agreed to that, or TLS has proven a server.
+    /// Whether the agent gets the token, because the operator has agreed to that or TLS has proven it a server.
     pub with_token: bool,
     /// The client has been asked to connect.
     pub is_requested: bool,
@@ -41,7 +41,7 @@ pub struct Discovered {
 pub struct Discovery {
     /// The last attempt to reach each server that is not connected, by node name.
     pub attempts: BTreeMap<String, Attempt>,
-    /// Servers that a key asked for: their results are shown in the status line.
+    /// The servers whose discovery the operator has requested by a key. Their results are shown in the status line.
     pub asked: BTreeSet<String>,
     /// Results of the last probe by server ID: since when its Raft port is closed, or `None` if it is open.
     pub raft_ports: BTreeMap<String, Option<WallTime>>,
@@ -51,7 +51,7 @@ pub struct Discovery {
 }
 
 impl Model {
-    /// Whether the verdict is current, if only from what the servers tell without a token.
+    /// Whether the verdict is current, even if it rests only on what the servers tell without a token.
     pub fn has_live_verdict(&self) -> bool {
         self.cluster.is_live() || public_status::is_only_source(self)
     }
@@ -70,7 +70,7 @@ pub fn unconnected(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !matches!(agent.connection, ConnectionState::Unobserved { .. }))
 }
 
-/// The same, and the servers that are only read through another agent.
+/// The servers whose own agent is not connected, including those that are read only through another agent.
 pub fn without_own_connection(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !agent.is_relayed() && !matches!(agent.connection, ConnectionState::Unobserved { .. }))
 }
@@ -90,7 +90,8 @@ pub fn is_departing(model: &Model, agent: &Agent) -> bool {
     is_followed && is_out_of_reach && !is_listed()
 }
 
-/// An agent that was given by its IP address need not have named itself.
+/// Whether this agent's address leads to the server. It compares addresses, because an agent that was given by its IP
+/// address may not have named itself yet.
 fn is_at(agent: &Agent, server: &ListedServer) -> bool {
     match address::node(&agent.address) {
         Some(node) => node == server.node,
@@ -106,7 +107,7 @@ fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
     let is_known = |node: &str| current_agents(model).any(|agent| counts(agent) && agent.is_node(node));
     let members = model.cluster.members.lan().filter(|it| it.is_server() && it.state.status != MemberStatus::Left);
     let mut hosts: BTreeMap<&String, &str> = members.map(|it| (&it.state.name, it.state.address.as_str())).collect();
-    // The token may hide members.
+    // Add the Raft peers that are missing from the member list, since the token may hide members.
     for peer in model
         .cluster
         .raft

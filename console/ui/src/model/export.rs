@@ -22,7 +22,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// In the order of the menu.
+    /// All formats, in the order of the menu.
     pub const ALL: [Self; 3] = [Self::Text, Self::Json, Self::Csv];
 
     pub fn word(self) -> &'static str {
@@ -42,7 +42,8 @@ impl Format {
     }
 }
 
-/// `members-2026-12-24T01-26-00Z.csv`: a new name each second, as no file is overwritten.
+/// The name of an exported file, such as `members-2026-12-24T01-26-00Z.csv`. It changes each second, because no file is
+/// overwritten.
 pub fn file_name(model: &Model, format: Format) -> String {
     let name = model.focused().original().name.replace('-', "");
     let time = model.now.to_string();
@@ -50,12 +51,12 @@ pub fn file_name(model: &Model, format: Format) -> String {
     format!("{name}-{time}Z.{}", format.extension())
 }
 
-/// `None` if there is nothing to export.
+/// The focused list in this format; `None` if there is nothing to export.
 pub fn text(model: &Model, format: Format) -> Option<String> {
     of_kind(model, model.focused().original(), format)
 }
 
-/// The same for a pane that need not have the focus.
+/// The list of a kind in this format, whether or not its pane has the focus.
 pub fn of_kind(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
     let text = of_list(model, kind, format).or_else(|| Some(sheet((kind.sheet)(model)?, format)))?;
     Some(format::clean_document(&text))
@@ -164,7 +165,7 @@ fn field(model: &Model, list: &dyn List, column: usize) -> String {
     format!("{}{unit}", list.name(model, column))
 }
 
-/// Times become absolute and durations milliseconds. What is unknown is `null`.
+/// A cell as JSON. Times become absolute, durations become milliseconds, and unknown values become `null`.
 fn to_json(value: Value<'_>) -> Json {
     match value {
         Value::Text(text) => Json::String(text.into_owned()),

@@ -8,7 +8,7 @@ use crate::text_field::{Cursor, Edit};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// The parsed text. `Filter` dereferences to it.
+    /// The parsed form of the filter's text. `Filter` dereferences to it.
     rows: RowFilter,
     pub cursor: Cursor,
     /// The input line is open.

@@ -26,11 +26,11 @@ const STEPS_MAX: usize = 10_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Playhead {
     pub at: WallTime,
-    /// Number of steps between it and the present.
+    /// The number of steps between the displayed moment and the present.
     pub back: usize,
     /// Sequence number of the last message applied.
     pub seq: u64,
-    /// It comes from a recording on disk.
+    /// Whether the displayed moment comes from a recording on disk.
     pub is_recorded: bool,
     /// Speed at which time passes; 0 while it stands still.
     pub speed: u32,
@@ -51,7 +51,7 @@ pub struct Step {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StepFilter {
     kind: Option<Kind>,
-    /// Only changes of the leader.
+    /// Whether to stop only at changes of the leader.
     leaders: bool,
 }
 
@@ -75,12 +75,12 @@ impl From<Seek> for StepFilter {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LoadedSegment {
     pub history: History,
-    /// The Raft configuration at its end: it identifies the cluster.
+    /// The Raft configuration at the end of the segment, which identifies the cluster.
     pub peers: Vec<Peer>,
     pub has_earlier: bool,
-    /// When the part after it starts.
+    /// The start of the next segment, if there is one.
     pub next: Option<WallTime>,
-    /// Parts of the recording that could not be read.
+    /// A note for the operator about the parts of the recording that could not be read.
     pub note: Option<String>,
 }
 
@@ -107,7 +107,7 @@ pub struct History {
     first: u64,
     /// Copies of the model, each with the sequence number of the first message that it does not include.
     models: VecDeque<(u64, Box<Model>)>,
-    /// How often every second copy was dropped.
+    /// How many times the copies of the model were thinned out, by dropping every second one.
     thinned: u32,
     pub steps: VecDeque<Step>,
 }
@@ -139,7 +139,7 @@ impl History {
         self.retention
     }
 
-    /// Whether a few such messages would replace all others.
+    /// Whether this message is so heavy that a few like it would push all others out of the history.
     pub fn would_crowd_out(&self, msg: &Msg) -> bool {
         self.retention == Retention::Newest && msg.weight() > WEIGHT_MAX / 20
     }
@@ -158,7 +158,8 @@ impl History {
         let spacing = MODEL_INTERVAL << self.thinned.min(20);
         let is_distant = self.models.back().is_none_or(|(seq, _)| self.next() >= seq + spacing);
         match self.retention {
-            // Only messages before a copy can be dropped.
+            // Also copy the model when the recent messages are heavy, because only messages before a copy can be
+            // dropped.
             Retention::Newest => is_distant || self.recent_weight > WEIGHT_MAX / 2,
             Retention::All => is_distant,
             Retention::Steps => false,

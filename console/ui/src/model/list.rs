@@ -13,7 +13,7 @@ pub enum SelectionMode {
     Free,
     /// Keeps the current row selected even if the user never moved, because an operation refers to it.
     Pinned,
-    /// Like `Pinned`, but selects no other row if the row disappears. Its details are on screen and it may come
+    /// Like `Pinned`, but selects no other row if the row disappears, because its details are on screen and it may come
     /// back.
     Held,
 }
@@ -61,7 +61,7 @@ impl<K> ListState<K> {
             match find(selected) {
                 Some(at) => self.at = at,
                 None if self.mode == SelectionMode::Held => self.is_lost = true,
-                // The rows may not have arrived yet.
+                // Keep the selected key while the list is empty, since its rows may not have arrived yet.
                 None if len == 0 => {}
                 // Select the neighbour of a removed row, not the top.
                 None => {
@@ -110,7 +110,7 @@ pub(crate) fn scrolled(top: usize, motion: Motion, page: usize) -> usize {
         Motion::HalfUp | Motion::PageUp => top.saturating_sub(page),
         Motion::HalfDown | Motion::PageDown => top + page,
         Motion::Top => 0,
-        // The caller limits it when the length is known.
+        // Scroll far beyond the end. The caller limits the offset once the length of the text is known.
         Motion::End => usize::MAX / 2,
     }
 }

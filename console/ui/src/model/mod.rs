@@ -101,7 +101,7 @@ pub struct TerminalCapabilities {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Colors {
-    /// `NO_COLOR`, `TERM=dumb`, `--color never`: attributes only.
+    /// No colours, only attributes. `NO_COLOR`, `TERM=dumb` and `--color never` select this.
     None,
     Sixteen,
     #[default]
@@ -119,7 +119,7 @@ pub struct Model {
     pub demo: Demo,
     /// Recorded messages and models for stepping back in time.
     pub history: history::History,
-    /// The model at an earlier moment. While present, it is shown instead of this one.
+    /// The model at an earlier moment. While it is set, it is shown instead of this model.
     pub past: Option<Box<Model>>,
     /// The part of a recording that `past` belongs to. Without one, `past` belongs to `history`.
     pub loaded_segment: Option<Box<history::LoadedSegment>>,
@@ -149,7 +149,7 @@ impl Model {
         let mut model = Self { setup, cluster, dirty: true, ..Self::default() };
         model.cluster.event_log.utc_offset_s = model.setup.utc_offset_s;
         for (kind, names) in model.setup.preferences.columns.clone() {
-            // The names were checked when the file was read.
+            // An error cannot occur here, because the names were checked when the configuration file was read.
             let _ = lists::choose_columns(&mut model, kind, &names);
         }
         model
@@ -220,7 +220,8 @@ impl Model {
             || self.place.overlay == Overlay::None && self.filter().is_some_and(|filter| filter.open)
     }
 
-    /// The Overview has the effect of each further failure only while the cluster lacks a server.
+    /// Whether the Overview shows the effect of each further failure, which it does only while the cluster lacks a
+    /// server.
     pub fn shows_impacts(&self) -> bool {
         let is_whole = self.cluster.servers.iter().all(|row| row.vote != Some(true) || row.up != Some(false));
         !self.cluster.impacts.is_empty() && (!is_whole || matches!(self.cluster.verdict(), Verdict::NoSpare(_)))
@@ -240,7 +241,7 @@ impl Model {
         }
     }
 
-    /// The line of the guided demo, if it is one.
+    /// The current instruction of the guided demo, if the console shows a demo.
     pub fn tour_text(&self) -> Option<String> {
         let has_room = self.setup.demo && self.playhead.is_none() && self.layout() != Layout::Tiny;
         if has_room { self.demo.tour.text(self) } else { None }

@@ -14,7 +14,7 @@ use shared_time::WallTime;
 use crate::actions::AnyAction;
 use crate::actions::batch::PARTS_MAX;
 
-/// Operations kept. The oldest are dropped first.
+/// The most operations that are kept. The oldest are dropped first.
 const KEPT_MAX: usize = 2 * PARTS_MAX;
 const STEPS_MAX: usize = 16;
 
@@ -53,7 +53,8 @@ pub struct Operation {
     pub accepted: Option<WallTime>,
     pub steps: Vec<Step>,
     pub finished: Option<WallTime>,
-    /// Set until it is sent, if it waits for the operation with the ID before its own.
+    /// Set while the operation waits for the one with the previous ID, and is not sent yet. It has the circumstances
+    /// for which the sequence was confirmed.
     pub(crate) queued: Option<Consent>,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Consent {
     pub(crate) datacenter: Option<String>,
     pub(crate) may_lose_quorum: bool,
     pub(crate) is_severe: bool,
-    /// The services whose last healthy instance may go.
+    /// The services for which the operator has accepted the loss of their last healthy instance.
     pub(crate) outages: Vec<String>,
 }
 
@@ -95,7 +96,7 @@ impl Operation {
 
     pub fn step(&mut self, at: WallTime, mark: Mark, text: String) {
         if self.steps.len() < STEPS_MAX {
-            // Observed changes can be older than the response.
+            // Insert the step by its time, because an observed change can be older than the response.
             let index = self.steps.partition_point(|step| step.at <= at);
             self.steps.insert(index, Step { at, mark, text });
         }
@@ -109,7 +110,7 @@ impl Operation {
         self.finished = Some(at);
     }
 
-    /// `force-leave srv-3`
+    /// The name of the operation with its subject, such as `force-leave srv-3`.
     pub fn title(&self) -> String {
         let subject = &self.subject;
         match &self.request {
@@ -163,7 +164,7 @@ impl Operations {
         self.rows.iter_mut().find(|operation| operation.id == id)
     }
 
-    /// The newest one that does not wait for its turn.
+    /// The newest operation that is not waiting for its turn in a sequence.
     pub fn newest(&self) -> Option<&Operation> {
         self.rows.iter().rfind(|operation| operation.queued.is_none())
     }

@@ -4,7 +4,7 @@ use crate::text_field::{Cursor, Edit};
 
 /// Maximum length of the text in bytes; further input is ignored.
 const TEXT_MAX: usize = 200;
-/// Texts kept for `↑`.
+/// The most earlier commands that are kept for the key `↑`.
 const HISTORY_MAX: usize = 50;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

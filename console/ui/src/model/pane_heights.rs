@@ -1,12 +1,12 @@
 //! Moves lines between stacked panes: from those that have few rows or none, to those that lack room.
 
-/// Two borders and the line that says why a pane is empty.
+/// The height of an empty pane: two borders, and the line that says why it is empty.
 pub const EMPTY_HEIGHT: u16 = 3;
 
 /// The content of a pane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// It keeps its planned height.
+    /// The pane keeps its planned height.
     Fixed,
     /// This many rows below a header.
     Rows(usize),

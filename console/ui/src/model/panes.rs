@@ -18,7 +18,7 @@ const WIDE: u16 = 100;
 const RECENT_EVENTS_HEIGHT: u16 = 8;
 /// Columns of a service on the Overview beside its name and its figures: mark and blanks.
 const SERVICE_MARGIN_WIDTH: usize = 5;
-/// Two borders and one row.
+/// The smallest height of a pane: two borders and one row.
 const PANE_HEIGHT_MIN: u16 = 3;
 
 /// Layout by terminal size.
@@ -70,11 +70,12 @@ pub struct Overview {
     pub events: u16,
 }
 
-/// Problems take the room that they need. Events get what is left, which may be nothing.
+/// The heights of the Overview's panes. Problems take the room that they need; events get what is left, which may be
+/// nothing.
 pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
     let wide = layout == Layout::Wide;
     let rows = if wide { needs.servers.max(needs.impacts) } else { needs.servers };
-    // Two borders, the header and the rows.
+    // Unless it is folded, the pane of the servers needs its rows, two borders and the header.
     let servers = if needs.are_servers_folded { 1 } else { bounded(rows + 3, 4, body * 2 / 5) };
     let events_min = if needs.are_events_focused { PANE_HEIGHT_MIN } else { 0 };
     let room = body.saturating_sub(servers + events_min);
@@ -86,7 +87,7 @@ pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
     if left < PANE_HEIGHT_MIN {
         return Overview { servers, services, timeline: 0, attention: attention + left, events: 0 };
     }
-    // The Raft screen has the timeline too, so it gets only the room that the events can spare.
+    // The timeline gets only the room that the events can spare, because the Raft screen shows it too.
     let timeline = bounded(needs.timeline + 3, 4, 8);
     let has_timeline = wide && !needs.is_raft_calm && needs.timeline > 0 && left >= timeline + RECENT_EVENTS_HEIGHT;
     let timeline = if has_timeline { timeline } else { 0 };

@@ -47,7 +47,7 @@ pub enum Overlay {
     Detail,
     /// The selected object as JSON.
     Json,
-    /// [`Private::dialog`](super::private::Private::dialog).
+    /// The open dialog, whose state is in [`Private::dialog`](super::private::Private::dialog).
     Dialog,
     /// Effect of losing each server.
     Impact,
@@ -57,7 +57,7 @@ pub enum Overlay {
     Columns,
     /// The formats in which the focused list can be saved.
     Export,
-    /// [`Place::palette`].
+    /// The command palette, whose state is in [`Place::palette`].
     Palette,
 }
 

@@ -18,7 +18,7 @@ pub struct Private {
     pub inquiry: Inquiry,
     /// The lookup for the open overlay, and its result once that has arrived.
     pub lookup: Option<(Lookup, Option<Vec<Field>>)>,
-    /// The last task. Its undo holds a value.
+    /// The last task. It is private because its undo holds the value of a key.
     pub task: Option<TaskRun>,
     pub forecast: Option<Reading>,
     /// The open dialog. It may hold the preview of a restore, or the secret of a new token.

@@ -34,7 +34,8 @@ impl Process {
     }
 }
 
-/// HashiCorp's metrics do not name their node, and a proxy may fail over to another one.
+/// Whether this agent's reports are certainly about the process of `node`. HashiCorp's metrics do not name their node,
+/// and a proxy may fail over to another one.
 fn shows_process_of(agent: &Agent, node: &str) -> bool {
     agent.is_node(node)
         && (agent.kind == Some(AgentKind::Quorate) || (agent.route == Route::Direct && !agent.is_relayed()))

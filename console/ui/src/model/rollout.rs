@@ -12,7 +12,7 @@ use super::agent::Agent;
 use super::process::{self, Process};
 use crate::subjects::raft::actions::transfer::version_without_transfer;
 
-/// Another server is down, not only late with a report, after this time.
+/// How long another server must seem down before it stops the restart. Until then it may only be late with a report.
 const BYSTANDER_DOWN_US: u64 = 3_000_000;
 /// A server whose old process is still healthy this long after its command has not been restarted.
 const UNCHANGED_US: u64 = 30_000_000;
@@ -24,7 +24,7 @@ pub struct RestartOptions {
     pub command: Option<String>,
     /// The limit of each step.
     pub limit_us: u64,
-    /// Where a restart cannot be seen, the end of the command counts as one.
+    /// Whether the end of the command counts as the restart of a server whose process cannot be observed.
     pub trusts_command: bool,
 }
 
@@ -37,13 +37,14 @@ pub struct Rollout {
     pub options: RestartOptions,
     /// The servers whose restart cannot be seen.
     trusted: Vec<String>,
-    /// The leadership must be transferred, and the token is not known to permit that.
+    /// Whether the token's permission to transfer the leadership still has to be checked, because the restart will need
+    /// it.
     pub needs_authorization: bool,
-    /// The result of the last roll call, unless something has happened since.
+    /// The result of the last quorum check, unless something has happened since.
     quorum_check: Option<QuorumCheck>,
     /// The command gets the terminal.
     pub is_attached: bool,
-    /// The leader and the other servers that were up when `current` began. They must stay as they are.
+    /// The leader when the restart of `current` began. It must keep leading, and the `bystanders` must stay up.
     leader: Option<String>,
     bystanders: Vec<String>,
     has_transferred: bool,
@@ -59,19 +60,21 @@ pub struct Rollout {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumCheck {
     Complete,
-    /// For this reason.
+    /// Not all servers were confirmed, for this reason.
     Incomplete(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// For this reason.
+    /// Wait, for this reason.
     Wait(String),
     /// Check that the token may transfer the leadership later.
     Authorize,
-    /// The reports may be from before a server stopped. The result goes to [`Rollout::quorum_checked`].
+    /// Check by new evidence that all servers follow the leader, since their reports may be from before one stopped.
+    /// The result goes to [`Rollout::quorum_checked`].
     QuorumCheck,
-    /// This server is back. Without `was_seen`, its restart is the operator's word.
+    /// This server is back. If `was_seen` is false, the console has not seen its restart, and relies on the operator's
+    /// word.
     Returned {
         node: String,
         was_seen: bool,
@@ -80,7 +83,7 @@ pub enum Move {
         to: String,
         id: String,
     },
-    /// With `is_leading`, the leadership could not be transferred.
+    /// Restart this server. `is_leading` means that it still leads, because the leadership could not be transferred.
     Restart {
         node: String,
         address: String,
@@ -107,7 +110,8 @@ pub enum PlanError {
     OtherDatacenter,
 }
 
-/// Names come from gossip, and a command may hand them to another shell, as `ssh` does.
+/// Whether a name has only characters that are safe in a shell. Names come from gossip, and a command may hand them to
+/// another shell, as `ssh` does.
 pub fn is_plain(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     name.len() <= 253 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_allowed)
@@ -118,7 +122,7 @@ fn host(row: &ServerRow) -> Option<String> {
 }
 
 impl Rollout {
-    /// For these servers, or for all if there are none.
+    /// Plans the restart of these servers, or of all servers if `nodes` is empty.
     pub fn plan(model: &Model, nodes: &[String], options: RestartOptions) -> Result<Self, PlanError> {
         if model.cluster.agent().is_some_and(Agent::is_remote) {
             return Err(PlanError::OtherDatacenter);
@@ -138,7 +142,8 @@ impl Rollout {
             return Err(PlanError::UnsafeName(row.name().to_owned()));
         }
         chosen.sort_by_key(|row| model.cluster.raft.leader_id() == Some(&row.id));
-        // A server that is down may come into sight while the restart waits for it.
+        // A server that is down does not count as unobservable yet, because it may come into sight while the restart
+        // waits for it.
         let is_unseen = |row: &&&ServerRow| {
             !process::is_in_sight(model, &row.node) && (options.trusts_command || row.up != Some(false))
         };
@@ -172,13 +177,13 @@ impl Rollout {
         self.pending.iter().map(|(node, _)| node.clone()).collect()
     }
 
-    /// The server that the last [`Move::Restart`] named has been restarted.
+    /// Notes that the server of the last [`Move::Restart`] has been restarted.
     pub fn restarted(&mut self) {
         let Self { pending, current, .. } = self;
         pending.retain(|server| Some(server) != current.as_ref());
     }
 
-    /// Names the servers for which the operator's word is taken.
+    /// A warning that names the servers whose restart cannot be observed, and is taken on the operator's word.
     pub fn trust_warning(&self) -> Option<String> {
         let names = self.trusted.join(", ");
         (!names.is_empty()).then(|| t!("a restart of {names} cannot be seen from here: the command is trusted", names))
@@ -202,7 +207,7 @@ impl Rollout {
         }
     }
 
-    /// Decides between two jobs.
+    /// Decides the next move of the restart. It is called whenever no job runs.
     pub fn next(&mut self, model: &Model) -> Move {
         if self.needs_authorization {
             return Move::Authorize;
@@ -282,7 +287,7 @@ impl Rollout {
         Move::Restart { node: next.0, address, is_leading }
     }
 
-    /// Something that the restart of the current server does not explain.
+    /// A change of the cluster that the restart of the current server does not explain, and that stops the restart.
     fn surprise(&mut self, model: &Model) -> Option<String> {
         if !model.cluster.is_live() || model.cluster.is_catching_up() {
             return None;
@@ -306,7 +311,7 @@ impl Rollout {
         is_lasting.then(|| t!("{down} failed during the restart of {current}", down, current))
     }
 
-    /// Why no server may go now.
+    /// Why no server may be restarted now, if that is so.
     fn obstacle(&self, model: &Model) -> Option<String> {
         let is_back =
             |(node, votes): &&(String, bool)| {
@@ -316,7 +321,7 @@ impl Rollout {
             };
         let missing =
             self.current.iter().chain(&self.pending).find(|server| !is_back(server)).map(|(node, _)| node.as_str());
-        // Also one that an earlier run has left behind.
+        // Any other unhealthy server is an obstacle too, such as one that an earlier run has left behind.
         let missing = missing
             .or_else(|| model.cluster.servers.iter().find(|row| row.in_raft && !is_healthy(row)).map(ServerRow::name));
         let mut pending = self.pending.iter().map(|(node, _)| node);

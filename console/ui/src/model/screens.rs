@@ -11,7 +11,7 @@ use crate::subjects::events::state::Kind;
 #[derive(Clone, Copy, Debug)]
 pub struct ScreenRow {
     pub screen: Screen,
-    /// Shows the screen from everywhere.
+    /// The key that opens this screen from any other.
     pub key: char,
     pub title: &'static str,
     /// Title on narrow terminals.

@@ -8,7 +8,7 @@ pub struct SearchTexts {
     ends: Vec<usize>,
 }
 
-/// Derived from the rows, which are compared already.
+/// All values are equal, because the texts are derived from the rows, which a comparison of models covers already.
 impl PartialEq for SearchTexts {
     fn eq(&self, _: &Self) -> bool {
         true

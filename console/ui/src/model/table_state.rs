@@ -10,7 +10,7 @@ use crate::msg::Motion;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableSettings {
     pub filter: Filter,
-    /// `None` for the list's own order.
+    /// The column to sort by, or `None` for the list's own order.
     pub sort: Option<usize>,
     pub reversed: bool,
     /// Columns that the user hid, and optional ones that the user chose.
@@ -28,7 +28,7 @@ pub struct TableState<K> {
     /// Indexes of the visible rows, in sort order.
     order: Vec<usize>,
     is_outdated: bool,
-    /// The settings that made `order`.
+    /// The settings with which `order` was computed.
     arranged_by: Option<TableSettings>,
 }
 

@@ -8,14 +8,15 @@ use super::operation::Step;
 use super::rollout::Rollout;
 use crate::job::Job;
 
-/// Far above the steps of the longest task: a deregistration has one for each instance.
+/// The most steps that are kept of a task. It is far above those of the longest task, a deregistration with one step
+/// for each instance.
 const STEPS_MAX: usize = 2_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskState {
     /// The client runs this job.
     Running(Job),
-    /// Waits for the operator, who then lets this job run, or else has done the step by hand.
+    /// The task waits for the operator, who either lets this job run or has done the step by hand.
     Asking {
         question: String,
         job: Option<Job>,
@@ -40,7 +41,7 @@ pub struct TaskRun {
     pub state: TaskState,
     pub steps: Vec<Step>,
     pub rollout: Option<Rollout>,
-    /// The operator wants no further job to begin.
+    /// Whether the operator has asked that no further job begins.
     pub is_stopping: bool,
 }
 

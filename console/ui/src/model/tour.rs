@@ -15,7 +15,7 @@ use crate::msg::{DemoFault, FaultKind, Screen};
 pub const DRAINED_NODE: &str = "web-1";
 pub const DRAINED_SERVICE: &str = "payments-api";
 
-/// How long the last line stays.
+/// How long the last line of the guided demo stays on screen.
 const FAREWELL_US: u64 = 60_000_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,8 @@ impl Tour {
         let next = match self {
             Self::KillLeader(node) if has(node, FaultKind::Killed) => Self::AwaitElection(node.clone()),
             Self::CutLeaderOff(node) if has(node, FaultKind::Isolated) => Self::AwaitSuccessor(node.clone()),
-            // A follower that is late for a moment must not withdraw an order that the operator is about to follow.
+            // Keep the instruction while this node still leads: a follower that is late for a moment must not withdraw
+            // an order that the operator is about to follow.
             Self::KillLeader(node) | Self::CutLeaderOff(node) if still_leads(node) => return None,
             Self::AwaitCluster | Self::KillLeader(_) => leader.map_or(Self::AwaitCluster, Self::KillLeader),
             Self::AwaitElection(node) if !has(node, FaultKind::Killed) => Self::AwaitCluster,
@@ -166,7 +167,7 @@ impl Tour {
         let is_asked = |fault: &DemoFault| match (self, fault.kind) {
             (Self::AwaitElection(node) | Self::StartServer(node), FaultKind::Killed)
             | (Self::AwaitSuccessor(node) | Self::Reconnect(node), FaultKind::Isolated) => fault.node == *node,
-            // Without any server, nothing reports the lost quorum.
+            // Only two killed servers are asked for, because without any server nothing would report the lost quorum.
             (Self::LoseQuorum, FaultKind::Killed) => killed_servers(model).take(2).any(|node| node == fault.node),
             (Self::RestoreQuorum, FaultKind::Killed) => is_server(model, &fault.node),
             _ => false,
@@ -223,7 +224,7 @@ fn killed_servers(model: &Model) -> impl Iterator<Item = &str> {
     killed.map(|fault| fault.node.as_str()).filter(|node| is_server(model, node))
 }
 
-/// A running server. The one in use is spared, so that the console stays connected.
+/// The next running server to kill. The one in use is spared, so that the console stays connected.
 fn next_victim(model: &Model) -> Option<&str> {
     let is_running = |node: &&str| killed_servers(model).all(|killed| killed != *node);
     let servers = model.cluster.servers.iter().map(|row| row.node.as_str());

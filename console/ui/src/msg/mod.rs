@@ -55,7 +55,7 @@ pub enum Msg {
     Route { agent: AgentId, at: WallTime, route: Route },
     /// Result of [`Effect::Authorize`].
     Authorized { agent: AgentId, can_write: bool },
-    /// A result of [`Effect::WatchProcesses`]; `None` while the agent does not report them.
+    /// A result of [`Effect::WatchProcesses`]; Go's count of allocations, or `None` while the agent does not report it.
     Allocations { agent: AgentId, count: Option<u64> },
     /// A result of [`Effect::WatchProcesses`]: the address refuses connections.
     PortClosed { agent: AgentId },
@@ -71,7 +71,7 @@ pub enum Msg {
     PollFailed { agent: AgentId, at: WallTime, source: Source, error: PollError },
     /// The response to [`Effect::Send`], or a failure to get one before the deadline. Sent once for each `id`.
     Answered { id: u64, at: WallTime, took_us: u64, response: Response },
-    /// The configuration file is not used.
+    /// The configuration file has a fault, which `text` describes, and is not used.
     ConfigurationFault { at: WallTime, text: String },
     /// A key without an action here was pressed. The text says where it works.
     Unbound { text: String },
@@ -98,7 +98,7 @@ pub enum Msg {
     Examined { at: WallTime, diagnosis: Diagnosis },
     /// Result of [`Effect::Run`].
     JobDone { at: WallTime, outcome: Outcome },
-    /// Precedes the [`Msg::JobDone`] of a job that has created a token.
+    /// The secret of a token that a job has created. This message precedes the job's [`Msg::JobDone`].
     #[serde(skip)]
     TokenCreated(NewSecret),
     /// Result of [`Effect::Forecast`].
@@ -116,7 +116,7 @@ pub enum Msg {
     /// Result of [`Effect::Query`].
     #[serde(skip)]
     Replied { at: WallTime, query: Query, reply: Reply },
-    /// News of [`CatalogWatch::log`].
+    /// A report about the node's log that [`CatalogWatch::log`] asks for.
     #[serde(skip)]
     NodeLog { at: WallTime, node: String, report: LogReport },
     /// Path of the written file, or the error.
@@ -149,7 +149,7 @@ impl Msg {
             Polled::Coordinates(rows) => 1 + rows.len(),
             Polled::Checks(rows) => 1 + rows.len(),
             Polled::CheckRows(rows) => 1 + rows.len(),
-            // Stepping back sorts all checks again for each such message.
+            // The total number of checks adds weight, because stepping back sorts them all again for each such message.
             Polled::CheckDiff { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
             Polled::Conditions(response) => 1 + response.conditions.len(),
             Polled::CheckAges(ages) => 1 + ages.checks.len(),
@@ -182,9 +182,10 @@ pub enum StreamFrame {
 pub struct DiscoveredServer {
     pub node: String,
     pub address: String,
-    /// Why it cannot be used; none if the agent of this server answered.
+    /// Why the address cannot be used; `None` if the agent of this server has answered there.
     pub error: Option<ConnectionError>,
-    /// The name that its certificate has proven. It gets the token over connections that prove this name again.
+    /// The name that the server's certificate has proven. The server gets the token only over connections that prove
+    /// this name again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_name: Option<String>,
 }

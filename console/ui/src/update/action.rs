@@ -91,7 +91,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::OpenDialog(kind) => return dialog::open(model, kind),
         Action::Mark => selection::toggle_mark(model),
         Action::Dialog(key) => return dialog::key(model, key),
-        // Handled by `update`, which knows both present and past.
+        // These actions are handled by `update`, which knows both the present and the past.
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}
         Action::Json => toggle(model, Overlay::Json),
         Action::Impact => toggle(model, Overlay::Impact),
@@ -114,7 +114,8 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Gathering the problems reads all members and checks, so other keys leave it to the next message or second.
+/// Whether an action needs the problems to be gathered anew. That reads all members and checks, so other keys leave it
+/// to the next message or second.
 fn changes_problems(action: Action) -> bool {
     matches!(
         action,
@@ -244,14 +245,14 @@ pub(super) fn back(model: &mut Model) -> bool {
 }
 
 fn filter(model: &mut Model, action: Action) {
-    // An excerpt has no filter, but the whole list has one.
+    // A pane with an excerpt has no filter, so go to the whole list, which has one.
     let original = model.focused().original();
     if model.filter().is_none() && original.list.is_some() {
         navigation::focus(model, original);
     }
-    // The operator looks for another row.
+    // Filtering means that the operator looks for another row, so the pinned node is released.
     model.place.pinned_node = None;
-    // A time is gone to, not filtered by.
+    // If the text names a time, the list goes to that time instead of being filtered by the text.
     let is_time = model.focused().list.is_some_and(|list| list.sought_time(model).is_some());
     let Some(filter) = model.filter_mut() else { return };
     match action {

@@ -8,7 +8,7 @@ use crate::msg::CopyFormat;
 use crate::subjects::elections::kind::ELECTIONS;
 use crate::subjects::elections::post_mortem;
 
-/// `None` if the selected row has no such text.
+/// The text to copy for the selected row; `None` if the row has none in this format.
 pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
     let kind = model.focused();
     match format {

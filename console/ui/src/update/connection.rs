@@ -23,7 +23,8 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         ConnectionState::Live { kind } => {
             agent.kind = Some(*kind);
             if *kind == AgentKind::HashiCorp {
-                // Only the event stream reports these, and a polled agent may have changed them.
+                // Forget protection and certificates: only the event stream reports them, and they may have changed at
+                // a polled agent.
                 (agent.protection, agent.certificates) = (None, Vec::new());
             }
             agent.last_contact = Some(at);
@@ -83,7 +84,7 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     true
 }
 
-/// Whether the console learns from this agent what happens.
+/// Whether this agent currently tells the console what happens in the cluster.
 fn is_source(agent: &Agent, at: WallTime) -> bool {
     match agent.connection {
         ConnectionState::Live { .. } | ConnectionState::Observed { .. } => true,
@@ -123,7 +124,7 @@ pub(super) fn contact(model: &mut Model, id: AgentId, at: WallTime, rtt_us: Opti
     model.now = model.now.max(at);
     let Some(agent) = model.cluster.agent_mut(id) else { return false };
     agent.last_contact = Some(at);
-    // The header shows the new value with the next tick.
+    // No redraw is needed, because the header shows the new round trip with the next tick.
     agent.rtt_us = rtt_us.or(agent.rtt_us);
     false
 }

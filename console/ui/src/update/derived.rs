@@ -31,7 +31,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     let rows = public_status::server_rows(model);
     let roles = |rows: &[ServerRow]| rows.iter().map(|row| (row.id.clone(), row.role)).collect::<Vec<_>>();
     if roles(&rows) != roles(&model.cluster.servers) {
-        // Members can be sorted and filtered by role.
+        // Sort and filter the members again, because that can depend on their roles in Raft.
         model.cluster.members.table.invalidate();
     }
     model.cluster.servers = rows;
@@ -85,7 +85,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
 
 fn refresh_panes(model: &mut Model) {
     let screen = model.place.screen;
-    // Two panes with one list must not both scroll it.
+    // Skip a kind whose rows another pane on this screen mirrors, since two panes must not both scroll one list.
     let is_mirrored = |kind| ObjectKind::on(screen).any(|it| it.mirrors == Some(kind) && it.list.is_some());
     let always = ObjectKind::all().filter(|kind| kind.pane.is_refreshed_while_hidden && !is_mirrored(kind));
     let visible = ObjectKind::on(screen).filter(|kind| !kind.pane.is_refreshed_while_hidden);
@@ -115,7 +115,7 @@ pub(super) fn page(model: &Model, kind: &'static ObjectKind) -> usize {
 fn timeline(model: &mut Model) {
     let now = model.now;
     let has_leader = model.cluster.raft.has_leader();
-    // Polling reports the term after the leader's name.
+    // Record the start of the term here, because polling reports the term later than the leader's name.
     if let Some((term, since)) = model.cluster.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
         model.cluster.raft.timeline.terms.entry(term).or_insert(since);
     }
@@ -128,7 +128,8 @@ fn timeline(model: &mut Model) {
         }
         let before = model.cluster.raft.timeline.at(&row.node, now);
         let phase = match row.role {
-            // A server may respond until the moment it leaves.
+            // A server that has left counts as down whatever its role, because it may respond until the moment it
+            // leaves.
             _ if row.status == Some(MemberStatus::Left) => Phase::Down,
             ServerRole::Leader => Phase::Leader,
             ServerRole::Follower | ServerRole::Learner if has_leader => Phase::Follower,

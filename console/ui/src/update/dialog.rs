@@ -26,7 +26,7 @@ use crate::view::dialog::withheld;
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
     let opening = actions::definition(kind).try_open(model);
     let opened = if let Ok(Opening::Dialog(action)) = &opening { action.get().kind() } else { kind };
-    // There is one task at a time.
+    // Only one task can run at a time.
     let is_busy = model.cluster.private.task.as_ref().is_some_and(|run| !run.has_ended());
     if is_busy && matches!(opened, OperationKind::Task(_)) {
         show_task(model);
@@ -126,7 +126,7 @@ fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Only the open dialog of its task keeps a secret.
+/// Stores the secret of a new token, but only in the open dialog of the task that has created it.
 pub(super) fn token_created(model: &mut Model, secret: NewSecret) -> bool {
     if let Some(Dialog::Running(dialog)) = &mut model.cluster.private.dialog {
         dialog.secret = Some((secret, Disclosure::Hidden));
@@ -140,7 +140,8 @@ fn open_editor(model: &mut Model) -> Option<Effect> {
     Some(Effect::Edit { name, text })
 }
 
-/// Asks anew after the editor, which may have been open for long. `None` is an unchanged text.
+/// Takes the text from the editor, or `None` if it is unchanged. The dialog then asks for confirmation anew, since the
+/// editor may have been open for long.
 pub(crate) fn edited(model: &mut Model, text: Option<String>) {
     let Some(mut action) = model.form().map(|form| form.action.clone()) else { return };
     if let Some(text) = text {
@@ -183,7 +184,7 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     }
 }
 
-/// Lets the addresses in sight have the token, and probes again.
+/// Trusts the addresses that the dialog's note shows with the token, and probes them again.
 fn accept(model: &mut Model) -> Vec<Effect> {
     let Some(form) = model.form() else { return Vec::new() };
     let addresses = withheld::in_sight(model, form).to_vec();
@@ -203,7 +204,7 @@ fn accept(model: &mut Model) -> Vec<Effect> {
 pub(super) fn insert_char(model: &mut Model, c: char) -> Vec<Effect> {
     input(model, |form, model| {
         if !c.is_control() && form.insert(c.encode_utf8(&mut [0; 4]), model.now) == InsertResult::NoTextField {
-            // The user is typing without reading the question.
+            // The user is typing without reading the question, so confirmations are ignored for a moment.
             form.unread_since = model.now;
         }
     })

@@ -16,16 +16,17 @@ use crate::msg::{DiscoveredServer, Effect, ListedServer, RaftPort};
 use crate::subjects::events::log_entries;
 use crate::subjects::raft::public_status;
 
-/// Pauses between two attempts to reach a server, with and without a leader. Many servers serve HTTP on loopback only.
+/// Pauses between two attempts to reach a server, with and without a leader. The first is long because many servers
+/// serve HTTP on loopback only.
 const SEARCH_PAUSE_US: (u64, u64) = (30_000_000, 3_000_000);
-/// The same between two probes of Raft ports.
+/// The pauses between two probes of the Raft ports, with and without a leader.
 const PROBE_PAUSE_US: (u64, u64) = (5_000_000, 500_000);
-/// Servers that are searched for, and probed.
+/// The most servers that are searched for, and probed.
 const SERVERS_MAX: usize = 32;
-/// Agents of a session. None is ever removed, since its position is its ID in the history and in recordings.
+/// The most agents of a session. None is ever removed, since its position is its ID in the history and in recordings.
 const AGENTS_MAX: usize = u8::MAX as usize;
 
-/// Asks the servers whose agents are not connected for their HTTP addresses, on a key.
+/// Starts the search for the servers whose agents are not connected, because the operator has pressed its key.
 pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
     let servers = discovery::without_own_connection(model);
     let text = match servers.as_slice() {
@@ -84,7 +85,8 @@ fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> 
     model.now.micros_since(last) >= if model.cluster.raft.has_leader() { with_leader } else { without }
 }
 
-/// One request for each server, so that one that hangs does not delay the others.
+/// Starts the searches that are due, with one request for each server, so that one that hangs does not delay the
+/// others.
 fn search(model: &mut Model) -> Vec<Effect> {
     let servers = sought(model);
     model.cluster.discovery.attempts.retain(|node, _| servers.iter().any(|server| server.node == *node));
@@ -107,7 +109,8 @@ fn search(model: &mut Model) -> Vec<Effect> {
     effects
 }
 
-/// A closed Raft port tells a stopped server from one behind a partition.
+/// Probes the Raft ports of servers out of reach, if that is due. A closed port tells a stopped server from one behind
+/// a partition.
 fn probe(model: &mut Model) -> Option<Effect> {
     let raft = &model.cluster.raft;
     let is_wanted = |peer: &&Peer| {
@@ -133,7 +136,8 @@ pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed:
     model.now = model.now.max(at);
     let before = std::mem::take(&mut model.cluster.discovery.raft_ports);
     let closed = closed.into_iter().map(|id| (id.clone(), before.get(&id).copied().flatten().or(Some(at))));
-    // An open port matters only against a refusal at the HTTP port.
+    // Keep an open Raft port only for a server whose HTTP port refuses connections, where it shows that the server
+    // still runs.
     let refuses = |id: &String| {
         let is_it = |agent: &&Agent| agent.identity.as_ref().is_some_and(|identity| identity.node_id == *id);
         model.cluster.agents.iter().filter(is_it).any(|agent| agent.refused_since.is_some())
@@ -171,7 +175,7 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
             _ if !is_asked && before.is_some_and(|before| before.error == error) => {}
             None => connected.push(node),
             Some(error) if error.is_denial() && !with_token => refused.push(node),
-            // HTTP on loopback is the default, and no fault.
+            // A server out of reach is no fault, because HTTP listens only on loopback by default.
             Some(_) if !is_asked => failed.push(t!("{node} is not connected: d tries again and says why", node)),
             Some(error) => failed.push(format!("{node}: {address} {}", error.text())),
         }
@@ -237,7 +241,8 @@ fn connect(model: &mut Model) -> Vec<Effect> {
         {
             let like = *like;
             let proven_name = agent.proven_name.clone();
-            // A proof is no consent to send the token without it.
+            // A server that has proven its name gets the token only with that proof, which is no consent to send the
+            // token without it.
             let with_token = *with_token && proven_name.is_none();
             let address = agent.address.clone();
             effects.push(Effect::Connect { agent: AgentId(id), like, address, with_token, proven_name });

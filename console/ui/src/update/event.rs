@@ -52,7 +52,7 @@ pub(super) fn frame(model: &mut Model, at: WallTime, frame: StreamFrame) -> bool
         }
         StreamFrame::Reset { reason } => {
             begin_snapshot(model);
-            // Logged when the agent is known: it may have been restarted.
+            // The reason is logged later, once the agent has identified itself, since it may have been restarted.
             model.cluster.reset_reason = Some(reason);
         }
         StreamFrame::Lagged { missed } => {
@@ -87,7 +87,8 @@ pub(super) fn event(model: &mut Model, agent: AgentId, at: WallTime, event: Even
     if let Body::Agent(body) = event.body {
         agent_event(model, agent, at, event.time, &event.node, body);
     } else if model.cluster.is_loading_snapshot && waits && model.cluster.deferred_events.len() < HELD_MAX {
-        // The Raft state that identifies the cluster may arrive after these events.
+        // Defer these events to the end of the snapshot, because the Raft state that identifies the cluster may arrive
+        // after them.
         model.cluster.deferred_events.push(event);
     } else {
         apply(model, at, event, is_duplicate);
@@ -103,8 +104,8 @@ pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime,
 
 /// Takes an agent's report from an event of its stream. Returns whether it has one.
 ///
-/// A state that a server relays may be old, since the relay fails in silence. A client has no other, so it reports the
-/// state of the server that it heard last.
+/// A state that a server relays may be old, since a relay can fail without notice. A client has no state of its own, so
+/// it reports the state of the server that it heard last.
 fn note_leader_report(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
     let Some(from) = model.cluster.agent_mut(agent) else { return false };
     let is_own =
@@ -188,7 +189,8 @@ fn apply(model: &mut Model, at: WallTime, event: Event, is_duplicate: bool) {
         }
         Body::Service(_) if is_duplicate => {}
         Body::Service(body) => log_entries::service_event(model, time, &node, &body),
-        // The catalog reports the check status for the whole cluster.
+        // Take only the definition from the event, because the catalog reports the status of checks for the whole
+        // cluster.
         Body::Check(body) => catalog::check_event(model, &node, &body),
         Body::Session(_) | Body::Lock(_) if is_duplicate => {}
         Body::Session(_) | Body::Lock(_) => {

@@ -20,7 +20,7 @@ fn wanted(model: &Model) -> Option<Change> {
 pub(super) fn request(model: &mut Model) -> Option<Effect> {
     let previous = model.cluster.private.forecast.take();
     let of_sequence = sequence::next_change(model);
-    // The agent that makes the change also reads its forecast.
+    // The forecast of a task is read from the agent that will also make the change.
     let is_task =
         of_sequence.is_none() && model.form().is_some_and(|form| matches!(form.kind(), OperationKind::Task(_)));
     let agent = if is_task { task::agent_with_token(model) } else { model.cluster.active };

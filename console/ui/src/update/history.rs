@@ -1,8 +1,8 @@
-//! Stepping through time: rebuilds the model as it was after a recorded event and shows it read-only. The present
-//! is updated in the background.
+//! Stepping through time: rebuilds the model as it was after a recorded event and shows it read-only. The present is
+//! updated in the background.
 //!
 //! The console's own history comes first. Before it, and in a replay, moments come from a recording on disk, which is
-//! read in chapters.
+//! read one segment at a time.
 
 use std::error::Error;
 
@@ -22,7 +22,7 @@ use crate::subjects::events::state::Kind;
 use crate::subjects::services::catalog;
 
 const SPEED_MAX: u32 = 1_000;
-/// After a suspension, playing goes on where it was.
+/// The most time that one tick advances the playback, so that after a suspension it goes on where it was.
 const PLAYED_US_MAX: u64 = 2_000_000;
 
 /// Applies a message and records it together with the step it caused.
@@ -56,7 +56,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         model.cluster.event_log.next_seq() > told || last_repetition(model).is_some_and(|it| Some(it) != repetition);
     let newest = if is_logged { model.cluster.event_log.newest().next() } else { None };
     let is_leader_change = !is_opening && model.cluster.raft.leader_id() != led.as_deref();
-    // A HashiCorp agent logs a debug line for each of its services at every sync.
+    // Debug lines are no steps of the history, since a HashiCorp agent logs one for each of its services at every sync.
     let newest = newest.filter(|entry| entry.level >= Level::Info || !entry.is_detail || entry.kind == Kind::Raft);
     let kind = newest.map(|entry| entry.kind).filter(|kind| !matches!(kind, Kind::Log | Kind::Console));
     // Events of the opening snapshot happened before the console connected.
@@ -85,14 +85,14 @@ fn last_repetition(model: &Model) -> Option<(WallTime, u32)> {
     model.cluster.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
 }
 
-/// Gives a list the form that it has in the model, so that the history keeps no more of it.
+/// Reduces a polled list to the form that it has in the model, so that the history keeps no more of it than needed.
 fn reduce(model: &Model, msg: Msg) -> Msg {
     let Msg::Polled { agent, at, polled } = msg else { return msg };
     let polled = match polled {
         Polled::Checks(checks) => Polled::check_rows(checks),
         Polled::Instances { service, mut entries } if service != model.cluster.instances.service => {
             if model.cluster.services.has_room_for(&service, entries.len()) {
-                // The list of all checks has the outputs.
+                // Drop the outputs of checks here, because the list of all checks has them.
                 let checks = entries.iter_mut().flat_map(|entry| entry.checks.iter_mut().flatten());
                 checks.for_each(|check| check.output = String::new());
                 Polled::InstanceRows { service, rows: catalog::instance_rows(entries) }
@@ -175,7 +175,7 @@ fn seek_later(model: &mut Model, leaders: bool) -> Vec<Effect> {
     }
 }
 
-/// Goes on in the console's own history. A replay has none.
+/// Moves from the end of the recording into the console's own history. A replay has no such history.
 fn leave_recording(model: &mut Model, end: WallTime, steps: StepFilter) -> Vec<Effect> {
     if model.setup.recording == Recording::Replay {
         return report(model, t!("there is no later event in the recording"));
@@ -232,7 +232,8 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<LoadedSegment>, 
         SeekTo::End => history.ended_at().and_then(|at| Some((history.seq_at(at)?, at))),
     };
     let Some((seq, at)) = found else { return report(model, t!("the recording has no such moment")) };
-    // Beside a recorder, the newest line may be incomplete because it is being written.
+    // Show the note about unreadable lines only in a replay. Beside a running recorder, the newest line may be
+    // incomplete because it is being written.
     let note = if model.setup.recording == Recording::Replay { loaded.note.clone() } else { None };
     model.loaded_segment = Some(loaded);
     let effects = show(model, Playhead { at, back: 0, seq, is_recorded: true, speed });

@@ -20,7 +20,8 @@ fn wanted(model: &Model) -> Option<Lookup> {
     let is_present = model.past.is_none() && model.cluster.is_live();
     match shown.place.overlay {
         Overlay::Detail => {
-            // Only a recording knows the past.
+            // In the past, only the history of checks can be looked up, because that comes from the recording and not
+            // from an agent.
             (shown.focused().lookup)(shown).filter(|lookup| is_present || matches!(lookup, Lookup::CheckHistory { .. }))
         }
         _ if !is_present => None,
@@ -53,7 +54,7 @@ pub(super) fn found(model: &mut Model, lookup: &Lookup, details: Vec<Field>) -> 
 }
 
 pub(super) fn inquired(model: &mut Model, at: WallTime, lookup: &Lookup, answer: Answer) -> bool {
-    // The same question may be asked again before the next frame.
+    // Forget the finished lookup now, because the same question may be asked again before the next frame.
     model.cluster.private.lookup.take_if(|(wanted, _)| wanted == lookup);
     model.cluster.private.inquiry.answered(at, lookup, answer)
 }

@@ -46,7 +46,8 @@ use crate::subjects::events::{log_entries, past_events};
 use crate::subjects::keys::{editor, plan, restore};
 use crate::subjects::raft::{leadership, public_status, recovery};
 
-/// The only way to change the model. Never fails.
+/// Applies a message to the model, and returns the effects to perform. This is the only way to change the model, and it
+/// never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let mut effects = dispatch(model, msg);
     plan::update::guard_exit(model, &mut effects);
@@ -142,7 +143,8 @@ fn back(model: &mut Model, action: Action) -> Vec<Effect> {
 
 /// Applies a message that came from outside.
 fn apply(model: &mut Model, msg: Msg) {
-    // A tick precedes every key, and must not make it wait for the rules.
+    // A message that brings only the time does not gather the problems anew: a tick precedes every key, and must not
+    // delay it.
     let is_only_time =
         matches!(msg, Msg::Tick { .. } | Msg::Contact { .. }) && model.cluster.other_agents_events.is_empty();
     model.dirty |= match msg {

@@ -10,7 +10,8 @@ use crate::model::Model;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Effect, Screen};
 
-/// Links can form a circle. The oldest hops are forgotten, and the status line says so.
+/// The most hops on the trail, since links can form a circle. Beyond it the oldest hops are forgotten, and the status
+/// line says so.
 const TRAIL_MAX: usize = 256;
 
 /// Opens a screen as its key does, which ends the trail.
@@ -45,7 +46,8 @@ pub(crate) fn jump(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
     reveal(model, target, false)
 }
 
-/// Selects an object, so that `esc` returns to the one that is selected now. Details lead to details.
+/// Selects an object, so that `esc` returns to the one that is selected now. A link from open details opens the details
+/// of its target.
 pub fn follow(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
     let opens_details = model.place.overlay == Overlay::Detail && target.id.is_some();
     push(model, target);
@@ -142,7 +144,8 @@ pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
 /// Selects an object, and clears a filter that hides it.
 fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Effect> {
     model.place.pinned_node = None;
-    // Old rows may lack the target, and another row would take its place.
+    // Discard rows that are left over from an earlier visit: they may lack the target, and another row would be
+    // selected in its place.
     if !(target.kind.scope.is_watched)(model) {
         (target.kind.scope.open)(model, &target.scope);
     }

@@ -28,7 +28,7 @@ pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, 
     effect
 }
 
-/// The operation with the next ID.
+/// Creates an operation with the next ID, without sending its request.
 pub(super) fn unsent(model: &Model, action: &AnyAction, request: &ChangeRequest) -> Operation {
     let name = if let ChangeRequest::Join { address, .. } = request { address } else { action.get().subject() };
     Operation {

@@ -43,7 +43,7 @@ pub(super) fn key(model: &mut Model, key: PaletteKey) {
         }
         PaletteKey::Previous => model.place.palette.previous(),
         PaletteKey::Complete => complete(model),
-        // Handled by `run`, which needs the present model.
+        // Enter is handled by `run`, which needs the present model.
         PaletteKey::Run => {}
     }
 }

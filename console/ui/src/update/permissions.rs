@@ -4,10 +4,10 @@ use crate::connection::AgentId;
 use crate::model::Model;
 use crate::msg::Effect;
 
-/// The policies of a token can change.
+/// How often the token's permissions are asked for again, since its policies can change.
 const PERIOD_US: u64 = 60_000_000;
 
-/// The request that is due. Only a screen needs it.
+/// The request for the token's permissions, if one is due. Verbs without a screen never send it.
 pub fn request(model: &mut Model) -> Option<Effect> {
     let now = model.now;
     let is_due = model.cluster.agent()?.authorized_at.is_none_or(|at| now.micros_since(at) >= PERIOD_US);

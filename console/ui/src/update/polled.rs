@@ -146,7 +146,8 @@ fn metrics(model: &mut Model, agent: AgentId, at: WallTime, mut sample: Sample) 
     let node = model.cluster.node_of(agent).to_owned();
     let raft = &model.cluster.raft;
     let has_led = sample.writes_per_s > 0.0 || raft.leader_name() == Some(&node);
-    // Each write is one entry of the log, which the followers commit too.
+    // A follower counts no writes, so its commit rate stands in: each write is one entry of the log, which the
+    // followers commit too.
     sample.cluster_writes_per_s = if has_led { Some(sample.writes_per_s) } else { raft.commit_rate(INTERVAL_S) };
     if agent == model.cluster.active || model.cluster.knows_node(&node) {
         model.cluster.metrics.add(node, at, sample);
@@ -189,7 +190,8 @@ fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<Strin
     let reporter = model.cluster.agent_node().to_owned();
     let name = |leader: LeaderInfo| model.cluster.raft.completed(leader).name().map(str::to_owned);
     match (leader.and_then(name), known.and_then(name)) {
-        // A failed request was no loss of the leader, and followers name a dead one for a while.
+        // Log nothing if the same leader is named after a failed request. That was no loss of the leader, and followers
+        // name a dead one for a while.
         (Some(name), _) if had_failed && model.cluster.raft.elections.last_leader.as_ref() == Some(&name) => {}
         (Some(name), _) => log_entries::raft(model, at, &reporter, Mark::Leader, t!("{name} leads now", name)),
         (None, Some(name)) => log_entries::leader_lost(model, at, &reporter, &name, ""),
@@ -274,7 +276,7 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
         }
         progress.healthy = Some(healthy);
         let since = stable_since.parse::<jiff::Timestamp>().ok().map(|t| t.as_microsecond());
-        // Go's zero time means unknown.
+        // Go's zero time means that the time is unknown.
         progress.stable_since = since.filter(|micros| *micros > 0).map(WallTime::from_micros);
     }
 }
@@ -338,7 +340,7 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
             address: row.addr,
             port: row.port,
             status,
-            // Not available from this endpoint.
+            // `/v1/agent/members` does not report incarnations.
             incarnation: 0,
             protocol: row.protocol_cur,
             versions: [
@@ -373,7 +375,7 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
 /// Records the failure of one endpoint.
 pub(super) fn poll_failed(model: &mut Model, at: WallTime, source: Source, denial: PollError) -> bool {
     if source == Source::Leader {
-        // A client fails when it reaches no server.
+        // A client fails this request when it reaches no server, so it counts as having no leader.
         leadership::named(model, model.cluster.active, at, None);
     }
     if source == Source::RaftConfiguration

@@ -41,7 +41,8 @@ pub(crate) fn select(model: &mut Model, motion: Motion) {
     }
 }
 
-/// Precedes each key. Rows are stored by position, and new data may have moved them since the last frame.
+/// Finds the selected rows again before each key. Rows are stored by position, and new data may have moved them since
+/// the last frame.
 pub(super) fn keep(model: &mut Model) {
     for list in ObjectKind::on(model.place.screen).filter_map(|kind| kind.list) {
         list.keep_selection(model);

@@ -16,7 +16,7 @@ use crate::model::operation::{Consent, Operation};
 use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
 
-/// Queues all, and sends the first.
+/// Queues the operations of a batch, and sends the first one.
 pub(super) fn begin(
     model: &mut Model,
     batch: &AnyAction,
@@ -46,7 +46,7 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
     queued.into_iter().filter_map(|id| take_turn(model, id)).collect()
 }
 
-/// The change of the operation whose turn has come. It waits for a new forecast.
+/// The change of the operation whose turn has come, and which now waits for a new forecast.
 pub(super) fn next_change(model: &Model) -> Option<Change> {
     let operations = &model.cluster.operations;
     let mut pairs = operations.iter().zip(operations.iter().skip(1));
@@ -54,7 +54,8 @@ pub(super) fn next_change(model: &Model) -> Option<Change> {
     next.action.get().change(model)
 }
 
-/// Whether the effect on services is one that was confirmed; `None` while it is read.
+/// Whether the operation's effect on services is still within what the operator has confirmed; `None` while that effect
+/// is being read.
 fn is_effect_confirmed(model: &Model, id: u64) -> Option<bool> {
     let operation = model.cluster.operations.find(id)?;
     let consent = operation.queued.as_ref()?;
@@ -72,7 +73,8 @@ fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
         return None;
     }
     let has_succeeded = before.and_then(Operation::last).is_some_and(|step| step.mark == Mark::Good);
-    // The console may have been suspended, or in another datacenter.
+    // Go on only shortly after the previous change, since the console may have been suspended or in another datacenter
+    // meanwhile.
     let is_recent = before.is_some_and(|before| model.now.micros_since(before.started) <= FOLLOW_US);
     if !has_succeeded {
         give_up(model, id, t!("the change before it has not succeeded"));

@@ -15,7 +15,7 @@ use crate::model::place::StatusMessage;
 use crate::model::task::{TaskRun, TaskState};
 use crate::text_width;
 
-/// The margins and the mark of the status line.
+/// The columns of the status line that hold no text: its margins and its mark.
 const STATUS_INDENT: usize = 4;
 
 pub(super) fn close_dialog(model: &mut Model) {
@@ -26,7 +26,7 @@ pub(super) fn close_dialog(model: &mut Model) {
     model.dirty = true;
 }
 
-/// Answers the key that was meant to close the dialog.
+/// Shows the result again, in answer to the key that was meant to close the dialog.
 pub(super) fn repeat(model: &mut Model, result: &str) {
     let text = t!("finished: {result}", result);
     model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Good, text });

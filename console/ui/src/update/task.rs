@@ -17,7 +17,7 @@ use crate::model::{Model, process};
 use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
 
-/// A rolling restart has no first job: [`advance`] looks at the cluster first.
+/// Starts a rolling restart. It has no first job, because [`advance`] checks the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
     if let Some(run) = &mut model.cluster.private.task {
         run.rollout = Some(rollout);
@@ -35,7 +35,8 @@ pub(super) fn run(model: &mut Model, job: Job) -> Vec<Effect> {
     vec![Effect::Run { agent: agent_with_token(model), job }]
 }
 
-/// A server from the member list may lack the token.
+/// The agent through which a task runs. With ACLs it must be one that gets the token, which a server from the member
+/// list may not.
 pub(crate) fn agent_with_token(model: &Model) -> AgentId {
     if model.cluster.has_access_control() { discovery::given_agent(model) } else { model.cluster.active }
 }
@@ -116,7 +117,7 @@ fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
     set_state(model, TaskState::Waiting);
 }
 
-/// The operator answers the question of the task.
+/// Continues the task after the operator has answered its question.
 pub fn proceed(model: &mut Model) -> Vec<Effect> {
     match model.cluster.private.task.as_ref().map(|run| run.state.clone()) {
         Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
@@ -130,7 +131,7 @@ pub fn proceed(model: &mut Model) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Ends the task, at once or after the running job: that may be in the middle of an upgrade.
+/// Ends the task, at once or after the running job, which is not aborted because it may be in the middle of an upgrade.
 pub fn stop(model: &mut Model) -> Vec<Effect> {
     let Some(run) = &mut model.cluster.private.task else { return Vec::new() };
     run.is_stopping = true;
@@ -158,7 +159,8 @@ pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
     Some(Effect::WatchProcesses(wanted))
 }
 
-/// The port of a tunnel can close while the server runs.
+/// Handles a closed port of a watched agent. Only the agent's own port counts, because that of a tunnel can close while
+/// the server runs.
 pub(super) fn port_closed(model: &mut Model, agent: AgentId) -> bool {
     let is_own_port = model.cluster.agent_mut(agent).is_some_and(|agent| agent.route == Route::Direct);
     let node = model.cluster.node_of(agent).to_owned();

@@ -19,7 +19,7 @@ pub(super) fn select_target(model: &mut Model) {
         return;
     }
     selection::pin(model, &node);
-    // This frame already shows the selection.
+    // Refresh the list now, so that this frame already shows the selection.
     let kind = model.focused();
     let page = derived::page(model, kind);
     selection::refresh(model, kind, page, SelectionMode::Held);

@@ -23,15 +23,16 @@ use crate::subjects::events::log_entries;
 
 /// The beginning of each variable's name.
 pub const PREFIX: &str = "QUORATE_";
-/// Systems limit the size of the environment.
+/// The longest value that becomes a variable, since systems limit the size of the environment.
 const VALUE_BYTES_MAX: usize = 4_096;
-/// `cmd` of Windows puts a variable into its line before it parses that.
+/// The characters that a value must not have on Windows, where `cmd` puts a variable into its command line before it
+/// parses that line.
 const SPECIAL_IN_CMD: [char; 10] = ['&', '|', '<', '>', '^', '"', '%', '!', '(', ')'];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invocation {
     pub command: UserCommand,
-    /// By their names without [`PREFIX`].
+    /// The values of the row, by their variable names without [`PREFIX`].
     pub variables: BTreeMap<String, String>,
     /// The command gets the address of this agent, and on request its token.
     pub agent: AgentId,
@@ -81,7 +82,7 @@ fn variables(model: &Model) -> Option<BTreeMap<String, String>> {
     let list = kind.list?;
     let row = list.position(model).1.filter(|row| *row < list.len(model))?;
     let mut variables = BTreeMap::new();
-    // The first value of a name counts.
+    // If two columns give the same variable name, the first value counts.
     let mut set = |name: &str, value: &str| {
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
         variables.entry(name).or_insert_with(|| value.to_owned());

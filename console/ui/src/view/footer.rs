@@ -205,10 +205,10 @@ type Hint<'a> = (&'a str, &'a str);
 enum Rank {
     Always,
     Essential,
-    /// It acts on the pane in focus.
+    /// The key acts on the pane in focus.
     Focus,
     Other,
-    /// It works alike on every screen.
+    /// The key works alike on every screen.
     Common,
 }
 
@@ -247,7 +247,7 @@ fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
     let is_printed = |binding: &&Binding| binding.printed_keys(model) == binding.keys;
     let mut offered: Vec<_> = TABLE.iter().filter(|binding| binding.is_offered(model)).filter(is_printed).collect();
     offered.sort_by_key(|binding| match (binding.scope(model), binding.group) {
-        // `enter` opens the selected row.
+        // The keys that move come first, because they include `enter`, which opens the selected row.
         (_, Group::Move) => 0,
         (Scope::Focus, Group::View) => 1,
         (Scope::Focus, Group::Demo) => 2,

@@ -102,7 +102,7 @@ fn describe_agent(scene: Scene<'_>) -> String {
             Some(version) => format!("{role}, agent {version} (Consul API {api})"),
             None => format!("{role}, Consul API {api}"),
         },
-        // Ours is polled too, if the token may not read its events.
+        // A Quorate agent is polled like HashiCorp's too, if the token may not read its events.
         Some(AgentKind::HashiCorp) => {
             let own = scene.model.cluster.members.find(Pool::Lan, &identity.node).and_then(Member::program);
             let program = own.unwrap_or_else(|| format!("Consul {api}"));

@@ -27,9 +27,10 @@ use crate::widget::{Piece, piece, row, sparkline};
 const BAR_WIDTH: usize = 12;
 /// A column grows in such steps, so that it keeps its width while rows scroll by.
 const GROWTH_STEP: u16 = 16;
-/// Lines that one row can take.
+/// The most lines that one wrapped row can take.
 const WRAPPED_MAX: usize = 12;
-/// Rows beside the visible ones in which each frame looks for a value of a column.
+/// How many rows, besides the visible ones, each frame searches for a value in a column before it hides the column as
+/// empty.
 const SEARCHED_ROWS_MAX: usize = 500;
 
 /// Draws the visible rows. Lists on the Overview have no header.
@@ -176,8 +177,8 @@ fn columns<'a>(
     list.headings().into_iter().enumerate().filter_map(shown).collect()
 }
 
-/// Whether a column gives up its room, since no row has a value in it. One that never gives way in a narrow terminal
-/// stays, and so does one that the user has chosen or sorts by.
+/// Whether a column gives up its room, since no row has a value in it. A column that is never dropped in narrow
+/// terminals stays, and so does one that the user has chosen or sorts by.
 fn is_vacant(model: &Model, list: &dyn List, column: usize, visible: &Range<usize>) -> bool {
     let settings = list.settings(model);
     let is_wanted = settings.toggled.contains(&column) || settings.sort == Some(column);
@@ -202,7 +203,7 @@ fn text<'a>(scene: Scene<'a>, value: Value<'a>) -> Styled<'a> {
             for cell in cells {
                 let (glyph, style) = match cell.map(wording::health_mark) {
                     Some(mark) => (theme.glyph(mark), theme.mark(mark)),
-                    // Not observed by this console.
+                    // A dot stands for a period that this console has not observed.
                     None => (theme.lines().middle_dot, theme.part(Part::Faint)),
                 };
                 parts.push((text.len()..text.len() + glyph.len(), style));

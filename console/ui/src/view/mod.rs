@@ -75,7 +75,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) theme: &'a Theme,
     /// Set by the popup: how many of its lines are out of sight.
     hidden_lines: &'a Cell<usize>,
-    /// Set by tabs and rows, if somebody clicked.
+    /// Where tabs and rows register their places. It is set only while a click is being resolved.
     places: Option<&'a Places>,
 }
 

@@ -10,7 +10,7 @@ use crate::connection::{ConnectionError, ConnectionState};
 use crate::theme::Part;
 use crate::widget::{Piece, piece};
 
-/// Draws nothing once there are data, or if an agent refuses this console for another reason.
+/// Draws the advice. It draws nothing once there are data, or if an agent is there and refuses this console.
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;

@@ -18,7 +18,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, text: &str, buf: &mut Buffer) {
     }
 }
 
-/// For panes whose data have not arrived.
+/// The text for a pane whose data have not arrived.
 pub(crate) fn waiting(scene: Scene<'_>) -> String {
     let model = scene.model;
     match model.cluster.agent() {
@@ -28,7 +28,7 @@ pub(crate) fn waiting(scene: Scene<'_>) -> String {
     }
 }
 
-/// For panes without nodes.
+/// The text for a pane that has no nodes to show.
 pub(crate) fn nodes(scene: Scene<'_>) -> String {
     if scene.model.cluster.sees_no_members() { t!("none that your token may read").to_owned() } else { waiting(scene) }
 }

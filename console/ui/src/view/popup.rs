@@ -37,7 +37,7 @@ impl<'a> Popup<'a> {
         self.draw_wide(scene, area, buf, WIDTH_MAX);
     }
 
-    /// Like [`Self::draw`], for lines that need another width.
+    /// Draws the popup like [`Self::draw`], but with the given width.
     pub(crate) fn draw_wide(&self, scene: Scene<'_>, area: Rect, buf: &mut Buffer, width: u16) {
         let Self { title, lines, footer, hint } = self;
         let width = area.width.min(width);

@@ -8,7 +8,7 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, piece, row};
 
-/// Corners, margins, and the ellipsis for the hops that do not fit.
+/// The columns of the border that hold no hop: corners, margins, and the ellipsis for the hops that do not fit.
 const FRAME_WIDTH: usize = 10;
 
 /// The newest hops that fit in the border of a box of this width.
@@ -28,7 +28,7 @@ pub(super) fn pieces(scene: Scene<'_>, here: &str, width: u16) -> Vec<Piece<'sta
     vec![piece(before, theme.part(Part::Faint)), piece(here.to_owned(), theme.part(Part::Strong))]
 }
 
-/// Draws it in the left half of the lowest border; the right half has the hint of the pane.
+/// Draws the trail in the left half of the lowest border; the right half has the hint of the pane.
 pub(super) fn draw(scene: Scene<'_>, body: Rect, buf: &mut Buffer) {
     if scene.model.place.trail.is_empty() {
         return;

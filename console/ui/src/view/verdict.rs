@@ -21,7 +21,8 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
-/// Counts that are shown even if the verdict must be shortened for them. Of warnings, only a first one is.
+/// How many counts of problems are shown even if the verdict must be shortened for them. A count of warnings has that
+/// right only as the first.
 const COUNTS_MIN: usize = 2;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -39,7 +40,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     line_right(buf, rest, &problems);
 }
 
-/// The time of all but the verdict, while the agent in use is lost.
+/// The time of the last data from the lost agent in use. Everything on screen but the verdict is that old.
 fn data_time<'a>(scene: Scene<'a>, is_short: bool) -> Vec<Piece<'a>> {
     let Some(at) = scene.model.cluster.agent().and_then(|agent| agent.last_contact) else { return Vec::new() };
     let heard = format::clock(at, scene.model.setup.utc_offset_s);
@@ -82,7 +83,8 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     } else {
         t!("connect to another server (--addr)")
     };
-    // With the screen below dimmed, the name of the leader must fit. The Overview lists the lost voters too.
+    // While the screen below is dimmed, the name of the leader must fit, so the lost voters are left out. The Overview
+    // lists them too.
     let needs_room = !model.cluster.is_live() && model.layout() != Layout::Wide;
     let facts = Facts {
         verdict: model.cluster.verdict(),
@@ -129,7 +131,7 @@ fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
     let model = scene.model;
     let theme = scene.theme;
     let text = theme.part(Part::Text);
-    // The members that an agent behind a partition calls failed may be running.
+    // Count no members while the view is partial: those that an agent behind a partition calls failed may be running.
     let counts = if model.cluster.raft.is_view_partial() { Default::default() } else { model.cluster.members.counts };
     let gap = if short { "" } else { " " };
     let many = |n: usize, one: &str, more: &str| fill(if n == 1 { one } else { more }, &[("n", &n)]);

@@ -8,7 +8,7 @@ use crate::theme::{Part, Theme};
 
 pub struct Panel<'a> {
     pub title: Vec<Piece<'a>>,
-    /// At the right of the title.
+    /// A note that is drawn to the right of the title.
     pub note: Vec<Piece<'a>>,
     pub hint: &'a str,
     pub focused: bool,

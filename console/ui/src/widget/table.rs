@@ -21,7 +21,7 @@ pub struct Column {
     pub least: u16,
     /// Takes the remaining width. At most one column should; without one, the first column grows.
     pub grows: bool,
-    /// It grows no further than this, so that wide terminals leave no gap within a row.
+    /// The column grows no further than this, so that wide terminals leave no large empty space within a row.
     pub most: u16,
     pub right: bool,
     /// Columns with a high rank are dropped first, those with rank 0 never.
@@ -74,7 +74,7 @@ pub struct Fit {
     gap: u16,
 }
 
-/// Columns from this rank on matter less than a second blank between the headers.
+/// Columns of this rank or higher are dropped before the space between columns shrinks from two blanks to one.
 const MINOR_RANK: u8 = 5;
 
 /// Width before the first cell: pointer, glyph and a blank.
@@ -147,7 +147,8 @@ impl Table<'_> {
     pub fn header(&self, fit: &Fit, area: Rect, buf: &mut Buffer) {
         let mut style = self.theme.part(Part::Faint);
         if fit.gap == 1 {
-            // A single blank also stands within a header, so a line shows where each one ends.
+            // Underline the headers if only one blank separates them: a header can contain a blank itself, so the line
+            // shows where each one ends.
             style = style.add_modifier(Modifier::UNDERLINED);
         }
         let mut x = area.x + self.lead();

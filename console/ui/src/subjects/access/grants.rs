@@ -22,13 +22,14 @@ pub(super) struct Grants {
     roles: Option<Vec<Link>>,
     service_identities: Option<Vec<ServiceIdentity>>,
     node_identities: Option<Vec<NodeIdentity>>,
-    /// Consul refuses the field before 1.17.
+    /// The templated policies. The field is optional, because Consul refuses it before 1.17.
     #[serde(skip_serializing_if = "Option::is_none")]
     templated_policies: Option<Vec<TemplatedPolicy>>,
 }
 
 impl Grants {
-    /// The policies, then the roles and identities with their kinds. Each has the kind and the key of its object.
+    /// The labels of all grants: the policies, then the roles and identities. Each comes with the kind and the key of
+    /// the object that it links to, if any.
     fn all(&self) -> impl Iterator<Item = (String, Option<(&'static ObjectKind, &String)>)> {
         let policies = self.policies.iter().flatten().map(|it| (it.name.clone(), Some((&POLICIES, &it.id))));
         let roles = self.roles.iter().flatten().map(|it| (format!("role:{}", it.name), Some((&ROLES, &it.id))));
@@ -43,10 +44,11 @@ impl Grants {
         self.all().map(|(label, _)| label).collect::<Vec<_>>().join(" ")
     }
 
-    /// The grants with these labels. Those that stay keep their datacenters, which no label shows.
+    /// These grants, changed to have exactly the given labels. Grants that stay keep their datacenters, which no label
+    /// shows.
     pub(super) fn changed_to(&self, model: &Model, labels: &[&str]) -> Result<Self, UnknownGrant> {
         let mut changed = self.clone();
-        // The lists follow in the order of `all`.
+        // The lists below must be filtered in the order of `all`, because they consume this one iterator.
         let mut is_kept = self.all().map(|(label, _)| labels.contains(&label.as_str()));
         retain(&mut changed.policies, &mut is_kept);
         retain(&mut changed.roles, &mut is_kept);

@@ -1,4 +1,5 @@
-//! The keys that sessions have locked. Consul has no way from a session to its keys but through all of them.
+//! The keys that sessions have locked. All keys are read to find them, because Consul cannot list the keys of a
+//! session.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -26,7 +27,7 @@ pub static LOCKS: ObjectKind = ObjectKind::of_resource::<Lock>("locks", Screen::
 pub(super) struct Lock {
     pub(super) key: String,
     pub(super) session: String,
-    /// All keys of that session.
+    /// All keys that the session of this lock holds.
     #[serde(skip)]
     session_keys: Arc<[String]>,
 }
@@ -71,7 +72,7 @@ impl Resource for Lock {
         vec![self.key.clone(), self.session.clone()]
     }
 
-    /// The session, since the key has a value that may be a secret.
+    /// The JSON view shows the session instead of the key, whose value may be a secret.
     fn json(&self) -> JsonRequest {
         JsonRequest::new(Session::PATH).with("ID", &self.session)
     }

@@ -31,14 +31,14 @@ pub static SESSIONS: ObjectKind = ObjectKind {
             watch.lists.push(&LOCKS);
         }
     },
-    // The list of locks may be some seconds old.
+    // The details read the keys anew, because the list of locks may be some seconds old.
     detail_request: Some(DetailRequest {
         path: |_| "/v1/kv/".to_owned(),
         query: |_| Some(("recurse", "")),
         may_be_missing: true,
         decode: held_keys,
     }),
-    // The link to the node depends on whether that is a member.
+    // The link to the node is added here, because its target depends on whether the node is a member.
     detail: |model| {
         let node = &resource::selected::<Session>(model)?.node;
         let mut detail = (LISTED.detail)(model)?;

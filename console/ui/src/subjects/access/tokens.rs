@@ -55,7 +55,7 @@ impl Resource for TokenRow {
             .searched()
             .rank(1),
         Column::<Self>::new("NAME", &["name"], (4, 32), |_, row| row.name.as_str().into()).searched().shrinks().rank(3),
-        // These two tell a rotated token from its successor.
+        // The columns AGE and IN USE tell a rotated token from its successor.
         Column::<Self>::new("AGE", &["created", "age"], (3, 6), |_, row| Value::known(row.created_at(), Value::Age))
             .right(),
         Column::<Self>::new(
@@ -116,7 +116,7 @@ pub fn mark_in_use(response: &mut ListResponse, accessor: &str) {
     }
 }
 
-/// It has no field for the secret, which the agent lists.
+/// A token in the list. The type has no field for the secret, so the secret that the agent sends is dropped.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct TokenRow {
@@ -126,25 +126,25 @@ pub(crate) struct TokenRow {
     pub(super) description: String,
     #[serde(flatten)]
     pub(super) grants: Grants,
-    /// Empty unless a login has created it.
+    /// The auth method of the login that has created the token; empty for other tokens.
     pub(super) auth_method: String,
     expiration_time: Option<String>,
     create_time: String,
     pub(super) local: bool,
-    /// It has rules of its own, as before Consul 1.4.
+    /// Whether the token has rules of its own, as tokens had before Consul 1.4.
     pub(super) legacy: bool,
     pub(super) modify_index: u64,
-    /// Set by [`mark_in_use`].
+    /// Whether this is the console's own token. [`mark_in_use`] sets it.
     pub(super) is_in_use: bool,
 }
 
 impl TokenRow {
-    /// Consul: a token from before 1.4 has Go's zero time.
+    /// The time of the token's creation, if known. Consul: a token from before 1.4 has Go's zero time.
     fn created_at(&self) -> Option<WallTime> {
         shared_go::time::parse(&self.create_time).filter(|micros| *micros > 0).map(WallTime::from_micros)
     }
 
-    /// The time from its creation to its expiry, in whole seconds.
+    /// The time from the token's creation to its expiry, in whole seconds.
     pub(super) fn lifetime(&self) -> Option<Duration> {
         let created_us = shared_go::time::parse(&self.create_time)?;
         let expires_us = shared_go::time::parse(self.expiration_time.as_deref()?)?;

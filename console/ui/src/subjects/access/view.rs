@@ -12,7 +12,7 @@ use crate::view::Scene;
 use crate::widget::{line_right, piece, row};
 
 const WIDE_LISTS: usize = 2;
-/// The last row shows one list for so many columns, and scrolls to the focused one.
+/// The width that each list of the last row needs. The row shows as many lists as fit, and scrolls to the focused one.
 const COLUMNS_PER_LIST: u16 = 40;
 
 pub(super) fn height(model: &Model, kind: &ObjectKind) -> u16 {
@@ -44,7 +44,7 @@ pub(crate) fn draw(scene: Scene<'_>, mut area: Rect, buf: &mut Buffer) {
 fn side_by_side(scene: Scene<'_>, kinds: &[&ObjectKind], area: Rect, buf: &mut Buffer) {
     let count = usize::from(area.width / COLUMNS_PER_LIST).clamp(1, kinds.len());
     let focused = kinds.iter().position(|kind| *kind == scene.model.focused()).unwrap_or(0);
-    // The list after the focused one is visible too.
+    // Scroll so that the list after the focused one is visible too.
     let first = (focused + 2).min(kinds.len()).saturating_sub(count).min(focused);
     // The first list gets three shares of the width, each other one two.
     let edge = |at: usize| (usize::from(area.width) * (2 * at + 3) / (2 * count + 1)) as u16;

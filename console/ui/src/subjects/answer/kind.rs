@@ -26,7 +26,7 @@ pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,
     list: Some(&AnswerRows),
     scope: Scope {
-        // A link asks anew; `esc` returns to the answer as it was.
+        // An answer never counts as current, so a link asks its question anew. `esc` returns to the answer as it was.
         is_watched: |_| false,
         ..Scope::new(
             |model| &model.cluster.private.inquiry.text,
@@ -37,7 +37,7 @@ pub static ANSWER: ObjectKind = ObjectKind {
     row: |model| Some(lists::selected::<AnswerRows>(model)?.cells.to_vec()),
     pane: PaneSpec {
         draw: view::draw,
-        // Borders, header and the summary.
+        // The lines that hold no rows: two borders, the header and the summary.
         overhead: |model, _| 3 + view::summary(model).len() as u16,
         ..PaneSpec::DEFAULT
     },

@@ -14,7 +14,7 @@ use crate::view::{Scene, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::{line, piece, row};
 
-/// Borders, margins and a glyph.
+/// The columns that hold no text of the summary: borders, margins and a glyph.
 const FRAME_WIDTH: u16 = 6;
 
 /// The wrapped lines of the summary and a blank one. They take at most half of the pane.

@@ -45,7 +45,7 @@ pub static ALL_INSTANCES: ObjectKind = ObjectKind {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct InstanceRow {
-    /// Node and ID.
+    /// The identity of the row, made of the node and the instance's ID.
     key: String,
     pub(crate) service: String,
     pub(crate) service_id: String,

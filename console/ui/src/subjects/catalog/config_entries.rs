@@ -25,7 +25,7 @@ pub static CONFIG_ENTRIES: ObjectKind = ObjectKind {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct ConfigEntry {
-    /// Kind and name, as in its path.
+    /// The identity of the entry: its kind and name, as in its path.
     key: String,
     kind: String,
     name: String,

@@ -25,12 +25,12 @@ pub static INTENTIONS: ObjectKind = ObjectKind {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Intention {
-    /// Source and destination: since Consul 1.9, an intention has no ID.
+    /// The identity of the intention, made of its source and destination: since Consul 1.9, an intention has no ID.
     key: String,
     source_name: String,
     source_peer: String,
     destination_name: String,
-    /// Empty if rules for HTTP requests decide.
+    /// The action of the intention; empty if rules for HTTP requests decide instead.
     action: String,
     description: String,
     precedence: u64,

@@ -54,7 +54,7 @@ struct FailoverTarget {
 }
 
 impl Failover {
-    /// The places in the order in which they are tried.
+    /// The failover targets of a query as text, in the order in which they are tried.
     fn text(&self) -> String {
         let nearest = (self.nearest_n > 0).then(|| format!("nearest {}", self.nearest_n));
         let targets =

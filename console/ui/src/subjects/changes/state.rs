@@ -5,7 +5,7 @@ use shared_time::WallTime;
 
 use crate::model::table_state::TableState;
 
-/// The news since the last report.
+/// The changes that are new since the last report, and where they come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     pub origin: Origin,
@@ -14,7 +14,8 @@ pub struct Report {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// `/v1/changes`. The first response of a connection has all changes.
+    /// The servers keep the changes, and report them at `/v1/changes`. The first response of a connection has all of
+    /// them.
     Servers { is_first: bool },
     /// The console compares lists, so it knows no authors, and misses repetitions between two reads.
     Comparison { unobserved: Vec<Subject> },
@@ -47,7 +48,8 @@ impl Changes {
         if is_whole {
             self.log = ChangeLog::default();
         }
-        // The servers' clock may differ from this one, and their `since` follows it.
+        // Keep what the servers still list: their clock may differ from the console's, and their `since` follows their
+        // clock.
         let start = match report.origin {
             Origin::Servers { .. } => report.recent.since.min(hour_before(now)),
             Origin::Comparison { .. } => hour_before(now),

@@ -15,7 +15,7 @@ use crate::view::{Scene, filter_line, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::{piece, row};
 
-/// Filter line, borders, header and notes.
+/// The lines that hold no rows: filter line, borders, header and notes.
 pub(super) fn overhead(model: &Model, _: u16) -> u16 {
     4 + notes(model).len() as u16
 }

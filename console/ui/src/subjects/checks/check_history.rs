@@ -10,9 +10,9 @@ use shared_time::WallTime;
 /// Cells of the displayed history, and the time that they cover.
 pub const CELLS: usize = 8;
 pub const SPAN_US: u64 = 600_000_000;
-/// Changes kept per check.
+/// The most status changes that are kept of each check.
 const TURNS_MAX: usize = 32;
-/// Observation gaps kept.
+/// The most periods without observation that are kept.
 const UNSEEN_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ impl CheckHistory {
         self.changes.push_back(StatusChange { at, to });
     }
 
-    /// Nothing is known about the time before this.
+    /// The start of the history. Nothing is known about the check before this time.
     pub fn start(&self) -> WallTime {
         self.from
     }

@@ -34,7 +34,8 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
     Some(detail)
 }
 
-/// The output that the agent in use has for one of its own checks. The catalog gets it up to minutes later.
+/// The request for the current output of a check that the agent in use runs itself. The catalog gets that output up to
+/// minutes later.
 pub(super) const OUTPUT_AT_AGENT: DetailRequest = DetailRequest {
     path: |_| "/v1/agent/checks".to_owned(),
     query: |_| None,
@@ -112,7 +113,7 @@ fn report(model: &Model, node: &str, check: &InstanceCheck, lines_max: usize) ->
 fn status(model: &Model, node: &str, check: &InstanceCheck) -> Field {
     let known = model.cluster.checks.find(node, &check.id);
     let age = match known {
-        // It had this status when the console first saw it.
+        // The check already had this status when the console first saw it, so its age is only a lower bound.
         Some(Check { since: None, history, .. }) => t!("at least {age}", age = age_text(model, Some(history.start()))),
         known => age_text(model, known.and_then(|check| check.since)),
     };
@@ -134,7 +135,7 @@ pub(crate) fn definition(model: &Model, node: &str, check: &InstanceCheck) -> Ch
 pub(crate) fn policy(model: &Model, node: &str, check: &InstanceCheck) -> String {
     let CheckDefinition { interval_ms, timeout_ms, ttl_ms, deregister_ms, .. } = definition(model, node, check);
     let mut parts = Vec::new();
-    // `ttl 20s` already implies the type.
+    // Leave out the type of a TTL check, which `ttl 20s` already implies.
     if !check.kind.is_empty() && ttl_ms.is_none() {
         parts.push(check.kind.clone());
     }

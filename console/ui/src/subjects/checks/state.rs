@@ -12,11 +12,11 @@ use super::check_history::{CheckHistory, ObservationGaps, SPAN_US};
 use crate::model::table_state::TableState;
 use crate::polled::CheckAges;
 
-/// Nodes whose check definitions are kept.
+/// The most nodes whose check definitions are kept.
 const DEFINITIONS_MAX: usize = 1_000;
 /// Bytes kept of each text of a [`Failure`].
 const FAILURE_BYTES_MAX: usize = 1_024;
-/// The most frequent comes first.
+/// All health values in the order in which a check is searched for among them, the most frequent first.
 const HEALTHS: [Health; 4] = [Health::Passing, Health::Critical, Health::Warning, Health::Other];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,9 +29,9 @@ pub struct Check {
     /// Service ID; empty for a node check.
     pub service_id: String,
     pub health: Health,
-    /// The status as received.
+    /// The status word as the agent has sent it.
     pub status: String,
-    /// The first line.
+    /// The first line of the check's output.
     pub output: String,
     pub failure: Option<Box<Failure>>,
     /// Time of the last status change; `None` if it is older than the start of `history`.
@@ -65,7 +65,7 @@ pub(crate) fn head(text: &str, bytes: usize) -> &str {
 pub type CheckKey = (String, String);
 
 impl From<HealthCheck> for Check {
-    /// The times are left to [`Checks::replace`].
+    /// Converts a check of the catalog. Its times stay unset until [`Checks::replace`] fills them in.
     fn from(check: HealthCheck) -> Self {
         let health = Health::parse(&check.status);
         Self {
@@ -164,7 +164,7 @@ pub struct Checks {
     pub maintenance: Arc<HashMap<String, String>>,
     /// Definitions reported by the node's own agent, by node and check ID.
     agent_definitions: HashMap<String, HashMap<String, CheckDefinition>>,
-    /// The catalog responded at least once.
+    /// Whether the catalog has responded at least once.
     pub known: bool,
     pub gaps: ObservationGaps,
     pub table: TableState<CheckKey>,
@@ -211,7 +211,7 @@ impl Checks {
     pub fn set_agent_definition(&mut self, node: &str, id: &str, definition: Option<CheckDefinition>) {
         if !self.agent_definitions.contains_key(node) {
             if self.agent_definitions.len() >= DEFINITIONS_MAX {
-                // Definitions of the displayed instance are requested again.
+                // At the limit, forget all definitions. Those of the displayed instance are requested again.
                 self.agent_definitions.clear();
             }
             self.agent_definitions.insert(node.to_owned(), HashMap::new());
@@ -307,7 +307,8 @@ impl Checks {
             let since = match by_check.get(&(&*row.node, &*row.id)) {
                 Some(age) if age.status == row.status => Some(age.time),
                 None if row.since.is_none() => None,
-                // The check has changed between the two responses.
+                // Skip a check that has changed between the two responses, because the server's time belongs to its old
+                // status.
                 _ => continue,
             };
             let row = Arc::make_mut(row);
@@ -320,7 +321,7 @@ impl Checks {
         self.table.invalidate();
     }
 
-    /// Adds an event of a check from before this console connected. They come oldest first.
+    /// Adds an event of a check from before this console connected. Events must be added oldest first.
     pub fn backdate(&mut self, node: &str, id: &str, at: WallTime, health: Health, is_change: bool) {
         let Some(row) = self.position(node, id) else { return };
         let check = Arc::make_mut(&mut Arc::make_mut(&mut self.rows)[row]);

@@ -28,7 +28,7 @@ pub static COMPARE: ObjectKind = ObjectKind {
             model.cluster.compare.top = scrolled(model.cluster.compare.top, motion, page).min(most);
         },
         opened: |model| {
-            // The comparison has a key of its own.
+            // Opening the screen focuses its first pane, because the comparison has a key of its own.
             if model.focused() == &COMPARE {
                 navigation::focus_first(model);
             }

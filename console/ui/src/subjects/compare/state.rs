@@ -6,7 +6,8 @@ use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
 
-/// Entries that one agent may be behind without a mark: both are polled at different moments.
+/// The number of log entries that one agent may be behind the other without being marked, since the two are polled at
+/// different moments.
 const BEHIND_MIN: u64 = 50;
 
 /// A cluster as one agent sees it.
@@ -33,7 +34,7 @@ impl View {
         self.members.get(node).is_some_and(|status| status == "alive")
     }
 
-    /// The token may not read the members: an agent lists at least itself.
+    /// Whether the token may not read the members. An agent would otherwise list at least itself.
     pub fn hides_members(&self) -> bool {
         !self.members.contains_key(&self.node)
     }
@@ -71,7 +72,7 @@ pub enum Finding {
         error: ConnectionError,
     },
     OtherDatacenter,
-    /// The token may not read the members of one of them.
+    /// The token may not read the members of one of the two agents.
     Hidden,
     /// Each agent considers the other one's side failed, and no node is on both sides.
     Split,
@@ -79,7 +80,7 @@ pub enum Finding {
     Partial {
         common: Vec<String>,
     },
-    /// Only one agent misses the other.
+    /// Only one of the agents considers the other one failed.
     OneWay {
         blind: String,
         missed: String,
@@ -97,7 +98,7 @@ pub enum Finding {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Compare {
-    /// The agent beside the one in use.
+    /// The agent that is compared with the one in use.
     pub other: Option<AgentId>,
     /// A node that is compared as soon as its agent is found.
     pub awaited: Option<String>,

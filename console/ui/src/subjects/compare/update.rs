@@ -77,7 +77,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     if model.focused() != &COMPARE {
         model.cluster.compare.other = across_the_split(model).or(model.cluster.compare.other);
     }
-    // The agent in use may have changed to the compared one.
+    // Choose another agent if there is none, or if the compared one has become the agent in use.
     if model.cluster.compare.other.is_none_or(|other| other == model.cluster.active) {
         model.cluster.compare.other = next(model);
     }
@@ -90,7 +90,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
         return Vec::new();
     }
     model.cluster.compare.requested.clone_from(&wanted);
-    // Old views would show differences that are none.
+    // Forget the old views, which would show differences that do not exist.
     model.cluster.compare.views.clear();
     vec![Effect::Compare(wanted)]
 }

@@ -34,7 +34,7 @@ pub static FINDINGS: ObjectKind = ObjectKind {
     pane: PaneSpec {
         draw: view::findings,
         height: |model| model.cluster.doctor.list_height(model.body_height()),
-        // Borders and header.
+        // The lines that hold no rows: two borders and the header.
         overhead: |_, _| 3,
         opened: update::opened,
         ..PaneSpec::DEFAULT
@@ -80,7 +80,7 @@ impl Rows for FindingRows {
     }
 
     fn key(row: &Finding) -> Self::Key {
-        // One rule can have several findings about a subject.
+        // The evidence is part of the key, because one rule can have several findings about the same subject.
         (row.id.to_string(), format!("{} {}", row.subject, row.evidence))
     }
 

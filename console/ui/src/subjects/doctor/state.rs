@@ -10,12 +10,12 @@ use crate::subjects::members::state::StatusCounts;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Diagnosis {
     Made {
-        /// Worst first.
+        /// The findings, worst first.
         findings: Vec<Finding>,
         /// The lines about what was checked and found well.
         well: Vec<String>,
     },
-    /// No agent has answered; with the reason.
+    /// No agent has answered, for this reason.
     Failed(String),
 }
 
@@ -26,19 +26,19 @@ pub struct ClusterSummary {
     pub leader: Option<String>,
     pub members: StatusCounts,
     pub critical_checks: usize,
-    /// The warnings and failures of the Overview.
+    /// The number of warnings and failures on the Overview.
     pub problems: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Doctor {
     pub last: Option<(WallTime, Diagnosis)>,
-    /// The screen was opened, or refreshed.
+    /// Whether an examination should start, because the screen was opened or refreshed.
     pub is_wanted: bool,
     pub is_running: bool,
-    /// The cluster when the last examination ended.
+    /// The summary of the cluster at the end of the last examination.
     pub examined: Option<ClusterSummary>,
-    /// The cluster has differed from that since.
+    /// Whether the cluster has differed from `examined` at some time since that examination.
     pub is_outdated: bool,
     pub table: TableState<(String, String)>,
 }
@@ -65,7 +65,7 @@ impl Doctor {
         if self.findings().is_empty() {
             return EMPTY_HEIGHT;
         }
-        // Borders, header and filter.
+        // The list needs four lines beside its rows: two borders, the header and the filter.
         let wanted = u16::try_from(self.findings().len() + 4).unwrap_or(u16::MAX);
         wanted.min(body * 2 / 5).max(5)
     }

@@ -9,7 +9,8 @@ use crate::model::Model;
 use crate::model::cluster::Cluster;
 use crate::msg::{Effect, Screen};
 
-/// Opening the screen repeats an examination of this age. None runs unasked, since it queries all members.
+/// Opening the screen repeats an examination that is older than this. No examination runs unasked, since it queries all
+/// members.
 const OUTDATED_US: u64 = 30_000_000;
 
 pub(crate) fn opened(model: &mut Model) {

@@ -13,11 +13,12 @@ use super::state::{Elections, Fate, LeaderLoss};
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::Model;
 
-/// The causes that a log shows.
+/// The causes of an election that the log of a server shows.
 pub(super) const HEARTBEAT_TIMEOUT: &str = "heartbeat timeout";
 pub(super) const ELECTION_TIMEOUT: &str = "election timeout";
 
-/// The console asks a stopped server again within 2 seconds. A leader that refuses it later than this died after its loss.
+/// How soon after its loss a leader must refuse the console's connection to count as dead at that time. The console
+/// asks a stopped server again within 2 seconds, so one that refuses only later died after its loss.
 const REFUSED_WITHIN_US: u64 = 3_000_000;
 /// Gossip fails a silent member within this time.
 const FAILED_WITHIN_US: u64 = 15_000_000;
@@ -59,7 +60,7 @@ pub(crate) fn update(model: &mut Model) {
     }
 }
 
-/// A new leader is the only sign of a loss if no candidate's log is read.
+/// Watches for a change of the leader, which is the only sign of a leader's loss if no candidate's log is read.
 fn follow_leader(model: &mut Model) {
     let raft = &mut model.cluster.raft;
     let Leader::Known(info) = &raft.observed.leader else { return };
@@ -77,7 +78,7 @@ fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
     let mut refuses_console = false;
     for agent in agents {
         match &agent.connection {
-            // It runs, whatever the other servers say.
+            // The console is connected to the old leader, so it runs, whatever the other servers say.
             ConnectionState::Live { .. } | ConnectionState::Observed { .. } => return None,
             ConnectionState::Lost { error, .. }
             | ConnectionState::Unobserved { error }
@@ -89,7 +90,7 @@ fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
     }
     let is_in_time = model.now.micros_since(loss.received) < REFUSED_WITHIN_US;
     let member = model.cluster.members.find(Pool::Lan, &loss.leader);
-    // Autopilot turns a failed server into one that left.
+    // Check whether the member had failed before, because autopilot turns a failed server into one that left.
     let has_failed = member.is_some_and(|member| member.has_failed);
     match member.map(|member| member.state.status) {
         Some(MemberStatus::Leaving | MemberStatus::Left) if !has_failed => Some(Fate::Left),

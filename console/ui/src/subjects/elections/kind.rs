@@ -20,14 +20,15 @@ use crate::msg::Screen;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::raft;
 
-/// Voters with a column of their own.
+/// The most voters that get a column of their own.
 const VOTER_COLUMNS_MAX: usize = 7;
 
 pub static ELECTIONS: ObjectKind = ObjectKind {
     list: Some(&ElectionRows),
     detail: |model| Some(election_detail(model, model.cluster.raft.elections.selected()?)),
     verb: Some(ListVerb {
-        // Their log says nothing about spare voters.
+        // Only a lost quorum or leader gives an exit code, because the list of elections says nothing about spare
+        // voters.
         exit_code: |_, status| if status == 3 { 3 } else { 0 },
         missing_permission: |model| {
             (model.cluster.is_refused() && model.cluster.raft.elections.is_empty()).then_some("agent:read")
@@ -93,7 +94,7 @@ impl Rows for ElectionRows {
         .right()
         .rank(2),
     ];
-    /// The newest comes first.
+    /// The list keeps the order of its data, in which the newest election comes first.
     const SORT: Option<usize> = None;
     const CHANGES_OFTEN: bool = true;
 
@@ -126,7 +127,7 @@ impl Rows for ElectionRows {
     }
 }
 
-/// The answer of one voter.
+/// The column with the answer of the voter at the position `AT`.
 const fn vote<const AT: usize>() -> Column<Election> {
     fn voter<const AT: usize>(model: &Model) -> Option<Cow<'_, str>> {
         Some(model.cluster.raft.elections.voters.get(AT)?.into())

@@ -26,9 +26,9 @@ const REFUSALS_MAX: usize = 64;
 pub(crate) struct Reporter<'a> {
     pub(crate) agent: AgentId,
     pub(crate) node: &'a str,
-    /// By the server's clock.
+    /// The time of the line by the server's clock.
     pub(crate) at: WallTime,
-    /// By the console's clock.
+    /// The time at which the line arrived, by the console's clock.
     pub(crate) received: WallTime,
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
     true
 }
 
-/// Takes the server's report about its leader from the line, up to a second before a poll has it.
+/// Updates the server's report about its leader from the line, which has it up to a second earlier than a poll.
 fn report(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) {
     let named = |node: &str, term| Some(LeaderInfo { node: Some(node.to_owned()), term, ..LeaderInfo::default() });
     let leader = match fact {
@@ -146,7 +146,7 @@ fn begin_election<'a>(raft: &'a mut Raft, from: &Reporter<'_>, term: u64) -> &'a
     let election = raft.elections.entry(term, node, at);
     match (timeout, entered) {
         (Some(timeout), _) => record_timeout(election, timeout),
-        // Only the leader's request makes a server a candidate without a timeout.
+        // A candidacy without a timeout is a leadership transfer, since only the leader's request starts one.
         (None, Some(_)) => TRANSFER.clone_into(&mut election.cause),
         (None, None) => (election.cause, election.need) = pre_vote.unwrap_or_default(),
     }
@@ -169,7 +169,8 @@ fn record_timeout(election: &mut Election, timeout: Timeout) {
     }
 }
 
-/// Consul: the requests of a pre-vote are logged before this line. Without them, it is the first line of an election.
+/// Handles the line with the number of votes needed. Consul: the requests of a pre-vote are logged before this line;
+/// without them, it is the first line of an election.
 fn votes_needed(raft: &mut Raft, from: &Reporter<'_>, need: u32) {
     let election = match raft.elections.candidacies.get(from.node).and_then(|candidacy| candidacy.entered) {
         Some((_, term)) => Some(begin_election(raft, from, term)),
@@ -187,7 +188,8 @@ fn pre_vote(model: &mut Model, from: &Reporter<'_>, voter: &str, is_granted: boo
     if is_granted {
         count(election, from, (&voter, VoteAnswer::Granted), tally, true);
     } else if !election.votes.contains_key(&voter) {
-        // Otherwise it is known not to have answered, or why it refused.
+        // Record a plain refusal only if nothing else is known of the voter, such as that it did not answer, or why it
+        // refused.
         count(election, from, (&voter, VoteAnswer::Refused), tally, true);
     }
 }
@@ -239,7 +241,7 @@ fn end(election: &mut Election, from: &Reporter<'_>, result: ElectionResult) {
     election.step(from.at, from.node, election_text::ended(result, election.term, &tally));
 }
 
-/// A candidate that becomes a follower has lost.
+/// Handles a server that becomes a follower. If it was a candidate, it has lost its election.
 fn follower(raft: &mut Raft, from: &Reporter<'_>) {
     let node = from.node;
     if let Some(election) = raft.elections.running(node) {
@@ -251,7 +253,7 @@ fn follower(raft: &mut Raft, from: &Reporter<'_>) {
 fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     let Reporter { node, at, .. } = *from;
     let raft = &mut model.cluster.raft;
-    // The line of a follower may have named the winner first.
+    // The line of a follower may have named the winner first. The outage has then been measured already.
     let is_already_leader = raft.leaderless.is_none() && raft.leader_name() == Some(node);
     let outage = if is_already_leader { raft.last_outage } else { None };
     let election = match term {
@@ -274,7 +276,7 @@ fn apply_refusals(elections: &mut Elections, now: WallTime) {
     refusals.retain(|refusal| {
         let Refusal { at, received, voter, candidate, reason, is_pre_vote } = refusal;
         let is_recent = |election: &&mut Election| at.micros_since(election.until) < REFUSAL_DELAY_US;
-        // The candidate's log has not reached the election yet.
+        // A refused real vote does not belong to a pre-vote: the candidate's log has not reached the election yet.
         let is_early = |election: &&mut Election| election.is_pre_vote() && !is_pre_vote;
         let Some(election) = elections.newest_of(candidate).filter(|it| is_recent(it) && !is_early(it)) else {
             return now.micros_since(*received) < REFUSAL_DELAY_US;

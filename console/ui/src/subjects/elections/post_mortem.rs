@@ -11,16 +11,16 @@ use crate::kind::lists::{self, List};
 use crate::model::Model;
 use crate::subjects::events::state::Kind;
 
-/// Events this long before the first failed attempt belong to the story.
+/// The report includes events from this long before the first failed attempt.
 const BEFORE_US: i64 = 30_000_000;
-/// Events this long after the last step do too.
+/// The report includes events until this long after the last step.
 const AFTER_US: i64 = 5_000_000;
 const LINES_MAX: usize = 100;
 
 /// The report, with all attempts since the last leader was elected.
 pub fn markdown(model: &Model, election: &Election) -> String {
     let earlier = model.cluster.raft.elections.newest().skip_while(|it| it.key() != election.key()).skip(1);
-    // Pre-votes also fail while a leader works.
+    // Leave out old pre-votes, which also fail while a leader works, and so need not belong to this election.
     let is_related = |it: &&Election| !it.is_pre_vote() || it.until.micros() >= election.at.micros() - BEFORE_US;
     let mut attempts: Vec<&Election> = earlier.take_while(|it| it.outcome != Outcome::Won).filter(is_related).collect();
     attempts.reverse();
@@ -51,7 +51,7 @@ pub fn markdown(model: &Model, election: &Election) -> String {
     text
 }
 
-/// `Election of term 41: srv-1 won`
+/// The title of the report, such as `Election of term 41: srv-1 won`.
 fn title(election: &Election) -> String {
     let term = election.term;
     let candidate = escaped(&election.candidate);
@@ -64,7 +64,7 @@ fn title(election: &Election) -> String {
     }
 }
 
-/// `2 votes, 2 needed: srv-1 yes, srv-2 no answer`
+/// The votes of an election in words, such as `2 votes, 2 needed: srv-1 yes, srv-2 no answer`.
 fn votes(model: &Model, election: &Election) -> String {
     let answer = |voter: &String| {
         let word = match wording::vote_answer_word(election.votes.get(voter).copied()) {
@@ -114,7 +114,8 @@ fn timeline(model: &Model, attempts: &[&Election]) -> Vec<(WallTime, String, Str
     let start = attempts.iter().map(|it| it.at.micros()).min().unwrap_or(0) - BEFORE_US;
     let last = lines.iter().map(|(at, ..)| at.micros()).chain(attempts.iter().map(|it| it.at.micros())).max();
     let end = last.unwrap_or(0) + AFTER_US;
-    // Their gossip entries are raw log lines, repeated for every probe and pool. The members have them in words.
+    // The gossip entries of HashiCorp agents are raw log lines, repeated for every probe and pool. They are left out,
+    // since the members' histories have the same in words.
     let is_from_log = model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp));
     let events = model.cluster.event_log.newest().filter(|entry| {
         let is_related = match entry.kind {
@@ -138,7 +139,7 @@ fn timeline(model: &Model, attempts: &[&Election]) -> Vec<(WallTime, String, Str
     lines
 }
 
-/// Text from the network must neither end a cell nor become markup.
+/// Escapes a text from the network for Markdown, so that it can neither end a table cell nor become markup.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in format::clean(text).chars() {

@@ -10,16 +10,16 @@ use crate::model::table_state::TableState;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Elections {
-    /// `Elections` dereferences to it.
+    /// The known elections. `Elections` dereferences to this log.
     log: ElectionLog,
     pub table: TableState<ElectionKey>,
-    /// Voters with a column of their own. Derived.
+    /// The voters that have a column of their own, derived from the configuration and the elections.
     pub voters: Vec<String>,
-    /// By the name of the server.
+    /// The candidacies that have begun in the logs, by the name of the server.
     pub candidacies: BTreeMap<String, Candidacy>,
-    /// Refused votes whose election is not known so far. Each server has a log of its own.
+    /// Refused votes whose election is not known yet. They can arrive early, because each server has a log of its own.
     pub refusals: Vec<Refusal>,
-    /// The latest leader, also while there is none.
+    /// The name of the latest leader, which is kept while there is none.
     pub last_leader: Option<String>,
     pub loss: Option<LeaderLoss>,
 }
@@ -35,7 +35,7 @@ pub struct Candidacy {
 /// The timeout that makes a server a candidate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Timeout {
-    /// `leader` is empty if the server had none.
+    /// The heartbeat timeout of a follower. `leader` is the leader that it has lost, or empty if it had none.
     Heartbeat {
         at: WallTime,
         leader: String,
@@ -46,9 +46,9 @@ pub enum Timeout {
 /// A vote that a server refused, from its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// By the voter's clock.
+    /// The time of the refusal by the voter's clock.
     pub at: WallTime,
-    /// By the console's clock.
+    /// The time at which the refusal arrived, by the console's clock.
     pub received: WallTime,
     pub voter: String,
     pub candidate: String,
@@ -60,11 +60,11 @@ pub struct Refusal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderLoss {
     pub leader: String,
-    /// The first sign. The elections from then on follow from the loss.
+    /// The time of the first sign of the loss. The elections from then on are attributed to it.
     pub at: WallTime,
-    /// The latest sign, by the console's clock.
+    /// The arrival of the latest sign of the loss, by the console's clock.
     pub received: WallTime,
-    /// Its Raft port refused a candidate's connection.
+    /// Whether the leader's Raft port has refused the connection of a candidate.
     pub refuses_candidates: bool,
     pub fate: Option<Fate>,
 }
@@ -72,9 +72,9 @@ pub struct LeaderLoss {
 /// The observed end of a lost leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Its host refuses connections to its ports.
+    /// The leader's host refuses connections to its ports.
     Died,
-    /// Gossip declared it failed: it may also be paused or cut off.
+    /// Gossip has declared the leader failed. It may be dead, but also paused or cut off.
     Failed,
     Left,
 }

@@ -25,7 +25,8 @@ use crate::msg::{Effect, Motion, Screen};
 use crate::subjects::elections::kind::election_detail;
 use crate::update::navigation;
 
-/// The row of an election is logged at most this long before or after it, by the clock of another server.
+/// The event log's row of an election is at most this long before or after the election itself, since it may be dated
+/// by the clock of another server.
 const ELECTION_ROW_US: u64 = 2_000_000;
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
@@ -54,7 +55,7 @@ pub static EVENTS: ObjectKind = ObjectKind {
     }),
     pane: PaneSpec {
         draw: view::draw,
-        // Filter line, borders and header.
+        // The lines that hold no rows: the filter line, two borders and the header.
         overhead: |_, _| 4,
         has_filter_line: true,
         is_refreshed_while_hidden: true,
@@ -208,7 +209,7 @@ impl List for LogRows {
         (self.log_mut)(model).list.selected = id.key();
     }
 
-    /// Each moment shows the end of its own log.
+    /// Copies nothing, because each moment of the history shows the end of its own log.
     fn copy_view(&self, _: &mut Model, _: &Model) {}
 
     fn is_chronological(&self) -> bool {
@@ -252,7 +253,7 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
     let seconds = hours * 3_600 + rest[0] * 60 + rest.get(1).unwrap_or(&0);
     let midnight = (now + offset).div_euclid(DAY) * DAY - offset;
     let at = midnight + seconds * SECOND;
-    // A later time of the day was yesterday.
+    // A time of day that is later than now means that time yesterday.
     Some(WallTime::from_micros(if at > now { at - DAY } else { at }))
 }
 
@@ -294,7 +295,7 @@ pub(crate) fn next_level(model: &mut Model) -> Vec<Effect> {
     };
     log.level = level;
     log.apply_filters();
-    // The level of a node's log is part of its watch.
+    // The log of a node needs no effect, because its level is part of its watch.
     if model.place.screen == Screen::Log { Vec::new() } else { vec![Effect::LogLevel(level)] }
 }
 

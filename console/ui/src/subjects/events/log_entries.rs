@@ -32,7 +32,8 @@ pub(crate) fn election_step(model: &mut Model, at: WallTime, node: &str, mark: M
     model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
 }
 
-/// The level of an agent's log line that the console has no words for: it is behind the level filter.
+/// The level under which an agent's log line is shown if the console has no words of its own for it. Such lines stay
+/// behind the level filter.
 pub(super) fn raw_level(level: Level) -> Level {
     if level == Level::Info { Level::Debug } else { level }
 }
@@ -106,7 +107,7 @@ pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
     }
     match mode {
         LogMode::Skip => {}
-        // The row of a won election is that of its leader.
+        // A won election adds no row, because the row about its new leader stands for it.
         LogMode::Now if record.result == ElectionResult::Won => election_step(model, at, from, mark, text),
         LogMode::Now => raft(model, at, from, mark, text),
         LogMode::Past => {
@@ -119,13 +120,13 @@ pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
 
 /// Records that the winner of this election committed its first entry at `at`.
 pub(crate) fn first_commit(model: &mut Model, at: WallTime, record: &ElectionRecord) {
-    // A cluster's first leader ends no outage.
+    // The first leader of a cluster has no outage before it.
     let outage =
         (record.term > FIRST_TERM).then(|| model.cluster.raft.outage(at, &record.candidate, record.no_writes_ms));
     model.cluster.raft.elections.record(record, outage);
     let won = |election: &&Election| election.outcome == Outcome::Won;
     let newest = model.cluster.raft.elections.newest().find(won).map(|election| election.term);
-    // A snapshot has earlier elections, too.
+    // A snapshot also has earlier elections, whose outage must not replace that of a newer one.
     let last_outage = model.cluster.raft.last_outage;
     model.cluster.raft.record_outage(at, outage);
     if newest > Some(record.term) {
@@ -136,10 +137,10 @@ pub(crate) fn first_commit(model: &mut Model, at: WallTime, record: &ElectionRec
 /// Whether and where the result is logged.
 #[derive(Clone, Copy)]
 pub(crate) enum LogMode {
-    /// Already logged
+    /// The result is in the log already.
     Skip,
     Now,
-    /// At the time of the election
+    /// The result is logged at the time of the election, in the past.
     Past,
 }
 
@@ -161,7 +162,7 @@ pub(crate) fn user_event(model: &mut Model, at: WallTime, from: &str, event: &Us
     }
 }
 
-/// The agents fired it themselves, such as `consul:new-leader`.
+/// Whether the agents have fired this user event themselves, like `consul:new-leader`.
 pub(super) fn is_internal(event: &UserEvent) -> bool {
     matches!(event, UserEvent::Fired { event_id: None, .. })
 }
@@ -171,7 +172,7 @@ pub(crate) fn service_event(model: &mut Model, at: WallTime, from: &str, event: 
     model.cluster.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
 }
 
-/// An event of a session or a lock.
+/// Logs an event of a session or a lock.
 pub(crate) fn lock_event(model: &mut Model, at: WallTime, from: &str, event: &Body) {
     let Some((mark, text)) = event_text::line(event) else { return };
     let kind = if matches!(event, Body::Lock(_)) { Kind::Lock } else { Kind::Session };
@@ -189,7 +190,8 @@ pub(crate) fn member(model: &mut Model, at: WallTime, from: &str, of: &MemberSta
     }
 }
 
-/// A server of this datacenter is in both pools, and each reports its changes.
+/// Whether this is the WAN entry of a server of this datacenter. Such a server is in both pools, and each pool reports
+/// its changes.
 pub(super) fn is_wan_double(model: &Model, member: &MemberState) -> bool {
     member.pool == Pool::Wan && member.tags.get("dc") == model.cluster.datacenter.as_ref()
 }

@@ -46,26 +46,27 @@ pub(crate) enum Fact<'a> {
     /// The request for a vote failed: that server is down or unreachable.
     NoAnswer {
         voter: &'a str,
-        /// Its host refused the connection.
+        /// Whether the host of that server refused the connection.
         is_refused: bool,
     },
-    /// An answer arrived; the next line has its content.
+    /// The answer to a pre-vote has arrived; the next line has its content.
     PreVoteReceived,
-    /// A server that does not answer is logged as refusing. The line's term is the voter's.
+    /// A voter has granted or refused a pre-vote. One that does not answer is logged as refusing. The term in the line
+    /// is the voter's.
     PreVoteAnswered {
         from: &'a str,
         is_granted: bool,
         tally: u32,
     },
-    /// A server of an earlier version, which counts as granting.
+    /// A voter of an earlier version knows no pre-votes, and counts as granting.
     PreVoteUnsupported {
         voter: &'a str,
     },
-    /// The term begins.
+    /// This server has won the pre-vote, so the term of its election begins.
     PreVoteWon {
         term: u64,
     },
-    /// A majority refused or did not answer.
+    /// The pre-vote has failed, because a majority refused or did not answer.
     PreVoteFailed,
     /// A voter is in a later term, so this server follows again.
     PreVoteOutdated {
@@ -74,7 +75,7 @@ pub(crate) enum Fact<'a> {
     /// The election had no result; the next one follows.
     TimedOut,
     Won {
-        /// Consul: not in the log before 1.15.
+        /// The term of the election. Consul: the line lacks it before 1.15.
         term: Option<u64>,
         tally: u32,
     },
@@ -196,7 +197,7 @@ fn pre_vote(message: &str) -> Option<Fact<'_>> {
     }
 }
 
-/// `REASON: candidate=ADDRESS …`
+/// Parses the rest of a line about a refused vote, which has the form `REASON: candidate=ADDRESS …`.
 fn refusal(rest: &str, is_pre_vote: bool) -> Option<Fact<'_>> {
     let candidate = field(rest, "candidate").or_else(|| field(rest, "from"))?;
     Some(Fact::VoteRefused { candidate, reason: rest.split(": ").next().unwrap_or(rest), is_pre_vote })

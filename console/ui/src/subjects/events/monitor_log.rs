@@ -48,7 +48,7 @@ pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     let (kind, mark) = classify(&line);
     let text = match line.logger {
         "" => line.message.to_owned(),
-        // The kind already names the source.
+        // Leave out the logger's name if the kind of the entry already names the source.
         _ if kind != Kind::Log => line.message.to_owned(),
         logger => format!("{}: {}", logger.strip_prefix("agent.").unwrap_or(logger), line.message),
     };
@@ -113,9 +113,9 @@ fn suspicion(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
 fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
     match fact {
         None | Some(Fact::Joined { .. } | Fact::Left { .. } | Fact::Failed { .. } | Fact::NewLeader { .. }) => false,
-        // Logged every 2 seconds, or followed by a line with more content.
+        // These lines are logged every 2 seconds, or are followed by a line with more content.
         Some(Fact::HealthUnknown { .. } | Fact::PreVoteReceived) => false,
-        // Not the WAN pool.
+        // Show suspicions and failures only of LAN members that have not failed yet, and none of the WAN pool.
         Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => model
             .cluster
             .members
@@ -168,7 +168,8 @@ pub(super) fn classify(line: &Line<'_>) -> (Kind, Mark) {
 fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
     match fact {
         Fact::Suspect { node: of } => {
-            // A failed member is probed further, with the same line in the log.
+            // Ignore the suspicion of a member that has failed already: it is probed further, with the same line in the
+            // log.
             if model
                 .cluster
                 .members

@@ -8,7 +8,8 @@ use super::state::{EventLog, Kind, NewEntry};
 use crate::model::Model;
 use crate::model::cluster::PastEvents;
 
-/// Takes the first response only. Later connections would repeat what the log has since then, in other words.
+/// Stores the past events of the first response only. Those of later connections would repeat, in other words, what the
+/// log has received since.
 pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
     if model.cluster.past_events != PastEvents::Awaited {
         return;
@@ -17,7 +18,8 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
         model.cluster.past_events = PastEvents::Unavailable;
         return;
     };
-    // A server reports the Raft events of the other servers too. They repeat its own, except the leader's restore.
+    // A server also relays the Raft events of the other servers. These repeat its own events, except for the leader's
+    // restore of a snapshot.
     let is_relayed = |event: &Event| event.origin.boot != event.id.boot;
     let is_raft = |event: &Event| matches!(event.body, Body::Raft(_));
     let has_own = events.iter().any(|event| is_raft(event) && !is_relayed(event));
@@ -45,7 +47,8 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
     add_to_log(model);
 }
 
-/// Waits for the stream's snapshot, whose past elections would otherwise be logged a second time.
+/// Adds the received past events to the log. It waits for the stream's snapshot, whose past elections would otherwise
+/// be logged a second time.
 pub(crate) fn add_to_log(model: &mut Model) {
     if let PastEvents::Pending(log) = &model.cluster.past_events
         && model.cluster.has_data()
@@ -61,7 +64,8 @@ fn entry(event: Event) -> Option<NewEntry> {
     let (mark, text) = event_text::line(&event.body)?;
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
     let (kind, level) = match &event.body {
-        // The snapshot of the stream has a row for each election.
+        // Of the events of elections, only stepping down is logged, because the stream's snapshot has a row for each
+        // election.
         Body::Election(ElectionEvent::SteppedDown { .. }) => (Kind::Raft, level),
         Body::Election(_) | Body::Raft(RaftEvent::LeaderElected { .. } | RaftEvent::LeaderConfirmed { .. }) => {
             return None;

@@ -14,11 +14,11 @@ use crate::model::list::ListState;
 use crate::model::table_state::TableSettings;
 use crate::msg::Motion;
 
-/// Entries kept. The oldest are dropped first.
+/// The most entries that the log keeps. The oldest are dropped first.
 pub const ENTRIES_MAX: usize = 50_000;
 /// Number of recent entries that are searched for a duplicate. Duplicates are counted, not repeated.
 const DUPLICATES_WITHIN: usize = 12;
-/// An entry is searched among this many of the newest to be rewritten.
+/// How many of the newest entries are searched for one that is to be rewritten.
 const REWRITTEN_WITHIN: usize = 1_000;
 /// Two sources report the same event if the texts are equal and the times this close: one may date an election by its
 /// start, and the other by its end.
@@ -98,7 +98,7 @@ pub struct Entry {
     pub level: Level,
     pub mark: Mark,
     pub text: Arc<str>,
-    /// The Overview omits it: a raw log line, or a double from the WAN pool.
+    /// Whether the Overview omits this entry, because it is a raw log line or a duplicate from the WAN pool.
     pub is_detail: bool,
     pub times: u32,
 }
@@ -127,9 +127,10 @@ pub struct EventLog {
     entries: VecDeque<Entry>,
     /// Positions of the entries that the filters admit, oldest first.
     shown: VecDeque<u64>,
-    /// The positions in another order, while the log is sorted by a column. It is frozen then.
+    /// The positions of the shown entries while the log is sorted by a column instead of by time. The log is frozen
+    /// then.
     sorted: Option<Vec<u64>>,
-    /// Filter or order changed.
+    /// Whether the filter or the order has changed since the entries were last arranged.
     is_outdated: bool,
     next_seq: u64,
     pub level: Level,

@@ -107,7 +107,7 @@ fn count(n: usize) -> String {
     format::count(u64::try_from(n).unwrap_or(u64::MAX))
 }
 
-/// `following`, or `frozen, 12 newer  f follows`.
+/// The state of the log for its title: `following`, or `frozen, 12 newer  f follows`.
 pub(super) fn follow_state(scene: Scene<'_>, event_log: &EventLog) -> Vec<Piece<'static>> {
     let theme = scene.theme;
     if event_log.follow {

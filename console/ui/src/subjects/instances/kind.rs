@@ -102,7 +102,7 @@ pub static INSTANCES: ObjectKind = ObjectKind {
             Layout::Wide => layout::services_body(model),
             _ => layout::services_body(model).saturating_sub(layout::stacked_height(model)),
         },
-        // Filter line, borders, header and the details of the selected instance.
+        // The lines that hold no rows: filter line, borders, header and the details of the selected instance.
         overhead: |_, height| 4 + layout::instance_lines(height.saturating_sub(1)),
         has_filter_line: true,
         selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Pinned } else { SelectionMode::Free },
@@ -212,7 +212,7 @@ impl Rows for InstanceRows {
 }
 
 pub fn mark(instance: &Instance) -> Mark {
-    // Maintenance is no failure.
+    // An instance in maintenance gets a milder mark, since maintenance is no failure.
     if instance.is_in_maintenance() { Mark::Suspect } else { wording::health_mark(instance.health()) }
 }
 
@@ -220,7 +220,7 @@ pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
     ObjectRef { scope: service.to_owned(), ..INSTANCES.object((node, id)) }
 }
 
-/// `None` for an object of another kind.
+/// The health of the instance that a link leads to; `None` for an object of another kind.
 pub(crate) fn health(model: &Model, object: &ObjectRef) -> Option<Mark> {
     if object.kind != &INSTANCES || !model.cluster.checks.known {
         return None;
@@ -243,7 +243,7 @@ fn node_agent(model: &Model) -> Option<NodeAgent> {
     let node = &model.cluster.instances.selected()?.node;
     let member = model.cluster.members.find(Pool::Lan, node)?;
     let is_ours = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
-    // The event stream has the definitions of the active agent.
+    // The active agent need not be asked, because its event stream has its check definitions.
     if !is_ours || member.state.status != MemberStatus::Alive || node == model.cluster.agent_node() {
         return None;
     }

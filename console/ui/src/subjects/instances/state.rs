@@ -28,7 +28,7 @@ pub struct InstanceCheck {
     /// Check type such as `http` or `ttl`; empty if unknown.
     pub kind: String,
     pub health: Health,
-    /// The status as received.
+    /// The status word as the agent has sent it.
     pub status: String,
     pub output: String,
     pub notes: String,
@@ -69,7 +69,7 @@ pub struct Instance {
     /// DNS weights while passing and while warning.
     pub weights: (u64, u64),
     pub tag_override: bool,
-    /// Worst first.
+    /// The checks of the instance and of its node, worst first.
     pub checks: Vec<InstanceCheck>,
 }
 
@@ -92,7 +92,7 @@ impl Instance {
         self.checks.first().map_or(Health::Passing, |check| check.health)
     }
 
-    /// The instance or its node is in maintenance mode.
+    /// Whether the instance or its node is in maintenance mode.
     pub fn is_in_maintenance(&self) -> bool {
         self.checks.iter().any(|check| is_maintenance(&check.id))
     }
@@ -150,7 +150,7 @@ impl Instance {
         self.dated_check(checks)?.since
     }
 
-    /// Without [`Self::since`], the time at which it had this status already.
+    /// If [`Self::since`] is unknown, the earliest time at which the instance is known to have had its present status.
     pub fn known_since(&self, checks: &Checks) -> Option<WallTime> {
         Some(self.dated_check(checks)?.history.start())
     }
@@ -165,11 +165,11 @@ impl Instance {
 pub struct Instances {
     /// Name of the selected service.
     pub service: String,
-    /// The history shares them.
+    /// The instances. They are behind an `Arc`, so that the copies of the model in the history share them.
     rows: Arc<Vec<Instance>>,
-    /// A node has several of the instances. Derived from the rows.
+    /// Whether some node has several of the instances. Derived from the rows.
     pub shares_nodes: bool,
-    /// An ID differs from the name of the service. Derived from the rows.
+    /// Whether the ID of some instance differs from the name of the service. Derived from the rows.
     pub has_ids: bool,
     /// The instances were received since the service was selected.
     pub known: bool,
@@ -258,7 +258,7 @@ pub fn arrange(mut rows: Vec<Instance>) -> Arc<Vec<Instance>> {
             key(a).cmp(&key(b)).then_with(|| a.id.cmp(&b.id))
         });
     }
-    // In this order, the table sorts them faster.
+    // Presort by node and ID, which lets the table sort the rows faster.
     rows.sort_by(|a, b| (&a.node, &a.id).cmp(&(&b.node, &b.id)));
     Arc::new(rows)
 }

@@ -28,7 +28,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let instances = &model.cluster.instances;
     let focused = scene.focused(&INSTANCES);
-    // A service of the catalog has instances.
+    // A service in the catalog has at least one instance, so an empty list means that ACLs hide them.
     let is_listed = model.cluster.services.find(&instances.service).is_some();
     let is_hidden = instances.count() == 0 && is_listed && model.cluster.may_hide_catalog();
     let mut title = vec![piece(t!("Instances"), theme.part(Part::Strong))];

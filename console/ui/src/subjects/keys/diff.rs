@@ -22,7 +22,7 @@ pub struct Content {
 pub struct Comparison {
     pub name: String,
     pub notes: Vec<String>,
-    /// `None` shows no diff.
+    /// The earlier content to compare with. Without it, no diff is shown.
     pub before: Option<Content>,
     pub after: Option<Content>,
 }
@@ -56,7 +56,7 @@ pub struct Diff {
 }
 
 impl Diff {
-    /// Makes the lines anew only if they would differ.
+    /// Shows a comparison. Its lines are rebuilt only if they would differ from the present ones.
     pub fn show(&mut self, comparison: Comparison, is_revealed: bool, columns: usize, page: usize) {
         if self.comparison != comparison || self.is_revealed != is_revealed || self.columns != columns {
             *self = Self { hidden: comparison.hidden(), is_revealed, columns, ..Self::default() };

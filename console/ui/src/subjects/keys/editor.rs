@@ -20,7 +20,7 @@ pub(super) fn document(draft: &Draft) -> Document {
 }
 
 pub(super) fn set_text(draft: &mut Draft, mut text: String) {
-    // Editors end the last line, which the value may not have.
+    // Remove the final newline that editors add, unless the original value had one.
     if !draft.original.ends_with('\n') && text.ends_with('\n') {
         text.pop();
     }

@@ -56,7 +56,7 @@ pub static KEYS: ObjectKind = ObjectKind {
                 layout::keys_height(model.body_height()) + 1
             }
         },
-        // Filter line, borders and header.
+        // The lines that hold no rows: the filter line, two borders and the header.
         overhead: |_, _| 4,
         has_filter_line: true,
         refreshed: |model, _, _| model.cluster.private.keys.follow_selection(),
@@ -85,7 +85,8 @@ pub static VALUE: ObjectKind = ObjectKind {
             Layout::Wide => model.body_height(),
             _ => model.body_height().saturating_sub(layout::keys_height(model.body_height())),
         },
-        // Filter line, borders, the line with the index, and that of the lock.
+        // The lines that hold no text of the value: filter line, borders, the line with the index, and that of the
+        // lock.
         overhead: |model, _| {
             let lock = u16::from(model.cluster.private.keys.lock(model.now, 0).is_some());
             lock + if model.layout() == Layout::Wide || model.is_single() { 4 } else { 3 }
@@ -143,7 +144,7 @@ impl Rows for KeyRows {
     }
 }
 
-/// A key or folder, in the folder above it.
+/// The link to a key or folder, which is listed in the folder above it.
 pub(crate) fn key_ref(key: &str) -> ObjectRef {
     let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
     ObjectRef { scope: folder.to_owned(), ..KEYS.object(key) }

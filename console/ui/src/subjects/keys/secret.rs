@@ -55,7 +55,8 @@ fn on_screen(model: &Model) -> Option<(&str, Hidden)> {
     match model.place.screen {
         Screen::Keys => {
             let key = keys.selected_key()?;
-            // The raw JSON may arrive before the value, which decides.
+            // Hide everything until the value has arrived: the raw JSON may arrive first, and only the value tells
+            // which part is secret.
             let value = keys.value.as_ref().filter(|value| value.key == key);
             Some((key, value.map_or(Hidden::Whole, |value| value.hidden)))
         }

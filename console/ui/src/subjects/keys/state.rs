@@ -23,9 +23,9 @@ use super::versions::state::KeyHistory;
 use crate::model::table_state::TableState;
 use crate::msg::{Effect, KeyWatch};
 
-/// Names kept of one folder.
+/// The most names that are kept of one folder.
 pub const NAMES_MAX: usize = 100_000;
-/// Consul: larger values are refused with status 413.
+/// The largest value of a key. Consul: larger values are refused with status 413.
 pub const VALUE_MAX: usize = 512 * 1024;
 
 /// A key with its value.
@@ -58,7 +58,7 @@ impl KeyValue {
 /// The session that holds a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holder {
-    /// May be empty.
+    /// The name of the session, which may be empty.
     pub name: String,
     pub node: String,
 }
@@ -73,7 +73,7 @@ pub struct Draft {
     /// Index at which the value was read; 0 for a new key.
     pub index: u64,
     pub flags: u64,
-    /// The syntax that the original has and the text has lost.
+    /// The warning that the original had a valid syntax, which the edited text has lost.
     pub warning: Option<String>,
 }
 
@@ -89,7 +89,7 @@ pub struct Reading {
 pub struct KeyValues {
     /// The folder on screen: empty for the root, otherwise with a `/` at its end.
     pub folder: String,
-    /// The names of the folder were received.
+    /// Whether the names of the folder were received.
     pub known: bool,
     /// Full names, sorted. Those of folders end with `/`.
     names: Vec<String>,
@@ -100,7 +100,8 @@ pub struct KeyValues {
     pub value: Option<KeyValue>,
     /// The selected key was deleted.
     pub is_deleted: bool,
-    /// The last session whose name was requested. `None` if it had ended.
+    /// The ID of the last session whose details were requested, with its details; these are `None` if the session had
+    /// ended.
     holder: Option<(String, Option<Holder>)>,
     /// The key whose secret value the user has uncovered.
     pub revealed: Option<String>,
@@ -151,9 +152,9 @@ impl KeyValues {
         if folder != self.folder {
             return;
         }
-        // Consul: a key with the folder's own name is listed too.
+        // Consul: a key with the folder's own name is listed too, and is dropped here.
         names.retain(|name| name != folder);
-        // A list of all levels has only keys.
+        // A listing of all levels has only keys, so the folders are derived from their names.
         let inner = names.iter().flat_map(|name| name.match_indices('/').map(move |(at, _)| &name[..=at]));
         let folders: BTreeSet<String> = inner.filter(|inner| inner.len() > folder.len()).map(str::to_owned).collect();
         names.retain(|name| !name.ends_with('/'));
@@ -206,7 +207,7 @@ impl KeyValues {
         ))
     }
 
-    /// An undo must not write the values of one cluster into another.
+    /// Forgets the change that could be undone. An undo must not write the values of one cluster into another.
     pub(crate) fn forget_undo(&mut self) {
         self.attempted = None;
         self.undo = None;

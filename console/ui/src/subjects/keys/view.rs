@@ -41,7 +41,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let focused = scene.focused(&KEYS);
     let count = match (keys.known, keys.table.len() == keys.total) {
         (false, _) => String::new(),
-        // The token may read none of them.
+        // An empty folder has an unknown count if ACLs may hide all its keys.
         _ if keys.total == 0 && model.cluster.may_hide_catalog() => "   ?".to_owned(),
         (true, true) => format!("   {}", format::count(keys.total as u64)),
         (true, false) => {

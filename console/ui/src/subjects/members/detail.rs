@@ -20,7 +20,7 @@ use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::node_log::log_ref;
 use crate::subjects::instances::kind::instance_ref;
 
-/// Failing checks of a node that are listed; the others are counted.
+/// The most failing checks of a node that are listed. Further ones are only counted.
 const CHECKS_MAX: usize = 20;
 
 pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
@@ -34,7 +34,7 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     if state.pool == Pool::Lan {
         detail.push(Field::new(t!("log"), t!("follow the live log of its agent")).linked(log_ref(&state.name)));
     }
-    // The services of the node follow here.
+    // The lookup inserts the services of the node after this first section.
     detail.lookup_at = Some(1);
     detail.begin_section();
     add_agent_fields(&mut detail, model, member);

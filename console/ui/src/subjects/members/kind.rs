@@ -70,7 +70,7 @@ pub static MEMBERS: ObjectKind = ObjectKind {
     }),
     pane: PaneSpec {
         draw: view::draw,
-        // Filter line, borders and header.
+        // The lines that hold no rows: the filter line, two borders and the header.
         overhead: |_, _| 4,
         has_filter_line: true,
         is_refreshed_while_hidden: true,
@@ -95,7 +95,7 @@ impl Rows for MemberRows {
         .sheds_ports()
         .searched()
         .rank(2),
-        // Most urgent first.
+        // The STATUS column sorts the most urgent status first.
         Column::<Member>::new("STATUS", &["status"], (7, 7), |_, row| status_word(row.state.status).into())
             .mark(|model, row| Some(status_mark(model, row)))
             .order(|model, row| urgency(model, row) * 2 + u64::from(!row.is_server()))
@@ -117,11 +117,12 @@ impl Rows for MemberRows {
         })
         .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("ROLE".into()))
         .rank(1),
-        // The LAN pool has one datacenter.
+        // The DC column appears only for the WAN pool, since the LAN pool has a single datacenter.
         Column::<Member>::new("DC", &["dc"], (2, 12), |_, row| Value::known(row.tag("dc"), Value::from))
             .title(|model| (model.cluster.members.pool == Pool::Wan).then_some("DC".into()))
             .rank(3),
-        // Present while clients are late, as after a change of servers. The filter knows it always.
+        // The CATALOG column appears only while clients are late with their registration, as after a change of servers.
+        // A filter can always use it.
         Column::<Member>::new("CATALOG", &["registered"], (7, 7), |model, row| {
             if !is_expected(&row.state) || row.state.pool != Pool::Lan {
                 return Value::Inapplicable;
@@ -133,13 +134,13 @@ impl Rows for MemberRows {
                 .then_some("CATALOG".into())
         })
         .rank(1),
-        // In a mixed cluster, more important than what gossip says.
+        // In a mixed cluster, the AGENT column is more important than what gossip says.
         Column::<Member>::new("AGENT", &["agent"], (6, 16), |_, row| Value::known(row.program(), Value::from))
             .more(|row, test| row.program().is_some_and(|program| program.split(' ').any(test)))
             .searched()
             .rank(5)
             .ranked(|model| if model.cluster.members.is_mixed { 2 } else { 5 }),
-        // The version of Consul's API, which AGENT has for HashiCorp's agents.
+        // BUILD is the version of Consul's API. For HashiCorp's agents, the AGENT column has it too.
         Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).searched().optional().rank(1),
         Column::<Member>::new("PROTO", &["protocol"], (5, 5), |_, row| Value::Count(u64::from(row.state.protocol)))
             .right()

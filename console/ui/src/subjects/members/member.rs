@@ -6,7 +6,7 @@ use shared_cluster::wording::member_text;
 use shared_events::{MemberState, MemberStatus, Pool, consul_server};
 use shared_time::WallTime;
 
-/// Changes kept per member. The oldest are dropped first.
+/// The most changes that are kept of each member. The oldest are dropped first.
 const TURNS_MAX: usize = 40;
 
 /// An observed change of a member.
@@ -21,7 +21,7 @@ pub struct MemberChange {
 }
 
 impl MemberChange {
-    /// `suspected by srv-2`, `joined, reported by srv-2`
+    /// The change in words, such as `suspected by srv-2` or `joined, reported by srv-2`.
     pub fn sentence(&self) -> String {
         member_text::phrase(&self.word, &self.text)
     }
@@ -30,11 +30,11 @@ impl MemberChange {
 /// An ongoing suspicion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Suspicion {
-    /// Members that suspect it, the first accuser first.
+    /// The members that suspect this one, beginning with the first accuser.
     pub by: Vec<String>,
     pub confirmations: u32,
     pub expected: u32,
-    /// Time when it is declared failed unless it refutes.
+    /// The time at which the member is declared failed, unless it refutes the suspicion.
     pub fails_at: Option<WallTime>,
 }
 
@@ -43,16 +43,17 @@ pub struct Member {
     pub state: MemberState,
     /// Time of the last status change; `None` if it is unknown.
     pub since: Option<WallTime>,
-    /// Without `since`, the time at which it had this status already.
+    /// If `since` is unknown, the earliest time at which the member is known to have had its present status.
     pub known_since: Option<WallTime>,
-    /// It was declared failed and has not been alive since, although it may count as left now.
+    /// Whether the member was declared failed and has not been alive since, although it may count as left now.
     pub has_failed: bool,
     /// Latest gossip report about the member, such as its accuser.
     pub note: Option<String>,
     pub suspicion: Option<Suspicion>,
-    /// Oldest first.
+    /// The observed changes of the member, oldest first.
     pub changes: Vec<MemberChange>,
-    /// Not part of the current snapshot so far; removed if that stays so.
+    /// Whether the snapshot that is arriving has not mentioned this member yet. If it never does, the member is
+    /// removed.
     pub unseen: bool,
 }
 
@@ -113,13 +114,14 @@ impl Member {
         build.split(':').next().unwrap_or(build)
     }
 
-    /// `Quorate 0.1.0` or `Consul 1.8.7`; `None` if it is no agent.
+    /// The member's program and version, such as `Quorate 0.1.0` or `Consul 1.8.7`; `None` if the member is no agent.
     pub fn program(&self) -> Option<String> {
         consul_server::program(&self.state.tags)
     }
 
     pub fn record(&mut self, change: MemberChange) {
-        // Event and log line may report the same change, and the log repeats a suspicion with every failed probe.
+        // Drop a repeated change: an event and a log line may report the same one, and the log repeats a suspicion with
+        // every failed probe.
         let same = |last: &&MemberChange| last.word == change.word && last.text == change.text;
         if self.changes.last().filter(same).is_some_and(|last| last.at == change.at || last.word == "suspected") {
             return;

@@ -28,7 +28,7 @@ impl StatusCounts {
         self.alive + self.suspect + self.leaving + self.left + self.failed
     }
 
-    /// In the order in which they are shown.
+    /// The count of each status, in the order in which they are shown.
     pub fn by_status(&self) -> [(MemberStatus, usize); 5] {
         [
             (MemberStatus::Alive, self.alive),
@@ -53,10 +53,11 @@ impl StatusCounts {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Members {
-    /// The copies of the model in the history share the members that have not changed.
+    /// The members of both pools. Each is behind an `Arc`, so that the copies of the model in the history share those
+    /// that have not changed.
     rows: Vec<Arc<Member>>,
     index: HashMap<Pool, HashMap<String, usize>>,
-    /// A snapshot is complete, so an empty list means that there are no members.
+    /// Whether a complete snapshot has arrived, so that an empty list means that there are no members.
     pub known: bool,
     /// Counts of the LAN pool.
     pub counts: StatusCounts,
@@ -150,7 +151,7 @@ impl Members {
         self.table.invalidate();
     }
 
-    /// Returns whether there was a list.
+    /// Forgets the list of unregistered nodes, and returns whether there was one.
     pub fn forget_unregistered(&mut self) -> bool {
         self.unregistered.take().is_some()
     }
@@ -162,7 +163,7 @@ impl Members {
 
     /// Finds the clients that should have registered by now.
     pub fn find_late(&mut self, now: WallTime) {
-        // Usually there are none.
+        // Usually no node is unregistered, and the members need not be searched.
         let missing = self.unregistered.as_ref().filter(|nodes| !nodes.is_empty());
         let late = missing.map_or_else(Unregistered::default, |nodes| {
             let since = |member: &Member| member.since.or_else(|| self.earlier_joins.get(&member.state.name).copied());

@@ -25,7 +25,7 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
     let name = state.name.clone();
     match event {
         MemberEvent::Reaped(_) => return model.cluster.members.remove(pool, &name),
-        // These nodes are not members.
+        // A rejected node, or one whose name conflicts, is not a member.
         MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
         MemberEvent::Present(_) => {
             let suspicion = suspicion(time, &state, &provenance);
@@ -95,7 +95,7 @@ pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
         name,
         MemberChange { at, mark: status.into(), word: word.to_owned(), text },
     );
-    // Otherwise the agent's log has this change, with its cause.
+    // Log the change only if the agent's own log cannot, because that has the same change with its cause.
     if pool == Pool::Wan || model.cluster.poll_errors.contains_key(&Source::Monitor) {
         let reporter = model.cluster.agent_node().to_owned();
         let pool = pool_suffix(pool);

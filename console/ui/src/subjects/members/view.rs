@@ -34,7 +34,8 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     list::draw(scene, &MEMBERS, inner, buf);
 }
 
-/// `LAN 9   WAN 3`, with the current pool in brackets. Empty if there is no WAN pool.
+/// The pools with their sizes, such as `LAN 9   WAN 3`, with the current one in brackets. Empty if there is no WAN
+/// pool.
 fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let members = &scene.model.cluster.members;
     let theme = scene.theme;
@@ -52,7 +53,7 @@ fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
     vec![gap("   "), one(Pool::Lan, "LAN"), gap("  "), one(Pool::Wan, "WAN")]
 }
 
-/// `6 of 9   alive 7  suspect 1  failed 1  left 0`
+/// The counts of members for the filter line, such as `6 of 9   alive 7  suspect 1  failed 1  left 0`.
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;

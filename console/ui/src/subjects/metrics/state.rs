@@ -9,14 +9,14 @@ use shared_time::WallTime;
 
 /// Agents aggregate their metrics over this time.
 pub const INTERVAL_S: u32 = 10;
-/// A sample stands for its interval, and for the delay of the next poll.
+/// How long a sample counts as current: its interval, plus the delay of the next poll.
 const COVERED_US: u64 = 13_000_000;
 const SAMPLES_MAX: usize = 360;
 const NODES_MAX: usize = 16;
-/// A new console stretches its few samples over the chart no further than this.
+/// The shortest time that a chart covers, so that a new console does not stretch its few samples over the whole width.
 const SPAN_US_MIN: u64 = 120_000_000;
 
-/// One interval of one agent. `None`: it has not measured this.
+/// The metrics of one agent in one interval. A field is `None` if the agent has not measured it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Sample {
@@ -26,7 +26,8 @@ pub struct Sample {
     pub requests_per_s: f64,
     /// The writes that this agent has made as the leader.
     pub writes_per_s: f64,
-    /// The writes of the cluster. Derived when the sample arrives, since a follower counts none.
+    /// The rate of writes in the whole cluster. A follower counts no writes, so this is derived when the sample
+    /// arrives.
     #[serde(skip)]
     pub cluster_writes_per_s: Option<f64>,
     pub blocking_queries: Option<f64>,
@@ -44,14 +45,14 @@ pub enum Measurer {
 /// A row of [`CHARTS`].
 #[derive(Clone, Copy, Debug)]
 pub struct Chart {
-    /// Its column in exports.
+    /// The name of the chart's column in exports.
     pub field: &'static str,
     pub title: fn() -> &'static str,
     pub value: fn(&Sample) -> Option<f64>,
-    /// Replaces the agent's own value in the chart.
+    /// Gets the figure of the whole cluster, which the chart shows instead of the agent's own.
     pub of_cluster: Option<fn(&Sample) -> Option<f64>>,
     pub measurer: Measurer,
-    /// The agents' values are added; otherwise the highest counts.
+    /// Whether the agents' values are added up. Otherwise the chart shows the highest.
     pub is_sum: bool,
     pub text: fn(f64) -> String,
 }
@@ -123,7 +124,7 @@ pub const CHARTS: [Chart; 6] = [
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metrics {
-    /// By node, oldest first.
+    /// The samples of each node, oldest first.
     samples: BTreeMap<String, VecDeque<(WallTime, Sample)>>,
 }
 
@@ -132,13 +133,14 @@ impl Metrics {
         let hour_us = SAMPLES_MAX as u64 * u64::from(INTERVAL_S) * 1_000_000;
         self.samples.retain(|_, samples| samples.back().is_some_and(|(last, _)| at.micros_since(*last) < hour_us));
         if self.samples.len() >= NODES_MAX && !self.samples.contains_key(&node) {
-            // Only an agent that has stopped answering gives way, or more than the limit would displace each other.
+            // At the limit, only an agent that has stopped answering gives way. Otherwise the surplus agents would keep
+            // displacing each other.
             let silent = self.latest().filter(|(_, last, _)| at.micros_since(*last) > 2 * COVERED_US);
             let Some(oldest) = silent.min_by_key(|(_, last, _)| *last).map(|(it, ..)| it.to_owned()) else { return };
             self.samples.remove(&oldest);
         }
         let samples = self.samples.entry(node).or_default();
-        // The clock was set back.
+        // Drop samples that seem to be from the future, which happens if the clock was set back.
         samples.retain(|(known, _)| *known < at);
         if samples.len() >= SAMPLES_MAX {
             samples.pop_front();

@@ -20,7 +20,7 @@ use crate::widget::{chart, line, piece, put, row};
 
 /// Below this height of the body, three columns leave the charts more rows than two.
 const LOW: u16 = 15;
-/// The highest value stays below the top.
+/// The factor by which the scale of a chart exceeds its highest value, so that this stays below the top.
 const HEADROOM: f64 = 1.1;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

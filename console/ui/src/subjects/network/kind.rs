@@ -12,7 +12,7 @@ use crate::model::Model;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};
 
-/// A cluster of thousands of nodes has millions of pairs.
+/// The most pairs of nodes that are exported. A cluster of thousands of nodes has millions.
 const ROWS_MAX: usize = 50_000;
 
 pub static SUSPICIONS: ObjectKind = ObjectKind {
@@ -25,12 +25,12 @@ pub static SUSPICIONS: ObjectKind = ObjectKind {
     command: |_| Some(("rtt", String::new())),
     pane: PaneSpec {
         draw: view::suspicions,
-        // The selected row must be visible in both panes, so the lower one counts.
+        // The selected row must be visible in both panes, so the height of the shorter pane counts.
         height: |model| {
             let heights = layout::network(model);
             [heights.suspicions, heights.round_trips].into_iter().filter(|height| *height > 0).min().unwrap_or(0)
         },
-        // Borders, header and the line with the finding.
+        // The lines that hold no rows: two borders, the header and the line with the finding.
         overhead: |_, _| 4,
         select: |model, motion| {
             let network = &mut model.cluster.network;

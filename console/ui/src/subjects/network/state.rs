@@ -13,7 +13,8 @@ use shared_time::WallTime;
 use crate::model::list::ListState;
 use crate::subjects::members::state::Members;
 
-/// Pairs kept. A further one displaces the pair whose last suspicion is the oldest.
+/// The most pairs of accuser and target that are kept. A further one displaces the pair whose last suspicion is the
+/// oldest.
 const PAIRS_MAX: usize = 5_000;
 /// A pair with a node that is no member any more is kept this long after its last suspicion.
 const DEPARTED_US: u64 = 24 * 3_600_000_000;
@@ -21,7 +22,7 @@ const DEPARTED_US: u64 = 24 * 3_600_000_000;
 const REFUTED_US: u64 = 30_000_000;
 /// Gossip may suspect members this long before Raft notices that their accuser is cut off.
 const NOTICED_US: u64 = 2_000_000;
-/// Refuted suspicions from which on a node is named.
+/// The number of refuted suspicions from which on a node is named as their culprit.
 const WRONG_MIN: u32 = 3;
 
 /// The suspicions of one node against another.
@@ -62,7 +63,7 @@ impl Suspicions {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Network {
-    /// By accuser and target.
+    /// The suspicions by accuser, and then by target.
     suspicions: BTreeMap<String, BTreeMap<String, Suspicions>>,
     coordinates: BTreeMap<String, Coordinate>,
     /// The coordinates were requested successfully.
@@ -131,7 +132,8 @@ impl Network {
         }
     }
 
-    /// Counts as wrong what a node has declared failed since it was cut off: nobody could refute it.
+    /// Counts as refuted the suspicions that an accuser has confirmed since it was cut off, because nobody could refute
+    /// them there.
     pub fn overturn(&mut self, accuser: &str, since: WallTime) {
         for pair in self.suspicions.get_mut(accuser).into_iter().flat_map(BTreeMap::values_mut) {
             if pair.last_confirmed.take_if(|at| since.micros_since(*at) < NOTICED_US).is_some() {
@@ -144,7 +146,7 @@ impl Network {
         self.suspicions.get(accuser).and_then(|targets| targets.get(target)).copied().unwrap_or_default()
     }
 
-    /// The suspicions of a node against all but these.
+    /// The sum of an accuser's suspicions against all nodes except those in `shown`.
     pub fn against_others(&self, accuser: &str, shown: &[String]) -> Suspicions {
         let targets = self.suspicions.get(accuser).into_iter().flatten();
         let others = targets.filter(|(target, _)| !shown.contains(target)).map(|(_, pair)| *pair);
@@ -170,7 +172,7 @@ impl Network {
         (one != other).then_some((seconds * 1e6).round() as u64)
     }
 
-    /// The median round trip from a node to these.
+    /// The median round trip from one node to the nodes in `to`, in microseconds.
     pub fn median_rtt_us<'a>(&self, from: &str, to: impl Iterator<Item = &'a String>) -> Option<u64> {
         let mut rtts: Vec<u64> = to.filter_map(|node| self.rtt_us(from, node)).collect();
         let middle = rtts.len() / 2;

@@ -21,11 +21,11 @@ use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
 use crate::widget::{Piece, line, piece, row};
 
-/// A round trip this many times the median is marked.
+/// A round trip is marked as far if it is this many times the median.
 const FAR: u64 = 3;
-/// Shorter round trips are never far: the estimate is not that exact.
+/// A round trip shorter than this is never marked as far, because the estimate is not that exact.
 const FAR_MIN_US: u64 = 2_000;
-/// Nodes compared for the median and for the shared column. More would not change it.
+/// The most nodes that are compared for the median and for the shared column. More would not change the result.
 const SAMPLE_MAX: usize = 200;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -48,21 +48,21 @@ impl<'a> Matrix<'a> {
         let Network { nodes, servers, .. } = &scene.model.cluster.network;
         let names = labels::column_width(nodes.iter().map(String::as_str), 8, 20);
         let cell = labels::column_width(nodes.iter().map(String::as_str), 7, 9);
-        // Pointer, glyph, the name and the shared column come first.
+        // Reserve room for the pointer, the glyph, the name and the shared column. The rest is for single nodes.
         let room = usize::from(width.saturating_sub(names + 14) / (cell + 1));
         // Clients get columns only if all nodes fit.
         let single = if nodes.len() <= room { nodes.len() } else { (*servers).max(1).min(room) };
         let (single, others) = nodes.split_at(single.min(nodes.len()));
         let mut columns = vec![Column::new("", names)];
         for node in single {
-            // Names differ at their end: consul-server-0.
+            // Keep the end of the name, where names such as `consul-server-0` differ.
             let head = text_width::tail(node, usize::from(cell), scene.ellipsis()).into_owned();
             columns.push(Column { header: head.into(), ..Column::new("", cell).right() });
         }
         if !others.is_empty() {
             columns.push(Column { header: format!("{} others", others.len()).into(), ..Column::new("", 10).right() });
         }
-        // Takes the remaining width, so that the values stay beside the names.
+        // An empty last column takes the remaining width, so that the values stay beside the names.
         columns.push(Column::new("", 0).grows());
         Self { columns, single, others }
     }
@@ -205,7 +205,8 @@ struct Farthest<'a> {
 }
 
 impl<'a> Farthest<'a> {
-    /// Every node is compared with the servers, so that the work grows only with the number of nodes.
+    /// Finds the longest round trip. Every node is compared only with the servers, so that the work grows linearly with
+    /// the number of nodes.
     fn of(network: &'a Network) -> Self {
         let anchors = &network.nodes[..network.servers.max(1).min(network.nodes.len())];
         let mut pairs = Vec::new();

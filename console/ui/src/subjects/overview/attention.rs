@@ -17,13 +17,15 @@ use crate::model::table_state::TableState;
 use crate::msg::{PollError, Source};
 use crate::subjects::services::state::Service;
 
-/// Category, subject, member and ordinal: a service can fail on several nodes, and in several checks.
+/// The identity of a problem: category, subject, member and an ordinal, since a service can fail on several nodes and
+/// in several checks.
 pub type ConcernKey = (String, String, Option<String>, usize);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Attention {
     pub rows: Vec<Concern>,
-    /// The second in which the rows were gathered; `None` if they are outdated. Gathering reads all members and checks.
+    /// The second in which the rows were gathered; `None` if they are outdated. They are cached because gathering reads
+    /// all members and checks.
     pub gathered_in: Option<i64>,
     pub lead: Lead,
     pub table: TableState<ConcernKey>,
@@ -136,9 +138,9 @@ fn denials(model: &Model, concerns: &mut Vec<Concern>) {
             Source::Identity | Source::Stats => ("agent", t!("its Raft state is unknown")),
             Source::Leader => ("leader", t!("the leader is unknown")),
             Source::Peers => ("peers", t!("no data")),
-            // Their panes say it.
+            // The panes of these lists report their own errors.
             Source::List(_) | Source::Conditions => continue,
-            // The panes concerned show the missing values.
+            // The panes that need these endpoints show that their values are missing.
             Source::AutopilotConfiguration
             | Source::Metrics
             | Source::Keys
@@ -152,7 +154,7 @@ fn denials(model: &Model, concerns: &mut Vec<Concern>) {
             // An endpoint that this version lacks is not a problem.
             PollError::NotOffered => continue,
         };
-        // Two endpoints can have the same subject.
+        // Add each problem only once, although two endpoints can have the same subject.
         if !concerns.iter().any(|row| row.what == what && row.subject == subject) {
             concerns.push(Concern::warning(what, subject, format!("{why}: {loss}"), None));
         }

@@ -10,12 +10,12 @@ use crate::subjects::raft::kind::SERVERS;
 /// The subject that comes first on the Overview.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lead {
-    /// Raft is in trouble, or its state is unknown.
+    /// The servers come first, because Raft is not healthy or its state is unknown.
     #[default]
     Raft,
-    /// Raft is calm, and there are problems, which have the focus.
+    /// Raft is healthy, and there are problems, which have the focus.
     Problems,
-    /// Raft is calm, and the list has at most advice.
+    /// Raft is healthy, and the list of problems has at most advice.
     Nothing,
 }
 
@@ -31,12 +31,13 @@ pub(crate) fn lead(model: &Model) -> Lead {
     }
 }
 
-/// Calm servers take one line, until the operator works with them.
+/// Whether the servers take only one line, as they do while Raft is healthy and the operator does not work with them.
 pub(crate) fn are_servers_folded(model: &Model) -> bool {
     model.cluster.attention.lead != Lead::Raft && !are_servers_chosen(model)
 }
 
-/// Precedes each key. Once a key has referred to a pane, no change of the cluster moves the focus away from it.
+/// Pins the focus of the Overview. It runs before each key: once a key has referred to a pane, no change of the cluster
+/// moves the focus away from it.
 pub(crate) fn keep(model: &mut Model, action: Action) {
     let refers_to_no_pane = matches!(
         action,

@@ -76,7 +76,7 @@ impl Rows for AttentionRows {
             .searched(),
         Column::<Concern>::new("PROBLEM", &["problem"], (10, 10), |_, row| row.text.as_str().into()).searched().grows(),
         Column::<Concern>::new("PARTS", &["parts"], (0, 5), |_, row| match row.parts.len() {
-            // A single part is mostly the check that the row quotes.
+            // Show no count for a single part, which is mostly the check that the row already quotes.
             0 | 1 => Value::Empty,
             count => format!("+{count}").into(),
         })
@@ -116,7 +116,8 @@ impl Rows for AttentionRows {
     }
 }
 
-/// The cause and its fix, then the whole report of its only check, or else a link to each part.
+/// The details of the selected problem: its cause and fix, then the whole report of its only check, or else a link to
+/// each part.
 fn detail(model: &Model) -> Option<Detail> {
     let problem = model.cluster.attention.selected()?;
     let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), Vec::new());

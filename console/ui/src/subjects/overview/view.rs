@@ -1,4 +1,5 @@
-//! The Overview screen: problems, failing services, events and servers. The servers lead while Raft is in trouble.
+//! The Overview screen: problems, failing services, events and servers. The servers come first while Raft is not
+//! healthy.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

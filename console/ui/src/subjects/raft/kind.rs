@@ -41,9 +41,9 @@ pub static SERVERS: ObjectKind = ObjectKind {
     command: |_| Some(("operator raft list-peers", String::new())),
     pane: PaneSpec {
         draw: overview::view::servers,
-        // Folded to one line, they still have a selected row.
+        // Assume room for at least one row, because servers that are folded to one line still have a selected row.
         height: |model| overview::kind::heights(model).servers.max(4),
-        // Borders and header.
+        // The lines that hold no rows: two borders and the header.
         overhead: |_, _| 3,
         keeps_selection: false,
         is_refreshed_while_hidden: true,
@@ -135,7 +135,7 @@ impl Rows for ServerRows {
         .grows()
         .rank(7),
         Column::<ServerRow>::new("CONTACT", &["contact"], (7, 7), |_, row| match (row.role, row.progress.contact_ms) {
-            // The last contact before a failure says nothing about now.
+            // A leader has no contact time, and the last contact of a server that is down says nothing about now.
             (ServerRole::Leader | ServerRole::Unconfirmed | ServerRole::Down, _) => Value::Inapplicable,
             (_, contact) => Value::known(contact, Value::Millis),
         })
@@ -156,7 +156,7 @@ impl Rows for ServerRows {
         .mark(|_, row| row.progress.healthy.map(|healthy| if healthy { Mark::Good } else { Mark::Failed }))
         .title(|model| if any(model, |it| it.healthy.is_some()) { if_spacious(model, "HEALTHY") } else { None })
         .rank(1),
-        // Wide terminals have a pane for it.
+        // The column IF LOST appears only in narrow terminals, since wide ones have a pane for it.
         Column::<ServerRow>::new("IF LOST", &["if_lost"], (9, 9), |model, row| match impact(model, row) {
             Some(impact) => short_consequence(impact).1.into(),
             None => Value::Inapplicable,
@@ -167,7 +167,7 @@ impl Rows for ServerRows {
             if is_shown { on_overview(model, "IF LOST") } else { None }
         }),
     ];
-    /// By name.
+    /// The list keeps the order of its data, which is by name.
     const SORT: Option<usize> = None;
     const CHANGES_OFTEN: bool = true;
 
@@ -208,7 +208,7 @@ fn on_raft(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
     is_raft(model).then_some(title.into())
 }
 
-/// On Raft, and on an Overview that has the room.
+/// The title of a column that appears only on the Raft screen, and on an Overview that has the room for it.
 fn if_spacious(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
     (is_raft(model) || model.layout() == Layout::Wide && !model.shows_impacts()).then_some(title.into())
 }
@@ -292,11 +292,12 @@ pub(crate) fn selected_row(model: &Model) -> Option<&ServerRow> {
 pub(crate) fn heights(model: &Model) -> panes::Raft {
     let needs = model.row_counts();
     let plan = panes::raft(model.body_height(), model.layout(), needs);
-    // Without a selected election, its steps get no pane.
+    // Without any election, there is no pane for the steps of the selected one.
     let detail = if needs.elections == 0 { 0 } else { plan.detail };
     let [replication, elections] = pane_heights::fit([
         (plan.replication, Content::Rows(needs.servers + usize::from(panes::raft_lines(model.layout())))),
-        // Where only the winners are known, they are the rows. Even without any, this pane takes what remains.
+        // If only the winners of elections are known, they are the rows. Even without any rows, this pane takes the
+        // remaining height.
         (
             plan.elections + plan.detail - detail,
             Content::Rows(needs.elections.max(model.cluster.raft.timeline.wins().len()).max(1)),

@@ -8,9 +8,10 @@ use std::collections::VecDeque;
 
 use shared_time::WallTime;
 
-/// Contacts kept. Three servers report one each every second.
+/// The most contacts that are kept. Three servers report one each every second.
 const CONTACTS_MAX: usize = 256;
-/// Repeated reports of one contact differ by the latency of the request.
+/// Contacts that are closer than this count as one, since repeated reports of a contact differ by the latency of the
+/// request.
 const SAME_CONTACT_US: u64 = 50_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

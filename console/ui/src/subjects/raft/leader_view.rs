@@ -11,11 +11,11 @@ use shared_time::WallTime;
 const HANDOVER_US: i64 = 1_000_000;
 /// A stream that is opened again delivers the missed events, or a new snapshot, within this time.
 const CATCH_UP_US: i64 = 1_500_000;
-/// A wrong suspicion is refuted sooner.
+/// A doubt about a relayed report counts as lasting after this time. A wrong suspicion in gossip is refuted sooner.
 const LASTING_DOUBT_US: u64 = 2_000_000;
 /// An agent gives up a request for relayed events after this time, and asks again.
 const RELAY_TIMEOUT_US: u64 = 16_000_000;
-/// Servers whose relayed state is kept.
+/// The most servers whose relayed state is kept.
 const RELAYED_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,12 +40,12 @@ impl LeaderView {
         self.from <= now && self.until.is_none_or(|until| now < until)
     }
 
-    /// The agent has just said something about its leader.
+    /// Makes the report count again, because the agent has just said something about its leader.
     pub fn renew(&mut self) {
         (self.from, self.until) = (WallTime::default(), None);
     }
 
-    /// Takes the time of a relayed event. Returns false if a newer one is known: when a partition heals, the relay
+    /// Notes the time of a relayed event. Returns false if a newer one is known: when a partition heals, the relay
     /// delivers what was published long ago. Such an event does not end a doubt either.
     pub fn relay(&mut self, published: WallTime) -> bool {
         self.doubted = self.doubted.filter(|(from, _)| published < *from);
@@ -77,7 +77,8 @@ impl LeaderView {
         self.doubted = Some((from, now));
     }
 
-    /// Gossip recovers from a partition sooner than the relay, so a doubt that lasted outlives its cause.
+    /// Whether the relayed report is in doubt now. Gossip recovers from a partition sooner than the relay, so a doubt
+    /// that has lasted outlives its cause.
     pub fn is_doubted(&self, now: WallTime) -> bool {
         self.doubted.is_some_and(|(from, last)| {
             last == now || last.micros_since(from) > LASTING_DOUBT_US && now.micros_since(last) < RELAY_TIMEOUT_US
@@ -88,7 +89,7 @@ impl LeaderView {
         self.doubted.is_some_and(|(_, last)| now.micros_since(last) < LASTING_DOUBT_US)
     }
 
-    /// The console closed the connection, to open another one.
+    /// Lets the report count a little longer, because the console has closed the connection only to open another one.
     pub fn hand_over(&mut self, at: WallTime) {
         self.until = self.until.or(Some(after(at, HANDOVER_US)));
     }
@@ -97,7 +98,8 @@ impl LeaderView {
         self.until = Some(self.until.map_or(at, |until| until.min(at)));
     }
 
-    /// The witness on a new connection. A stream that resumes does not repeat an unchanged state; polls do.
+    /// This view as it carries over to a new connection. A resumed stream does not repeat an unchanged state, so its
+    /// report is kept; an expired polled report is dropped, since polls repeat it.
     pub fn reconnect(self, at: WallTime) -> Option<Self> {
         match self.until {
             Some(until) if until <= at && self.event.is_none() => None,

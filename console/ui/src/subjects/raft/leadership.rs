@@ -20,7 +20,8 @@ use crate::model::Model;
 use crate::model::agent::Agent;
 use crate::model::cluster::Cluster;
 
-/// The report of an agent that has just said something, to be changed.
+/// Gives mutable access to the report of an agent that has just said something about its leader, and renews that
+/// report.
 fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
     let leader_view = model.cluster.agent_mut(agent)?.leader_view.get_or_insert_default();
     leader_view.renew();
@@ -31,7 +32,7 @@ fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
 pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader: Option<LeaderInfo>) -> bool {
     let known = model.cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.leader_view.as_ref());
     let is_first = known.is_none();
-    // Each source has another identifier of the leader.
+    // Complete both leaders before comparing them, because each source identifies the leader in a different way.
     let before = known.and_then(|it| it.report.leader.clone()).map(|leader| model.cluster.raft.completed(leader));
     leader = leader.map(|leader| model.cluster.raft.completed(leader));
     let is_same = match (&before, &leader) {
@@ -71,7 +72,7 @@ pub(crate) fn gone_by_gossip(model: &mut Model, at: WallTime, node: &str, status
     }
 }
 
-/// Derives the leader from the current reports. Without any, the last picture stays.
+/// Derives the leader from the current reports. Without any, the last known leader stays.
 pub(crate) fn settle(model: &mut Model) {
     let now = model.now;
     doubt_relays(model);
@@ -145,7 +146,8 @@ fn current_reports(model: &Model) -> Vec<Report> {
     reports
 }
 
-/// Given addresses may belong to other clusters, and servers of one pool may have formed two.
+/// Whether an agent's report is about the displayed cluster. A given address may belong to another cluster, and the
+/// servers of one pool may have formed two.
 fn is_of_this_cluster(model: &Model, agent: &Agent, report: &Report) -> bool {
     let datacenter = agent.identity.as_ref().map(|identity| &identity.datacenter);
     let is_peer = model.cluster.raft.peers.iter().any(|peer| report.is_of(peer));
@@ -186,7 +188,8 @@ fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
     if !is_known {
         begin_leaderless_period(model, at);
         model.cluster.raft.leader = Leader::Known(leader);
-        // The reports of a quorum may arrive up to a poll later than the first one.
+        // The period ends with the first report that named this leader. Those of a quorum may arrive up to a poll
+        // later.
         let with_leader = model.cluster.raft.reports.iter().filter(|report| model.cluster.raft.is_with_leader(report));
         let first_named = with_leader.map(|report| report.changed_at).min();
         if let Some(period) = &mut model.cluster.raft.leaderless {
@@ -197,7 +200,8 @@ fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
         known.merge(leader);
     }
     let Some(leader) = model.cluster.raft.leader_info().cloned() else { return };
-    // Whether the same server went on leading shows in its term, which a poll reports later than its name.
+    // Only the term shows whether the same server went on leading, and a poll reports it later than the name. Until
+    // then the period stays open.
     let is_decided =
         |period: &mut LeaderlessPeriod| leader.term.is_some() || period.was_certain || !period.was_led_by(&leader);
     match model.cluster.raft.leaderless.take_if(is_decided) {
@@ -239,7 +243,8 @@ fn lost(model: &mut Model, at: WallTime, is_certain: bool, claimant: Option<Lead
     let is_changed = std::mem::replace(&mut period.is_certain, is_certain) != is_certain || is_new;
     period.was_isolated |= is_isolated;
     period.was_certain |= is_certain;
-    // The others may have had a leader while they were out of sight.
+    // Do not date the period back if the console was isolated: the other servers may have had a leader while they were
+    // out of sight.
     let since = if is_certain && period.was_isolated { None } else { period.since };
     let from = if is_new && !is_certain { since.unwrap_or(at) } else { at };
     raft.leader = match claimant {
@@ -270,7 +275,7 @@ fn is_isolated(model: &Model) -> bool {
     !voters.is_empty() && voters.iter().filter(is_reached).count() <= voters.len() / 2
 }
 
-/// Ends the period without a leader, which may turn out to have been none.
+/// Ends the period without a leader, during which the cluster may turn out to have had one after all.
 fn end_leaderless_period(model: &mut Model, period: &LeaderlessPeriod, mut leader: LeaderInfo) {
     let at = period.ended.unwrap_or(model.now);
     let previous = period.leader.as_ref().filter(|it| it.term.is_some() && it.is_same_term(&leader));
@@ -295,7 +300,8 @@ fn end_leaderless_period(model: &mut Model, period: &LeaderlessPeriod, mut leade
         }
         model.cluster.raft.timeline.record_leader(&node, 0, at, false);
     } else {
-        // An agent that was cut off sees a new leader long after its election.
+        // If the agent was cut off, the time at which it sees the new leader is not that of the election, and is not
+        // used.
         leader.since = leader.since.or((!period.was_isolated).then_some(at));
         let elected = leader.since.unwrap_or(at);
         if period.was_isolated && !period.was_certain && leader.since.is_some() {
@@ -305,7 +311,7 @@ fn end_leaderless_period(model: &mut Model, period: &LeaderlessPeriod, mut leade
         if !period.was_led_by(&leader) {
             model.cluster.raft.timeline.record_win(&node, leader.term, elected);
         }
-        // Quorate's leaders measure the outage themselves.
+        // Only polled agents need this estimate, because Quorate's leaders measure the outage themselves.
         if is_polled {
             model.cluster.raft.record_outage(at, Some(outage));
             let is_open = |outcome, known: Option<_>| outcome == Outcome::Won && known.is_none();

@@ -17,16 +17,16 @@ use crate::model::Model;
 use crate::msg::Effect;
 use crate::subjects::events::log_entries;
 
-/// Pause between two rounds while the verdict depends on them.
+/// The pause between two rounds of requests while the verdict depends on their answers.
 const PAUSE_US: u64 = 250_000;
 /// Pause between two rounds that only find out who would answer.
 const STANDBY_PAUSE_US: u64 = 60_000_000;
 
-/// One server's responses of `/v1/status`. All three are Raft addresses.
+/// One server's responses of `/v1/status`. The server, its leader and its peers are all given as Raft addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerStatus {
     pub server: String,
-    /// Empty if it knows none.
+    /// The Raft address of the server's leader; empty if it knows none.
     pub leader: String,
     pub peers: Vec<String>,
 }
@@ -35,18 +35,18 @@ pub struct ServerStatus {
 pub struct PublicStatus {
     /// The names of the servers that answered in the last round; `None` before the first.
     pub answering: Option<Vec<String>>,
-    /// Empty unless the verdict depends on them.
+    /// The reports of the last round. They are kept only while the verdict depends on them.
     reports: Vec<Report>,
     answered_at: Option<WallTime>,
     is_asking: bool,
 }
 
-/// Whether the verdict rests on these responses alone. Gossip and log positions are then old.
+/// Whether the verdict rests only on what the servers tell without a token. Gossip and log positions are then old.
 pub(crate) fn is_only_source(model: &Model) -> bool {
     is_agent_lost(model) && !model.cluster.discovery.public_status.reports.is_empty()
 }
 
-/// A refused token is no loss: the banner asks for another one.
+/// Whether the agent in use is lost. A refused token does not count, because the banner then asks for another one.
 fn is_agent_lost(model: &Model) -> bool {
     let is_loss = |error: &ConnectionError| !error.needs_token();
     match model.cluster.agent().map(|agent| &agent.connection) {
@@ -56,7 +56,8 @@ fn is_agent_lost(model: &Model) -> bool {
     }
 }
 
-/// From the loss of the agent until it has found the leader again.
+/// Whether the verdict needs the servers' public status: from the loss of the agent in use until that has found the
+/// leader again.
 fn is_needed(model: &Model) -> bool {
     let leader_view = model.cluster.agent().and_then(|agent| agent.leader_view.as_ref());
     let has_leader = leader_view.is_some_and(|it| it.is_current(model.now) && it.report.leader.is_some());
@@ -72,7 +73,7 @@ pub(crate) fn lacks_standby(model: &Model) -> bool {
     is_at_one_server && cluster.raft.peers.len() > 1 && !cluster.has_other_agent()
 }
 
-/// The next round, if it is due.
+/// The effect that starts the next round of requests, if one is due.
 pub(crate) fn ask(model: &mut Model) -> Option<Effect> {
     let discovery = &model.cluster.discovery;
     let is_searching = discovery.attempts.values().any(|attempt| attempt.is_running);
@@ -128,13 +129,13 @@ pub(crate) fn answered(model: &mut Model, at: WallTime, statuses: &[ServerStatus
     model.cluster.discovery.public_status =
         PublicStatus { answering: Some(answering), reports, answered_at: Some(at), is_asking: false };
     if is_only_source(model) {
-        // An election may have ended the last known term.
+        // Forget the term, which the public status lacks: an election may have ended the last known one.
         model.cluster.raft.term = None;
     }
     true
 }
 
-/// `None` if an agent of another cluster has answered.
+/// Converts a server's public status to a report. `None` if an agent of another cluster has answered.
 fn report(model: &Model, at: WallTime, status: &ServerStatus) -> Option<Report> {
     let Peer { id, node, .. } = model.cluster.raft.peer_at(&status.server)?.clone();
     if !status.peers.contains(&status.server) {
@@ -149,7 +150,8 @@ fn report(model: &Model, at: WallTime, status: &ServerStatus) -> Option<Report> 
     Some(report)
 }
 
-/// The list does not say whether a new server has a vote.
+/// The peer at a Raft address, from the configuration or else from gossip. The public list of peers does not say
+/// whether a new server has a vote.
 fn peer_at(model: &Model, address: &str) -> Peer {
     let member = || member_at(model, address).map(|member| LanMember { state: &member.state, since: None }.to_peer());
     let unnamed = || Peer { id: address.to_owned(), address: address.to_owned(), ..Peer::default() };
@@ -163,7 +165,8 @@ pub(super) fn expire(model: &mut Model) {
     }
 }
 
-/// HashiCorp's followers name a dead leader for seconds, so one with a closed Raft port does not count.
+/// The reports from the servers' public status. HashiCorp's followers name a dead leader for seconds, so a leader with
+/// a closed Raft port does not count.
 pub(super) fn reports(model: &Model) -> impl Iterator<Item = Report> {
     let discovery = &model.cluster.discovery;
     let is_closed = move |id: &String| discovery.raft_ports.get(id).is_some_and(Option::is_some);
@@ -185,7 +188,8 @@ pub(super) fn log_change(model: &mut Model, before: Option<&str>) {
     }
 }
 
-/// The rows of the servers. The last data of a lost agent would count a dead server as up.
+/// The rows of the servers, made from their public status. The last data of the lost agent would count a dead server as
+/// up.
 pub(crate) fn server_rows(model: &Model) -> Vec<ServerRow> {
     let raft = &model.cluster.raft;
     if is_only_source(model) {

@@ -35,7 +35,7 @@ fn observe_voters(model: &mut Model, at: WallTime, peers: &[Peer]) {
     let was_dead = |old: &Peer| {
         let has_failed = model.cluster.members.by_id(&old.id).is_some_and(|member| member.has_failed);
         let is_cut_off = model.cluster.servers.iter().any(|row| row.id == old.id && row.role == ServerRole::CutOff);
-        // No gossip arrives that could report its failure.
+        // Without the agent in use, no gossip could report a failure, so a server that gives no report counts as dead.
         let is_missing = public_status::is_only_source(model) && model.cluster.raft.report_of(old).is_none();
         (has_failed || is_cut_off || is_missing) && !is_removed_here(model, old)
     };
@@ -44,7 +44,7 @@ fn observe_voters(model: &mut Model, at: WallTime, peers: &[Peer]) {
     model.cluster.raft.lost_voters = lost;
 }
 
-/// Whether an operation of this console removes the server: its user knows.
+/// Whether an operation of this console removes the server, so that the operator needs no notice of it.
 fn is_removed_here(model: &Model, peer: &Peer) -> bool {
     let removes = |kind| matches!(kind, OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer);
     model.cluster.operations.iter().any(|operation| removes(operation.kind()) && operation.subject == peer.node)

@@ -6,9 +6,9 @@ use shared_time::WallTime;
 
 use crate::model::Model;
 
-/// Samples kept, one per second.
+/// The most samples that are kept, one per second.
 const SAMPLES_MAX: usize = 120;
-/// Older values are displayed with their age.
+/// A value that is older than this is displayed with its age.
 const FRESH_US: u64 = 20_000_000;
 
 /// The longest time since last contact among the live followers, in milliseconds, sampled once a second. Oldest

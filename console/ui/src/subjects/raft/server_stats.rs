@@ -33,8 +33,8 @@ fn role(stats: &Stats) -> Option<Role> {
     }
 }
 
-/// Applies the state of the agent in use. Quorate's agents stream theirs: this answer may be older than the stream, and
-/// its lower term must not be taken for lost data.
+/// Applies the Raft state of the agent in use, unless it is a Quorate agent. These stream their state; the polled
+/// answer may be older than the stream, and its lower term must not be taken for lost data.
 pub(crate) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
     if model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
         return;
@@ -86,7 +86,7 @@ fn silence_ms(stats: &Stats) -> Option<u64> {
     stats.get("last_contact").filter(|text| *text != "0").and_then(|text| go_millis(text))
 }
 
-/// Takes the server's report from its state.
+/// Updates the server's report about its leader from its Raft state.
 fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
     let term = number(stats, "term");
     let address = stats.get("leader_addr");
@@ -95,7 +95,8 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
             (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(model, address.clone()) });
         leadership::named(model, agent, at, leader);
     }
-    // A state that does not mention the leader is no report that there is none.
+    // Update the rest of the report, and keep its leader: a state that does not mention the leader does not say that
+    // there is none.
     if let Some(LeaderView { report, .. }) = model.cluster.agent_mut(agent).and_then(|agent| agent.leader_view.as_mut())
     {
         (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
@@ -105,7 +106,8 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
         return;
     }
     term.into_iter().for_each(|term| model.cluster.raft.observe_term(term));
-    // Consul: a vote, or the end of its own leadership, also counts as contact.
+    // Consul: a vote, or the end of a server's own leadership, also counts as contact. So the contact time of a server
+    // without a leader is used only if no other is known.
     if address.is_none_or(|address| !address.is_empty()) || model.cluster.raft.leader_contact.latest().is_none() {
         leader_contact(model, at, stats);
     }
@@ -113,7 +115,7 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
     unlogged_election(model);
 }
 
-/// Consul: `[{Suffrage:Voter ID:… Address:…} …]`
+/// Parses the Raft configuration as Consul prints it: `[{Suffrage:Voter ID:… Address:…} …]`.
 fn configuration(text: &str) -> Vec<Peer> {
     let peer = |entry: &str| {
         let field = |name| entry.split(' ').find_map(|word| word.strip_prefix(name));

@@ -6,7 +6,7 @@ use crate::model::Model;
 use crate::text_width;
 
 const SEPARATORS: [char; 3] = ['-', '.', '_'];
-/// Shorter names stay whole within a text.
+/// Within a text, only names of at least this many characters are shortened.
 const LONG_NAME: usize = 10;
 /// A part that differs, such as a serial number, is shortened itself above this many characters.
 const PART_MAX: usize = 7;
@@ -31,7 +31,8 @@ fn names(model: &Model) -> impl Iterator<Item = &str> {
     servers.chain(&model.cluster.raft.elections.voters).map(String::as_str)
 }
 
-/// Drops the beginning and the end that `name` shares with its like, at separators where that is enough.
+/// Drops the beginning and the end that `name` shares with the similar names in `all`, at separators where that is
+/// enough.
 pub(super) fn shorten<'a>(name: &str, all: impl Iterator<Item = &'a str>, ellipsis: &str) -> String {
     let own: Vec<char> = name.chars().collect();
     let shared_start = |other: &str| name.chars().zip(other.chars()).take_while(|(a, b)| a == b).count();

@@ -18,16 +18,17 @@ use crate::subjects::elections::state::Elections;
 /// A period in which no agent in reach had an acknowledged leader.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LeaderlessPeriod {
-    /// The leader before it.
+    /// The leader before this period.
     pub leader: Option<LeaderInfo>,
     /// The last contact with that leader, if observed.
     pub since: Option<WallTime>,
     pub noticed: WallTime,
     pub ended: Option<WallTime>,
-    /// The cluster is known to have no leader now, and at some time of this period.
+    /// Whether the cluster is known to have no leader now. `was_certain` says that this was known at some time of the
+    /// period.
     pub is_certain: bool,
     pub was_certain: bool,
-    /// For some of the time, the console could not have seen a leader.
+    /// Whether, for some of the period, the console could not have seen a leader.
     pub was_isolated: bool,
 }
 
@@ -41,7 +42,7 @@ impl LeaderlessPeriod {
     }
 }
 
-/// The new leader may report its election slightly later than its voters do.
+/// How much later than its voters the new leader may report its election.
 const REPORT_DELAY_US: i64 = 1_000_000;
 const SAMPLES_MAX: usize = 120;
 
@@ -54,7 +55,8 @@ pub struct Raft {
     pub lost_voters: Option<LostVoters>,
     /// The configuration is that of the leader's side, because the active agent is not on it.
     pub is_configured_remotely: bool,
-    /// Stays open after a leader is known, until its term shows whether it is the old one.
+    /// The current period without a leader. It stays open after a leader is known, until the term shows whether that is
+    /// the old leader.
     pub leaderless: Option<LeaderlessPeriod>,
     pub elections: Elections,
     pub timeline: Timeline,
@@ -147,8 +149,8 @@ impl Raft {
     /// report it.
     pub fn lost_at(&self, now: WallTime) -> Option<WallTime> {
         match (self.leader_contact.last_before(now), self.unobserved_since) {
-            // The loss happened while disconnected, so its time is unknown. Except with a single voter: the agent
-            // itself was the leader.
+            // The loss happened while the console was disconnected, so its time is unknown. The exception is a single
+            // voter, where the lost agent itself was the leader.
             (_, Some(from)) => self.has_one_voter().then_some(from),
             (Some(last_contact), None) => Some(last_contact),
             // The loss happened before the console connected.
@@ -177,7 +179,8 @@ impl Raft {
     pub fn outage(&self, at: WallTime, leader: &str, reported_ms: Option<u64>) -> OutageDuration {
         let ends_before = |to: WallTime| at.micros() <= to.micros() + REPORT_DELAY_US;
         match (reported_ms, self.restart_window) {
-            // It counts from its own last contact with the old leader.
+            // The measurement of a leader that was cut off is of no use, because it counts from its own last contact
+            // with the old leader.
             (Some(ms), _) if self.timeline.was_cut_off(leader, at, ms) => OutageDuration::Unknown,
             (Some(ms), _) => OutageDuration::Millis(ms),
             (None, Some((from, to))) if self.has_one_voter() && at >= from && to.is_none_or(ends_before) => {
@@ -187,7 +190,7 @@ impl Raft {
         }
     }
 
-    /// Ends the period of a restart.
+    /// Notes that a leader is known, which ends the period of the agent's restart.
     pub fn leader_seen(&mut self, at: WallTime) {
         if let Some((_, to @ None)) = &mut self.restart_window {
             *to = Some(at);

@@ -53,7 +53,7 @@ impl Window {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ColumnContent {
-    /// Before the first record.
+    /// Nothing is drawn, because the column is before the first record.
     Blank,
     ChangesTo(Phase),
     Continues(Phase),
@@ -78,7 +78,7 @@ pub(super) struct TimelineView<'a> {
     pub(super) theme: &'a Theme,
     pub(super) timeline: &'a Timeline,
     pub(super) window: Window,
-    /// Columns after this time stay empty.
+    /// The current time. Columns after it stay empty.
     pub(super) now: WallTime,
     pub(super) utc_offset_s: i32,
     /// The present is displayed, not an earlier moment.
@@ -237,7 +237,7 @@ impl TimelineView<'_> {
         line_right(buf, area, &[(end.into(), style)]);
     }
 
-    /// Longer spans need less precise times.
+    /// Formats a time for the axis, less precisely if the visible span is long.
     fn format_time(&self, at: WallTime) -> String {
         let span = self.window.span_us();
         let offset = self.utc_offset_s;

@@ -64,7 +64,8 @@ pub(crate) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// `follower contact ▁▁▂▁ median 11ms, worst 41ms (unhealthy above 200ms)   fsync here 0.4ms, max 4.0ms`
+/// Draws the line about contact and sync times: `follower contact ▁▁▂▁ median 11ms, worst 41ms (unhealthy above 200ms)`
+/// and `fsync here 0.4ms, max 4.0ms`.
 fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
@@ -77,7 +78,7 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         None => pieces.push(piece(t!("not measured"), text)),
         Some((median, max)) => {
             let limit = model.contact_limit_ms();
-            // The highest bar is the limit, if it is known.
+            // A full bar stands for autopilot's limit if that is known, and at least for its default.
             let full = limit.unwrap_or(0).max(CONTACT_MS_MAX) as f64;
             let columns = usize::from(area.width / 10);
             let bars = sparkline::sparkline_relative_to(&contacts.values(), full, columns, theme.lines());
@@ -125,7 +126,7 @@ fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut room = area.width.saturating_sub(pieces.iter().map(|(text, _)| width(text)).sum());
     for (label, words) in [snapshot, outage].into_iter().flatten() {
         let width_needed = width(label) + width(&words);
-        // Never cut a number.
+        // Leave out a part that does not fit, so that no number is cut.
         if width_needed <= room {
             room -= width_needed;
             pieces.extend([piece(label, faint), piece(words, text)]);
@@ -165,7 +166,8 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         (lines.no_leader.repeat(2), Mark::Quiet, t!(" no leader  ")),
         (theme.glyph(Mark::Failed).to_owned(), Mark::Failed, t!(" down")),
     ];
-    // A cluster without a failure shows no colour of one.
+    // The legend has the mark of a failure only if the timeline has one, so that a healthy cluster shows no colour of
+    // failure.
     let has_failure = timeline
         .recent_nodes(model.now, usize::MAX)
         .into_iter()
@@ -253,7 +255,7 @@ fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let node = labels::column_width(election.steps.iter().map(|step| step.node.as_str()), 5, 24);
     let shown = usize::from(inner.height);
-    // The last steps matter most.
+    // If not all steps fit, skip the first ones, since the last steps matter most.
     let skipped = election.steps.len().saturating_sub(shown);
     for (line_at, step) in (0..).zip(election.steps.iter().skip(skipped)) {
         let place = row(inner, line_at);

@@ -22,10 +22,11 @@ use crate::subjects::events::state::{Kind, NewEntry};
 use crate::subjects::instances::state::{Instance, InstanceCheck, arrange};
 
 pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
-    // Consul returns tags in random order.
+    // Sort the tags, which Consul returns in random order.
     services.values_mut().for_each(|tags| tags.sort_unstable());
     model.cluster.services.replace(services);
-    // The selected service is not requested again, and its instances may have arrived before its name.
+    // Give the selected service its known instances: they are not requested again, and may have arrived before its
+    // name.
     if model.cluster.instances.known && model.playhead.is_none() {
         model
             .cluster
@@ -114,7 +115,7 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
         model.cluster.members.table.invalidate();
     }
     model.cluster.services.recount();
-    // Instances can be sorted by the time of their last change.
+    // Sort the instances again, because they can be ordered by the time of their last change.
     model.cluster.instances.table.invalidate();
     for (check, before) in changed {
         let (mark, level) = match check.health {
@@ -134,7 +135,7 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
 
 pub(crate) fn check_ages(model: &mut Model, ages: &CheckAges) {
     model.cluster.checks.date(ages);
-    // Instances can be sorted by the time of their last change.
+    // Sort the instances again, because they can be ordered by the time of their last change.
     model.cluster.instances.table.invalidate();
 }
 

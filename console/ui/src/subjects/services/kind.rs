@@ -23,7 +23,7 @@ use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::instances::kind::INSTANCES;
 
-/// Choosing this column lists all sidecars.
+/// The column with the service that a sidecar belongs to. Choosing it unfolds all sidecars into rows of their own.
 const PROXY_FOR: &str = "proxy_for";
 
 pub static SERVICES: ObjectKind = ObjectKind {
@@ -68,13 +68,13 @@ pub static SERVICES: ObjectKind = ObjectKind {
                 layout::stacked_height(model) + 1
             }
         },
-        // Filter line, borders and header.
+        // The lines that hold no rows: the filter line, two borders and the header.
         overhead: |_, _| 4,
         has_filter_line: true,
         selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Held } else { SelectionMode::Free },
         refreshed: |model, _, mode| {
             let selected = model.cluster.services.selected().map(|row| row.name.clone());
-            // A removed service may come back.
+            // While the focus is on its instances, a removed service stays selected, because it may come back.
             if selected.is_some() || mode != SelectionMode::Held || model.playhead.is_some() {
                 model.cluster.instances.select_service(&selected.unwrap_or_default());
             }
@@ -100,7 +100,7 @@ impl Rows for ServiceRows {
             .strong()
             .searched()
             .grows(),
-        // The glyph before the name shows it too.
+        // The glyph before the name shows the status too.
         Column::<Service>::new("STATUS", &["status"], (8, 8), |_, row| {
             Value::known(row.health, |health| health.word().into())
         })

@@ -14,13 +14,14 @@ use crate::text_width;
 
 /// Instance keys kept for all services together. Services beyond that are counted again when they become visible.
 const INSTANCES_MAX: usize = 100_000;
-/// Registrations kept for past moments, for all services together and for one.
+/// The most full registrations that are kept for past moments, for all services together. The next constant is the
+/// limit for one service.
 const REGISTRATIONS_MAX: usize = 5_000;
 const SERVICE_REGISTRATIONS_MAX: usize = 500;
-/// Services requested at a time.
+/// The most services whose instances are requested at a time.
 const REQUESTS_MAX: usize = 16;
 
-/// Consul, Nomad and Kubernetes name the proxy of a service with it.
+/// The suffix with which Consul, Nomad and Kubernetes name the sidecar proxy of a service.
 const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
 
 /// Node name and service ID.
@@ -30,7 +31,7 @@ pub type InstanceKey = (String, String);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedInstance {
     key: InstanceKey,
-    /// It is gone when its checks are.
+    /// Whether the instance had checks of its own. If so, it counts as gone when its checks are gone.
     has_checks: bool,
 }
 
@@ -49,20 +50,21 @@ pub struct Service {
     pub name: String,
     /// Union of the tags of all instances.
     pub tags: Vec<String>,
-    /// `None` until requested. Copies of the model share them.
+    /// The keys of the service's instances; `None` until they were requested. Copies of the model share them.
     instances: Option<Arc<[ListedInstance]>>,
-    /// The same with addresses and tags, if there is room. Their checks may be outdated.
+    /// The instances with their addresses and tags, if there is room to keep them. Their checks may be outdated.
     pub registrations: Option<Arc<Vec<Instance>>>,
     /// The catalog changed since the instances were requested.
     is_stale: bool,
     /// Derived: the checks of the instances, sorted by instance.
     checks: Arc<[Arc<Check>]>,
-    /// Derived; `None` while no instance is known. Until they are requested, only those with checks count.
+    /// The instances by health, derived; `None` while no instance is known. Until the instances are requested, only
+    /// those with checks count.
     pub counts: Option<HealthCounts>,
     /// Worst health of the instances.
     pub health: Option<Health>,
     is_counted: bool,
-    /// Grows with each count.
+    /// A number that grows each time the instances are counted, so that views can tell that they are outdated.
     pub revision: u64,
 }
 
@@ -74,7 +76,7 @@ impl Service {
         checked.chain(unchecked.map(|it| (it.key(), &[][..])))
     }
 
-    /// No instance can serve requests.
+    /// Whether no instance of the service can serve requests.
     pub fn is_down(&self) -> bool {
         self.counts.is_some_and(|counts| counts.is_down())
     }
@@ -99,7 +101,7 @@ impl Service {
         let has_fewer = checks.len() < self.checks.len();
         checks.sort_by(|a, b| a.instance().cmp(&b.instance()));
         self.checks = checks.into();
-        // An instance may have lost only its checks.
+        // Request the instances again if one has lost its checks, since the instance itself may still exist.
         self.is_stale |= has_fewer && self.listed().any(|it| it.has_checks && !self.is_checked(it));
         self.is_counted = false;
     }
@@ -118,9 +120,9 @@ impl Service {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Services {
-    /// Sorted by name.
+    /// The services, sorted by name.
     rows: Vec<Service>,
-    /// The catalog responded at least once.
+    /// Whether the catalog has responded at least once.
     pub known: bool,
     pub table: TableState<String>,
     /// Instances or checks changed since the last count.
@@ -135,7 +137,7 @@ pub struct Services {
     /// Columns of the longest name.
     pub name_width: usize,
     pub has_sidecars: bool,
-    /// Sidecars have no rows of their own unless they fail.
+    /// Whether sidecars are folded into their services, and have rows of their own only if they fail.
     pub are_sidecars_folded: bool,
 }
 

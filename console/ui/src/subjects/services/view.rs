@@ -142,7 +142,7 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     title.extend(list::order(scene, &CHECKS));
     let rows = model.cluster.checks.rows();
     let is_hidden = model.cluster.sees_no_checks();
-    // A filter needs the room of the counts.
+    // An active filter takes the room of the counts.
     let is_filtered = model.cluster.checks.table.settings.filter.is_active();
     if is_hidden {
         title.push(piece("  ?", text));

@@ -11,7 +11,7 @@ use crate::subjects::keys::{secret, value_text};
 use crate::theme::Part;
 use crate::widget::piece;
 
-/// Changed lines shown; a larger change is summed up.
+/// The most changed lines that are shown. A larger change is summed up.
 const LINES_MAX: usize = 200;
 
 impl DialogView<'_> {

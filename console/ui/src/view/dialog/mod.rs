@@ -31,7 +31,7 @@ use crate::widget::{Piece, piece, text_field};
 const NAME_WIDTH_MIN: usize = 16;
 /// The typed confirmation gets at least this width, or else a line of its own.
 const TYPED_WIDTH_MIN: usize = 8;
-/// The line of a text field has this width, and goes on this far behind a longer text.
+/// The least width of a text field's line. Behind a longer text, the line goes on by the next constant.
 const FIELD_WIDTH: usize = 24;
 const FIELD_TAIL: usize = 3;
 
@@ -139,7 +139,8 @@ impl<'a> DialogView<'a> {
         self.hanging(label, text_width::wrap(text, self.columns.saturating_sub(9)))
     }
 
-    /// A line that is copied alone must not run: `kv delete -recurse` without its prefix deletes all keys.
+    /// Wraps a shell command so that no line of it runs if it is copied alone: `kv delete -recurse` without its prefix
+    /// would delete all keys.
     fn command(&self, text: &str) -> Vec<Line> {
         const CONTINUATION: &str = " \\";
         let columns = self.columns.saturating_sub(9);
@@ -258,7 +259,7 @@ impl<'a> DialogView<'a> {
         let mut sections = vec![action.lines(self)];
         // A plan of keys is shown by its action, below the input that it depends on.
         if let Some(change) = action.change(self.model()).filter(|it| !matches!(it, forecast::Change::Keys(_))) {
-            // Only a lost quorum matters more.
+            // The forecast comes first, unless the action loses the quorum, which matters even more.
             sections.insert(usize::from(form.confirmation.loses_quorum()), self.forecast(&change));
         }
         sections.retain(|section| !section.is_empty());
@@ -314,7 +315,7 @@ impl<'a> DialogView<'a> {
     }
 }
 
-/// The way from a text to the confirmation.
+/// The hint that tells how to get from a text field to the confirmation.
 fn hint(form: &Form) -> &'static str {
     match form.field_with_cursor() {
         Some(_) if form.is_sent_by_enter() => t!("tab next field"),
@@ -325,7 +326,8 @@ fn hint(form: &Form) -> &'static str {
     }
 }
 
-/// A button names a key only while that key presses it, so no two name the same.
+/// The label of the button that sends the request. A button names a key only while that key presses it, so no two
+/// buttons name the same.
 fn send_label(form: &Form) -> String {
     let word = form.action.get().button();
     if !form.is_unlocked() {

@@ -67,13 +67,14 @@ impl DialogView<'_> {
             TaskState::Ended { has_failed, .. } => return self.task_result(run, self.offers(dialog, *has_failed)),
         };
         footer.push(vec![self.faint(keys)]);
-        // The newest steps matter while it runs.
+        // While the task runs, show the newest steps if not all fit.
         let mut lines = self.steps(&run.steps);
         let room = usize::from(self.scene.model.height).saturating_sub(footer.len() + 4);
         (lines.split_off(lines.len().saturating_sub(room)), footer)
     }
 
-    /// The last step of a migration has its result, and stays in view while the others scroll.
+    /// The lines of a finished task, and its footer. The last step of a migration has the result, and stays in view
+    /// while the others scroll.
     fn task_result(&self, run: &TaskRun, offers: Vec<Line>) -> (Vec<Line>, Vec<Line>) {
         let pinned = usize::from(matches!(run.task, Task::Migrate));
         let (earlier, last) = run.steps.split_at(run.steps.len().saturating_sub(pinned));

@@ -80,13 +80,13 @@ impl DialogView<'_> {
         ]
     }
 
-    /// `3  ● ● ✖`
+    /// The number of voters with a mark for each, such as `3  ● ● ✖`.
     fn voters(&self, quorum: &Quorum) -> Line {
         let theme = self.scene.theme;
         let mut line = vec![self.text(format!("{}  ", quorum.voters))];
         let down = quorum.voters.saturating_sub(quorum.up + quorum.unseen);
         for (count, mark) in [(quorum.up, Mark::Good), (quorum.unseen, Mark::Unknown), (down, Mark::Failed)] {
-            // The number in front covers larger clusters.
+            // Draw at most five marks of a kind. For larger clusters, the number in front has the count.
             for _ in 0..count.min(5) {
                 line.push(piece(format!("{} ", theme.glyph(mark)), theme.mark(mark)));
             }

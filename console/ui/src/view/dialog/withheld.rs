@@ -10,12 +10,12 @@ use crate::view::popup::{self, WIDTH_MAX};
 
 /// The most lines of a footer without the note: a repeated field, a blank line, typed words, and the buttons.
 const FOOTER_LINES_MAX: usize = 5;
-/// The borders, their margins and the mark.
+/// The columns that hold no text of the note: the borders, their margins and the mark.
 const INDENT: u16 = 6;
-/// The dialog's effect stays in sight too.
+/// The most addresses that the note lists, so that the dialog's effect stays in sight too.
 const ADDRESSES_MAX: usize = 8;
 
-/// The first addresses, as many as the note shows completely. One key accepts only these.
+/// The first withheld addresses, as many as the note shows completely. One key press accepts only these.
 pub(crate) fn in_sight<'a>(model: &Model, form: &'a Form) -> &'a [String] {
     let columns = usize::from(model.width.min(WIDTH_MAX).saturating_sub(INDENT));
     let room = popup::lines_max(model.height).saturating_sub(FOOTER_LINES_MAX);

@@ -29,7 +29,7 @@ use crate::view::dialog::{DialogView, Line};
 const DESCRIPTION: Field = Field::Text("description");
 const GRANTS: Field = Field::Text("grants");
 const LIFETIME: Field = Field::Text("lifetime");
-/// The names of policies that are suggested; more do not fit into the line.
+/// The most names of policies that are suggested; more do not fit into the line.
 const SUGGESTIONS_MAX: usize = 40;
 
 pub(crate) const CREATE: Definition = Definition {
@@ -53,7 +53,7 @@ pub(crate) const EDIT: Definition = Definition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenDraft {
-    /// That of the original. Earlier versions of Consul know no names.
+    /// The name of the original token. Tokens of earlier versions of Consul have no names.
     #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
     description: String,
@@ -134,7 +134,8 @@ impl DialogAction for WriteToken {
         if self.creates() { t!("Create") } else { t!("Write") }
     }
 
-    /// Consul: the expiry and the scope of a token cannot change.
+    /// The fields of the form. Consul: the expiry and the scope of a token cannot change, so an edit lacks those
+    /// fields.
     fn fields(&self) -> Vec<Field> {
         if self.creates() { vec![DESCRIPTION, GRANTS, LIFETIME, Field::Checkbox] } else { vec![DESCRIPTION, GRANTS] }
     }
@@ -205,7 +206,8 @@ impl DialogAction for WriteToken {
         } else {
             Job::EditToken { accessor: self.original.accessor.clone(), index: self.original.modify_index, draft }
         };
-        // The servers do not delete the token in use.
+        // After a rotation, offer to delete the old token, unless it is the token in use, which the servers refuse to
+        // delete.
         if self.task == Task::RotateToken && !self.original.is_in_use {
             let deletion = DeleteObjects { object: ObjectType::Token, targets: vec![self.original.named()] };
             return Some(Plan::RunAndOffer(job, Box::new(deletion.into())));

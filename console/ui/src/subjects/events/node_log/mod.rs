@@ -22,7 +22,7 @@ use crate::model::place::StatusMessage;
 use crate::msg::{Effect, Screen};
 use crate::update::navigation;
 
-/// Its scope is the name of the node.
+/// The kind of a node's log lines. Its scope is the name of the node.
 pub static NODE_LOG: ObjectKind = ObjectKind {
     watch: |model, watch| watch.log = wanted(model).map(Box::new),
     is_confidential: true,
@@ -32,7 +32,7 @@ pub static NODE_LOG: ObjectKind = ObjectKind {
         columns: &[TIME, LEVEL.mark(|_, row| Some(row.mark)), TEXT, REPETITIONS],
     }),
     scope: Scope {
-        // Each visit starts afresh, since the lines in between are unknown.
+        // Each visit starts with an empty log, since the lines between two visits are unknown.
         is_watched: |model| model.cluster.catalog_watch.log.is_some(),
         ..Scope::new(|model| &model.cluster.private.node_log.node, set_scope)
     },
@@ -49,7 +49,8 @@ pub struct NodeLog {
     node: String,
     pub(super) lines: EventLog,
     link: Link,
-    /// The operator has allowed the token and ssh for this host. The node may move to another one.
+    /// The host for which the operator has allowed the token and ssh. The consent is tied to the host, because the node
+    /// may move to another one.
     allowed_host: Option<String>,
 }
 
@@ -70,9 +71,9 @@ pub struct LogWatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Consent {
     None,
-    /// The credentials of the agent in use.
+    /// The host may get the credentials of the agent in use.
     Token,
-    /// Also a login by ssh, however the agent in use is reached.
+    /// The host may get the credentials, and also a login by ssh, however the agent in use is reached.
     TokenAndSsh,
 }
 
@@ -129,7 +130,7 @@ fn wanted(model: &Model) -> Option<LogWatch> {
     let own = (0..=u8::MAX)
         .zip(&model.cluster.agents)
         .find(|(_, agent)| agent.gets_token() && agent.is_node(&log.node) && agent.can_be_used());
-    // `--send-token` speaks only for servers.
+    // `--send-token` is consent only for servers, not for clients.
     let is_server = model.cluster.members.find(Pool::Lan, &log.node).is_some_and(|member| member.is_server());
     let consent = match model.setup.discover {
         _ if is_allowed(model) => Consent::TokenAndSsh,
@@ -173,7 +174,7 @@ impl NodeLog {
         match report {
             LogReport::Link(link) => self.link = link,
             LogReport::Past(events) => {
-                // The lines of the monitor have whole milliseconds.
+                // Compare times in whole milliseconds, which is the precision of the monitor's lines.
                 let newest_ms = self.lines.newest().next().map(|entry| entry.at.micros() / 1_000);
                 for event in events.iter().filter(|event| Some(event.time.micros() / 1_000) > newest_ms) {
                     if let Body::Log(LogEvent::Line { level, logger, message }) = &event.body {

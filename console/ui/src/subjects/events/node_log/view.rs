@@ -15,7 +15,7 @@ use crate::view::{Scene, filter_line, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::{piece, row};
 
-/// Filter line, borders, header and notes.
+/// The lines that hold no rows: filter line, borders, header and notes.
 pub(super) fn overhead(model: &Model, _: u16) -> u16 {
     4 + notes(model).len() as u16
 }
@@ -46,7 +46,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     placeholder::draw(scene, inner, text, buf);
 }
 
-/// The next step, then the failed attempts, wrapped.
+/// The wrapped notes on why the log cannot be read: the next step for the operator, then the failed attempts.
 fn notes(model: &Model) -> Vec<String> {
     let Link::Failed(attempts) = &model.cluster.private.node_log.link else { return Vec::new() };
     let advice = match host(model) {

@@ -34,7 +34,7 @@ pub struct Deregister {
     services: String,
     /// The instances as they were chosen when the dialog opened.
     instances: Vec<InstanceAt>,
-    /// Their agents may get the token.
+    /// Whether the agents of these instances may get the token.
     is_trusted: bool,
 }
 
@@ -97,7 +97,7 @@ impl DialogAction for Deregister {
         self.instances.iter().map(place).flat_map(|(mark, text)| view.marked(mark, &text)).collect()
     }
 
-    /// Consul has no command for an instance without an agent.
+    /// The equivalent shell command. There is none if an instance has no agent, since Consul has no command for that.
     fn command(&self, model: &Model) -> Option<String> {
         let command = |InstanceAt { node, id, agent }: &InstanceAt| {
             let id = format!("-id={}", quoted(id));

@@ -26,7 +26,7 @@ use crate::view::dialog::{DialogView, Line};
 use crate::widget::piece;
 
 const NAME: Field = Field::Text("name");
-/// The count of the keys stands in for a longer name in the typed confirmation.
+/// The longest name that is typed as a confirmation. For a longer one, the count of the keys is typed instead.
 const TYPED_BYTES_MAX: usize = 40;
 
 pub(crate) const DELETE: Definition = Definition {
@@ -67,7 +67,7 @@ enum Input {
     /// The new name of the subject.
     Target(TextField),
     File(TextField),
-    /// An interrupted plan is undone, or finished.
+    /// The choice between undoing an interrupted plan and finishing it.
     Direction {
         finishes: bool,
     },
@@ -91,7 +91,7 @@ fn undo(model: &Model) -> Result<Opening, Refusal> {
     let input = match &record.interrupted {
         Some(Intent::Undo) => Input::Nothing(Intent::Finish),
         Some(Intent::Restore(Origin::Backup { .. })) => Input::Direction { finishes: false },
-        // A restore from the history is one write, and so has no rest.
+        // A restore from the history can only be undone, because it is one write and so has no rest to finish.
         None | Some(Intent::Restore(_)) => Input::Nothing(Intent::Undo),
         Some(_) => Input::Direction { finishes: false },
     };
@@ -108,7 +108,7 @@ fn restore(model: &Model, task: Task) -> Result<Opening, Refusal> {
         _ => keys.history.origin(task == Task::RestoreBefore),
     };
     let origin = origin.ok_or(Refusal::NoKey)?;
-    // The plan of a restore from the history names its folder.
+    // A restore from the history has no subject yet, because only its plan names its folder.
     let subject = if let Origin::Backup { keys, .. } = &origin { format!("/{}", keys.name) } else { String::new() };
     Ok(ChangeKeys::new(task, subject, Input::Nothing(Intent::Restore(origin))).into())
 }
@@ -118,7 +118,7 @@ impl ChangeKeys {
         Self { task, subject: subject.into(), input, proposal: None }
     }
 
-    /// Fails with the objection to the input.
+    /// The intent that the dialog's input describes, or else the objection to that input.
     fn intent(&self) -> Result<Intent, &'static str> {
         match &self.input {
             Input::Nothing(intent) => Ok(intent.clone()),
@@ -184,7 +184,8 @@ impl ChangeKeys {
     }
 
     fn delete_command(&self, names: &[String], shell: Shell<'_>) -> Option<String> {
-        // The command would take another key for such a name, and the whole store for `/`.
+        // Offer no shell command for a name that a URL cannot carry: the command would act on another key, or on the
+        // whole store for `/`.
         if !names.iter().all(|name| has_plain_path(name)) {
             return None;
         }

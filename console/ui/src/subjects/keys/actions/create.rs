@@ -65,7 +65,7 @@ impl DialogAction for CreateKey {
 
     fn plan(&self, model: &Model) -> Option<Plan> {
         let name = self.name.value();
-        // The previous attempt to create this key failed.
+        // Reuse the text of a previous attempt to create this key, if that has failed.
         let unwritten = model.cluster.private.keys.draft.clone().filter(|draft| draft.key == name && draft.index == 0);
         Some(Plan::Editor(unwritten.unwrap_or_else(|| Draft { key: name.to_owned(), ..Draft::default() })))
     }

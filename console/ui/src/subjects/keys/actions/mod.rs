@@ -17,7 +17,8 @@ use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::view::dialog::{DialogView, Line};
 
-/// Why nothing has changed, if the agent answered with success that the key has another index.
+/// The explanation for a response that has a successful status, but says that nothing was changed because the key has
+/// another index.
 pub(crate) fn conflict(request: &ChangeRequest, response: &Response) -> Option<&'static str> {
     if !matches!(response, Response::Answered { status: 200, text, .. } if text.trim() == "false") {
         return None;

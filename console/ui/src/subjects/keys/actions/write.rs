@@ -48,7 +48,7 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
         flags: value.flags,
         warning: None,
     };
-    // The previous attempt to write this key failed.
+    // Reuse the text of a previous attempt to write this key, if that has failed.
     if let Some(unwritten) = model.cluster.private.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
         draft.text = if unwritten.index == draft.index || unwritten.text == draft.original {
             unwritten.text.clone()
@@ -97,7 +97,7 @@ impl DialogAction for WriteKey {
         let mut lines = match &draft.warning {
             None => Vec::new(),
             Some(warning) if hidden == Hidden::Nothing => view.marked(Mark::Warning, warning),
-            // The parser's error may quote the value.
+            // While the value is hidden, the parser's error is not shown either, because it may quote the value.
             Some(_) => view.marked(Mark::Warning, t!("its syntax was valid, and is no longer: u shows the error")),
         };
         lines.extend(view.difference_of_values(&draft.original, &draft.text, hidden));

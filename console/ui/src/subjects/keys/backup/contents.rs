@@ -15,12 +15,12 @@ pub struct Backup {
     pub file_name: String,
     pub index: u64,
     pub time: Option<WallTime>,
-    /// Empty if no node names it.
+    /// The datacenter of the backup; empty if no node in it names one.
     pub datacenter: String,
     pub keys: Entries,
     pub services: Entries,
     pub tokens: Entries,
-    /// Keys whose names are not UTF-8.
+    /// The number of keys that were left out because their names are not UTF-8.
     pub keys_omitted: usize,
 }
 
@@ -55,7 +55,7 @@ pub struct Entry {
     pub flags: u64,
     pub modify_index: u64,
     pub is_locked: bool,
-    /// Only tokens have one.
+    /// The description of the entry, which only tokens have.
     pub description: String,
 }
 
@@ -65,7 +65,7 @@ impl Entry {
         (key, Self { value, flags, modify_index, is_locked: session.is_some(), description: String::new() })
     }
 
-    /// The service is the folder of its instances.
+    /// The name and the entry of a service instance. The name has the service as its folder.
     pub fn of_instance(node: &str, node_address: &str, service: &NodeService) -> (String, Self) {
         let address = if service.address.is_empty() { node_address } else { &service.address };
         let mut lines = vec![format!("address {address}"), format!("port {}", service.port)];
@@ -74,7 +74,7 @@ impl Entry {
         (format!("{}/{node} {}", service.service, service.id), Self::of_lines(&lines))
     }
 
-    /// Leaves the secret out.
+    /// The name and the entry of a token, without its secret.
     pub fn of_token(token: &Token) -> (String, Self) {
         let mut lines = vec![format!("description {}", token.description)];
         lines.extend(token.policies.iter().map(|it| format!("policy {}", it.name)));

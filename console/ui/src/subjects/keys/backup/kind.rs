@@ -48,7 +48,8 @@ impl Rows for BackupRows {
 
     const COLUMNS: &'static [Column<BackupRow>] = &[
         Column::<BackupRow>::new("NAME", &["name", "key"], (16, 16), |model, row| {
-            // A key can have the name of its folder.
+            // Show the name without the open folder, unless nothing would be left: a key can have the name of its
+            // folder.
             let short = row
                 .keys
                 .name

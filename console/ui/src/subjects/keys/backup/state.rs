@@ -17,14 +17,15 @@ pub struct BackupRow {
     pub description: String,
     /// Entries in the backup.
     pub count: u64,
-    /// Entries that the cluster lacks, has with other contents, and has alone.
+    /// The number of entries that the cluster lacks. `changed` counts those that it has with other contents, and `new`
+    /// those that only it has.
     pub missing: u64,
     pub changed: u64,
     pub new: u64,
 }
 
 impl BackupRow {
-    /// In English, like all values that a filter compares.
+    /// How the row differs from the cluster. The text is in English, like all values that a filter compares.
     pub fn state(&self) -> String {
         let counts = [(self.missing, "missing"), (self.changed, "changed"), (self.new, "new")];
         let describe = |(count, word): (u64, &str)| {

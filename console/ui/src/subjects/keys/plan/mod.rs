@@ -18,21 +18,22 @@ use super::state::Draft;
 use crate::job::Outcome;
 use crate::msg::Effect;
 
-/// Keys that are listed for each action. The others are counted. Those that lose a value need more attention.
+/// The most changed or deleted keys that a plan lists; further ones are only counted. The limit for created keys is
+/// lower, because keys that lose a value need more attention.
 const LOST_ROWS_MAX: usize = 200;
 const CREATED_ROWS_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// Keys, and folders with a `/` at their end.
+    /// Deletes these keys, and these folders, which have a `/` at their end.
     Delete(Vec<String>),
-    /// With `removes`, it is a move.
+    /// Copies a key or a folder. With `removes`, it is moved instead.
     Copy {
         from: String,
         to: String,
         removes: bool,
     },
-    /// The path of a file of `kv export`.
+    /// Imports the file at this path, which has the format of `kv export`.
     Import(String),
     Restore(Origin),
     Undo,
@@ -43,7 +44,7 @@ impl Intent {
     /// Whether this is another attempt at `earlier`.
     fn repeats(&self, earlier: &Self) -> bool {
         match (self, earlier) {
-            // The keys that are gone cannot be marked again.
+            // One common name is enough, because the keys that are already gone cannot be marked again.
             (Self::Delete(names), Self::Delete(earlier)) => names.iter().any(|name| earlier.contains(name)),
             _ => self == earlier,
         }
@@ -70,10 +71,10 @@ impl PlanRequest {
 /// A plan that waits for its confirmation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proposal {
-    /// Nothing of its plan is applied yet.
+    /// The journal with the plan, of which nothing is applied yet.
     pub journal: Journal,
     pub counts: Counts,
-    /// The first steps of each action.
+    /// The steps that the dialog lists: the first ones of each action.
     rows: Vec<Step>,
     locked: Vec<String>,
     is_grave: bool,
@@ -93,7 +94,7 @@ impl Counts {
         self.created + self.lost()
     }
 
-    /// The keys that lose their value.
+    /// The number of keys that lose their value.
     pub(crate) fn lost(self) -> usize {
         self.changed + self.deleted
     }
@@ -124,7 +125,7 @@ impl Proposal {
         }
     }
 
-    /// The servers cut the list of a very large restore.
+    /// Whether the plan has all its steps. The servers cut the list of a very large restore.
     pub fn has_all_steps(&self) -> bool {
         self.counts.total() == self.journal.total()
     }
@@ -148,7 +149,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// The response to a single write has no index, so the undo first settles it like a transaction in doubt.
+    /// The record of a single write. Its response has no index, so an undo first settles it like a transaction in
+    /// doubt.
     pub(super) fn of_write(draft: &Draft) -> Self {
         let value = |text: &String| Content::Value { bytes: text.clone().into(), flags: draft.flags };
         let before = (draft.index != 0).then(|| Stored::new(value(&draft.original), draft.index));
@@ -163,7 +165,7 @@ impl Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Application {
     subject: String,
-    /// A plan that finishes another one has the intent of that.
+    /// The intent of the plan. A plan that finishes an interrupted one has the intent of that earlier plan.
     intent: Intent,
     proposal: Arc<Proposal>,
     done: usize,
@@ -180,7 +182,7 @@ impl Application {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Exit {
     Asked(Box<Effect>),
-    /// It happens when the plan has stopped.
+    /// The operator has confirmed this exit, which happens once the plan has stopped.
     Confirmed(Box<Effect>),
 }
 

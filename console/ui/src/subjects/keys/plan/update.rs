@@ -40,7 +40,7 @@ pub(crate) fn event(model: &mut Model, at: WallTime, event: PlanEvent) -> bool {
 
 fn record(application: &Application, journal: Journal) -> Option<Record> {
     let is_finished = journal.rest().is_empty();
-    // A second `U` must not repeat what the first has taken back.
+    // A finished undo leaves no record, so that a second `U` does not repeat what the first has taken back.
     let is_undone = is_finished && application.intent == Intent::Undo;
     if is_undone || !application.proposal.has_all_steps() {
         return None;
@@ -49,8 +49,8 @@ fn record(application: &Application, journal: Journal) -> Option<Record> {
     Some(Record { subject: application.subject.clone(), journal, interrupted })
 }
 
-/// Holds back an effect that would cut a running plan off, and asks. Repeated at the question, the effect passes,
-/// since the agent may never answer.
+/// Holds back an effect that would cut a running plan off, and asks the operator first. If the effect is repeated at
+/// that question it passes, since the agent may never answer.
 pub(crate) fn guard_exit(model: &mut Model, effects: &mut Vec<Effect>) {
     let private = &model.cluster.private;
     let Some(application) = &private.keys.application else { return };

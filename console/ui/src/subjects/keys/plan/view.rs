@@ -11,11 +11,11 @@ use shared_values::secret::Hidden;
 use super::{Application, Counts, Exit, Proposal};
 use crate::view::dialog::{DialogView, Line};
 
-/// Each frame computes the diffs anew.
+/// The largest value that is shown with a diff. It is small because each frame computes the diffs anew.
 const DIFF_BYTES_MAX: usize = 16 << 10;
 
 impl Proposal {
-    /// The changed keys that are shown with their diff.
+    /// The most changed keys that are shown with their diff.
     pub const DIFFS_MAX: usize = 10;
 
     /// The effect in sentences.
@@ -59,7 +59,7 @@ impl Proposal {
 }
 
 impl Counts {
-    /// Created, changed, deleted.
+    /// The counts of created, changed and deleted keys, as texts.
     pub fn texts(self) -> [String; 3] {
         [self.created, self.changed, self.deleted].map(count)
     }
@@ -85,7 +85,7 @@ fn count(count: usize) -> String {
     format::count(count as u64)
 }
 
-/// Empty unless the step overwrites a value with a known one.
+/// The diff of a step. It is empty unless the step overwrites a value with a known one.
 fn difference(view: &DialogView<'_>, step: &Step) -> Vec<Line> {
     let contents = (step.before.as_ref().map(|stored| &stored.content), &step.after);
     let (Some(Content::Value { bytes: old, flags: before }), Some(Content::Value { bytes: new, flags: after })) =

@@ -12,7 +12,7 @@ use crate::subjects::keys::backup::contents::{Backup, Entries, Section};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     pub name: String,
-    /// Selects all keys that begin with the name.
+    /// Whether all keys that begin with the name are selected, instead of only the key with that name.
     pub is_prefix: bool,
 }
 
@@ -35,7 +35,7 @@ impl Selection {
         Self::prefix(inner.rfind('/').map_or("", |at| &inner[..=at]))
     }
 
-    /// The end of a `kv` command line.
+    /// The selection as the last arguments of a `kv` command line.
     pub fn arguments(&self) -> String {
         let recurse = if self.is_prefix { " -recurse" } else { "" };
         format!("{recurse} {}", key_argument(&self.name))
@@ -48,7 +48,7 @@ pub enum Query {
         keys: Selection,
         view: View,
     },
-    /// The cluster's side of the comparison with a backup.
+    /// Reads the cluster's side of the comparison with a backup.
     Live {
         section: Section,
         folder: String,
@@ -62,7 +62,7 @@ pub enum Origin {
         key: String,
         to_index: u64,
     },
-    /// The smallest folder with all keys of the write.
+    /// The state around a write of several keys, for the smallest folder that contains them all.
     Write {
         write: BulkWrite,
         to_index: u64,
@@ -90,6 +90,6 @@ pub struct BulkWrite {
 pub enum Reply {
     History(History),
     Live(Entries),
-    /// The reason, for the operator.
+    /// The query has failed. The text is the reason, for the operator.
     Failed(String),
 }

@@ -23,7 +23,8 @@ pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
     model.place.screen = Screen::Backup;
 }
 
-/// On Keys the open folder; in a history, the folder above, which need not exist any more.
+/// Opens the history of a folder: on the Keys screen that of the open folder, and within a history that of the folder
+/// above, which need not exist any more.
 pub(crate) fn open_folder_history(model: &mut Model) {
     let is_in_history = model.place.screen == Screen::KeyHistory;
     let folder = if is_in_history {

@@ -21,7 +21,7 @@ pub struct VersionRow {
 pub struct KeyHistory {
     pub keys: Selection,
     pub view: View,
-    /// The response, whose versions are in `rows`. `None` until it has arrived.
+    /// The servers' response, whose versions were moved to `rows`. `None` until it has arrived.
     pub status: Option<History>,
     pub rows: Vec<VersionRow>,
     pub table: TableState<VersionId>,
@@ -50,7 +50,7 @@ impl KeyHistory {
         Some(&self.rows.get(self.table.selected()?)?.version)
     }
 
-    /// The servers have more rows than were read.
+    /// Whether the servers have more versions than were read.
     pub fn is_truncated(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.total > self.rows.len())
     }
@@ -63,7 +63,7 @@ impl KeyHistory {
         self.opened_from = Some(Box::new(of_folder));
     }
 
-    /// Returns whether there was a folder to go back to.
+    /// Goes back from the versions of a key to the history of its folder. Returns whether there was such a folder.
     pub fn close_key(&mut self) -> bool {
         let Some(of_folder) = self.opened_from.take() else { return false };
         *self = *of_folder;

@@ -27,7 +27,7 @@ pub(crate) const DEFINITION: Definition = Definition {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ForceLeave {
     node: String,
-    /// Also removes the member from the list.
+    /// Whether the member is also removed from the member list.
     prune: bool,
     departure: Departure,
 }

@@ -38,7 +38,7 @@ pub struct Maintain {
     /// The instance on the selected row. It is the target unless `is_whole_node` is set.
     service: Option<ServiceInstance>,
     is_whole_node: bool,
-    /// Turns maintenance mode on, not off.
+    /// Whether maintenance mode is turned on, instead of off.
     enables: bool,
     reason: TextField,
 }
@@ -51,7 +51,8 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
         action
     };
     let mut parts: Vec<Maintain> = targets(model)?.into_iter().map(part).collect();
-    // Maintenance ends only if all are in it. Otherwise those that are stay so.
+    // Maintenance is turned off only if all targets are in it. Otherwise it is turned on for the others, and those that
+    // are in it stay so.
     let enables = parts.iter().any(|part| part.enables);
     parts.retain(|part| part.enables == enables);
     batch::open(model, parts)
@@ -96,7 +97,8 @@ impl DialogAction for Maintain {
         scope.into_iter().chain(self.enables.then_some(Field::Remark)).chain([ADDRESS]).collect()
     }
 
-    /// A whole node takes one more key press than a service instance.
+    /// The field that has the focus at first. It is chosen so that a whole node takes one more key press than a service
+    /// instance.
     fn first_focus(&self) -> Field {
         if self.service.is_some() { Field::Do } else { Field::Cancel }
     }
@@ -242,7 +244,7 @@ impl Maintain {
         model.cluster.checks.is_in_maintenance(&self.agent.node, self.scope().map(|service| service.id.as_str()))
     }
 
-    /// `web on web-1`, or only the node.
+    /// The target in words: `web on web-1`, or only the node.
     fn describe(&self, label: fn(&ServiceInstance) -> &str) -> String {
         let node = &self.agent.node;
         self.scope().map(label).map_or(node.clone(), |service| t!("{service} on {node}", service, node))

@@ -33,7 +33,7 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     if nodes.is_empty() {
         return Err(Refusal::NoNode);
     }
-    // The leader removes a pruned member from the catalog.
+    // Prune failed members instead, since the leader then removes them from the catalog.
     if nodes.iter().all(|node| matches!(check_ghost(model, node), Err(Refusal::FailedMember(_)))) {
         return prune::open_for(model, nodes);
     }

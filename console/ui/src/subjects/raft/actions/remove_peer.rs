@@ -19,7 +19,7 @@ use crate::model::operation::Operation;
 use crate::msg::Screen;
 use crate::view::dialog::{DialogView, Line};
 
-/// Leaders re-add a running server after at most a minute.
+/// How long a removed server is watched for its return. A leader adds a running server again after at most a minute.
 const RETURN_US: u64 = 75_000_000;
 
 pub(crate) const DEFINITION: Definition = Definition {
@@ -40,7 +40,7 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     match selected_server(model) {
         None => Err(Refusal::NoServer),
         Some(row) if !row.in_raft => Err(Refusal::NotInRaft(row.name().to_owned())),
-        // Without access to the configuration, the address replaces the ID.
+        // Without access to the Raft configuration, the address stands in for the ID, which a removal needs.
         Some(row) if row.id == row.address => Err(Refusal::RaftIdUnknown(row.name().to_owned())),
         Some(row) => Ok(RemovePeer { name: row.name().to_owned(), raft_id: row.id.clone(), removed_at: None }.into()),
     }

@@ -208,7 +208,7 @@ impl DialogAction for Transfer {
 }
 
 impl Transfer {
-    /// `to   (•) newest log   ( ) srv-2   ( ) srv-3`, wrapped.
+    /// The choice of the new leader, wrapped: `to   (•) newest log   ( ) srv-2   ( ) srv-3`.
     fn candidates(&self, view: &DialogView<'_>) -> Vec<Line> {
         let model = view.model();
         let servers = transfer_targets(model).map(|row| (Some(row.id.as_str()), row.name()));
@@ -233,7 +233,7 @@ impl Transfer {
     }
 }
 
-/// `from srv-1, which leads term 41 for 3h12m`
+/// The line about the present leader, such as `from srv-1, which leads term 41 for 3h12m`.
 fn current_leader(model: &Model) -> String {
     let raft = &model.cluster.raft;
     let Some(name) = raft.leader_name() else { return t!("no server leads now").to_owned() };

@@ -8,7 +8,7 @@ use shared_time::WallTime;
 
 use crate::model::Model;
 
-/// A longer period without a leader is not an election any more.
+/// A period without a leader that lasts longer than this is no longer taken for an election.
 const LEADERLESS_MS: u64 = 5_000;
 /// File name that the agent reads from `raft/` in its data directory.
 pub const FILE: &str = "peers.json";
@@ -23,7 +23,7 @@ pub fn is_due(model: &Model) -> bool {
         }
         _ => !model.has_live_verdict(),
     };
-    // A removed agent does not need a new cluster.
+    // Recovery is not offered at an agent that was removed from Raft, which does not need a new cluster.
     has_peers && is_stuck && !model.cluster.is_outside_raft()
 }
 
@@ -36,7 +36,7 @@ pub struct Plan<'m> {
     pub furthest: Option<&'m ServerRow>,
     /// A failed server whose log is ahead of every survivor's.
     pub ahead: Option<&'m ServerRow>,
-    /// Time of the oldest index.
+    /// The time at which the oldest of the survivors' log indexes was reported.
     pub seen: Option<WallTime>,
 }
 
@@ -45,7 +45,7 @@ impl<'m> Plan<'m> {
         let mut rows: Vec<&ServerRow> = model.cluster.servers.iter().filter(|row| row.in_raft).collect();
         rows.sort_by_key(|row| row.up != Some(true));
         let survivors = || rows.iter().copied().filter(|row| row.up == Some(true));
-        // A survivor with an unknown index may be ahead.
+        // Name the furthest survivor only if all indexes are known, because one with an unknown index may be ahead.
         let are_known = survivors().all(|row| row.progress.last_log.is_some());
         // Prefer the first row among equals.
         let furthest = if are_known { survivors().rev().max_by_key(|row| row.progress.last_log) } else { None };

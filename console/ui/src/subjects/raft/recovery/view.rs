@@ -100,7 +100,8 @@ impl RecoveryView<'_> {
         };
         lines.push(vec![piece("raft/peers.json", theme.part(Part::Strong)), self.faint(t!("  in the data directory"))]);
         for line in file.lines() {
-            // Wrapped, never cut: without a way to save the file, an operator copies it by hand.
+            // The lines of the file are wrapped, never cut, because an operator who cannot save the file copies it by
+            // hand.
             let parts = text_width::wrap(line.trim_start(), self.columns.saturating_sub(2)).into_iter();
             lines.extend(parts.map(|part| vec![self.text(format!("  {part}"))]));
         }
