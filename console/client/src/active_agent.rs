@@ -12,7 +12,7 @@ pub(crate) struct Selection {
     preferred: AgentId,
     /// The agent that is connected and in use, if there is one.
     active: Option<AgentId>,
-    /// The preferred agent failed, so every agent may be used.
+    /// Whether the preferred agent has failed, so that any agent may be used.
     is_failing_over: bool,
 }
 

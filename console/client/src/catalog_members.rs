@@ -26,7 +26,7 @@ pub fn read(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Vec<AgentM
         let checks = by_node(&checks);
         let servers = by_node(&servers);
         let member = |node: Node| {
-            // An external node has no `serfHealth` check, and is left out because it is no member.
+            // An external node has no `serfHealth` check, and is left out because it is no gossip member.
             let is_alive = checks.get(node.node.as_str())?["Status"] == "passing";
             Some(AgentMember {
                 tags: tags(&node, servers.get(node.node.as_str()).copied()),

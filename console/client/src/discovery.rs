@@ -1,8 +1,8 @@
 //! Finds the HTTP addresses of servers that only the member list names.
 //!
 //! The list has no HTTP port, so the port of the agent in use is tried. An address of the list may be anybody's: it
-//! gets the token only if the operator agreed to that, or if TLS proves a server. A server that does not answer there is
-//! asked through the agent in use: Quorate's agents relay reads, and a balancer leads to each server in turn.
+//! gets the token only if the operator agreed to that, or if TLS proves a server. A server that does not answer there
+//! is asked through the agent in use: Quorate's agents relay reads, and a balancer leads to each server in turn.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;

@@ -1,7 +1,8 @@
-//! Follows the event stream of a Quorate agent. A stream that breaks or lags resumes after the last event; if the
-//! agent no longer has the events in between, it sends a new snapshot of its state.
+//! Follows the event stream of a Quorate agent. A stream that breaks or lags resumes after the last event; if the agent
+//! no longer has the events in between, it sends a new snapshot of its state.
 //!
-//! The stream does not carry services, checks, conditions, coordinates and autopilot's health. They are polled beside it.
+//! The stream does not carry services, checks, conditions, coordinates and autopilot's health. They are polled beside
+//! it.
 
 use std::time::Duration;
 

@@ -23,9 +23,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 
-/// This long after an agent has answered, data that are still missing are printed as unknown.
+/// How long the data of a screen are awaited after an agent has answered. What is still missing then is printed as
+/// unknown.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Servers that have not answered this long after the first agent are out of reach.
+/// How long after the first agent the other servers must have answered. Those that have not are out of reach.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
 /// The most attempts to connect after a failure that may be temporary. Their pauses take three seconds at most.
 const ATTEMPTS_MAX: u32 = 3;
@@ -130,7 +131,7 @@ impl Observer {
         true
     }
 
-    /// Waits for the next messages without a deadline, and applies them.
+    /// Applies the next messages, or refreshes the model if none arrives within a second.
     pub fn follow(&mut self) {
         let tick = Instant::now() + Duration::from_secs(1);
         if !self.next(tick) {

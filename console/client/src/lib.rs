@@ -2,8 +2,8 @@
 //! connector.
 //!
 //! One agent is in use at a time; if it fails, the first other agent that answers replaces it. From servers that are
-//! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit. Knows no
-//! keys, screens or terminal.
+//! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit.
+//! Knows no keys, screens or terminal.
 //!
 //! Futures with several callers are boxed, because an `async fn` is compiled again wherever it is awaited.
 

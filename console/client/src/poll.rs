@@ -306,8 +306,8 @@ fn without_nulls(value: Value) -> Value {
     }
 }
 
-/// Term, indexes and last contact of the agent's own Raft node, from `/v1/agent/self`. The shortest election timeout is a
-/// second, so at least one response of each leaderless period has the last contact with the old leader.
+/// Term, indexes and last contact of the agent's own Raft node, from `/v1/agent/self`. The shortest election timeout is
+/// a second, so at least one response of each leaderless period has the last contact with the old leader.
 async fn raft_stats(session: &AgentSession) -> ConnectionError {
     session.attributable(Source::Stats).await;
     let mut timer = PollTimer::new(session, Source::Stats, SECOND);

@@ -11,7 +11,7 @@ const REASON_MAX: usize = 200;
 /// Why a request returned no data.
 #[derive(Debug)]
 pub(crate) enum RequestError {
-    /// This endpoint failed. Others may work.
+    /// Only the requested endpoint has failed. Other endpoints of the agent may work.
     Endpoint(PollError),
     /// The whole connection has failed: there was no response, or this console could not keep up with the data.
     Connection(ConnectionError),

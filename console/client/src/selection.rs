@@ -14,7 +14,7 @@ use crate::blocking_query::{BlockingQuery, Decoder, decoder};
 /// Delay before the first request for a row. Rows that the cursor only passes are not requested.
 const SELECTION_DELAY: Duration = Duration::from_millis(80);
 
-/// `select` returns what is selected, `request` the request for it.
+/// Watches the data of the selected row. `select` returns what is selected, and `request` the request for it.
 pub(crate) async fn follow<'s, K: Clone + PartialEq + Send + Sync, T: DeserializeOwned + Default + Send + 'static>(
     session: &'s AgentSession,
     query: BlockingQuery,
@@ -30,7 +30,7 @@ pub(crate) async fn follow<'s, K: Clone + PartialEq + Send + Sync, T: Deserializ
     .await
 }
 
-/// The same for a request that comes with its decoder.
+/// Watches the data of the selected row like [`follow`], with a request that comes with its own decoder.
 pub(crate) async fn follow_with<'s, K: PartialEq + Sync>(
     session: &'s AgentSession,
     mut query: BlockingQuery,

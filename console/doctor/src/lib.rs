@@ -177,7 +177,7 @@ fn weigh_conditions(model: &Model, Surveyed { survey, omissions, .. }: &mut Surv
             .is_some_and(|here| here.log.has_conditions || reporting().any(|state| state.name == here.node)),
     };
     if is_missing {
-        omissions.add_serious(CONDITIONS, t!("without them, most troubles of agents stay unseen"), t!("run it again"));
+        omissions.add_serious(CONDITIONS, t!("without them, most problems of agents stay unseen"), t!("run it again"));
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Watch<'a, H> {
     pub(crate) step_limit: Duration,
     /// The servers whose command has failed.
     pub(crate) failed: BTreeSet<usize>,
-    /// A quorum of the new servers was out of sight at some time, and may have had a leader.
+    /// Whether a quorum of the new servers was out of sight at some time, and may have had a leader then.
     pub(crate) has_gap: bool,
     statuses: Vec<Status>,
     /// The servers whose old process is known to have ended.

@@ -18,7 +18,7 @@ const BURST_BYTES: u64 = 1 << 20;
 pub(crate) struct CheckChanges {
     /// The statuses as a reader of the recording knows them.
     written: HashMap<CheckKey, Health>,
-    /// Bytes that could still be written at `changed_at`.
+    /// The bytes that the rate limit still allowed at the time `changed_at`.
     allowance: u64,
     changed_at: WallTime,
 }

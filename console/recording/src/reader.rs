@@ -368,7 +368,7 @@ fn start_history(model: &mut Model, header: &Header, start: &Start) {
 struct Lines {
     reader: Box<dyn BufRead>,
     line: Vec<u8>,
-    /// The file ended within the last line, or within compressed data.
+    /// Whether the file ended within its last line, or within compressed data.
     is_last_incomplete: bool,
 }
 

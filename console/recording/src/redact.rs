@@ -1,7 +1,7 @@
 //! Removes secrets from messages before they are written.
 //!
-//! Payloads of user events and the keys of locks are dropped. In every other text, known tokens and whatever looks like a
-//! secret is replaced: values after names such as `token=`, user names and passwords in URLs, keys of the KV store,
+//! Payloads of user events and the keys of locks are dropped. In every other text, known tokens and whatever looks like
+//! a secret is replaced: values after names such as `token=`, user names and passwords in URLs, keys of the KV store,
 //! private keys, and words that have the form of a gossip key.
 
 use std::borrow::Cow;

@@ -192,7 +192,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a query to the running cluster, and returns its response, whatever the status.
+    /// Sends a query to the running cluster, and retries it after a failure. The last response is returned whatever its
+    /// status.
     pub(crate) async fn read(&self, query: &Query) -> Result<Response, Error> {
         for pause in RETRY_PAUSES {
             match self.read_once(query).await {

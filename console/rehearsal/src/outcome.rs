@@ -46,7 +46,7 @@ pub(crate) enum Topic {
 }
 
 impl Topic {
-    /// The name of the level in the output. Scripts compare these words, so they must not change.
+    /// The name of the topic in the output. Scripts compare these words, so they must not change.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Nodes => "nodes",

@@ -168,7 +168,7 @@ struct Node {
     arguments: Vec<String>,
     process: Child,
     is_paused: bool,
-    /// All traffic between this node and the others is dropped.
+    /// Whether all traffic between this node and the others is dropped.
     is_isolated: bool,
 }
 

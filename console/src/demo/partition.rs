@@ -66,8 +66,8 @@ fn filter(blocked: &[Ipv4Addr]) -> Vec<SockFilter> {
 fn attach_to_all(filter: &[SockFilter]) {
     let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     for number in entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
-        // SAFETY: the descriptor is only duplicated. If the agent has closed it meanwhile, that fails, or yields another
-        // one of this process.
+        // SAFETY: the descriptor is only duplicated. If the agent has closed it meanwhile, that fails, or yields
+        // another one of this process.
         #[expect(unsafe_code, reason = "the sockets belong to the agent")]
         let Ok(copy) = unsafe { BorrowedFd::borrow_raw(number) }.try_clone_to_owned() else { continue };
         let socket = SockRef::from(&copy);

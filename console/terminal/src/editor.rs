@@ -1,4 +1,4 @@
-//! Runs the operator's editor on a temporary file, while the console's screen is put away.
+//! Runs the operator's editor on a temporary file, while the console has left its screen.
 
 use std::io;
 

@@ -49,8 +49,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const COUNTDOWN_TICK: Duration = Duration::from_millis(250);
 /// The most messages from the client that are processed before keys are read again.
 const BATCH_MAX: usize = 256;
-/// This many keys that arrive at once are pasted text, in a terminal without bracketed paste. Fast typing over a slow
-/// line can deliver fewer.
+/// The number of keys in one read from which they count as pasted text, in a terminal without bracketed paste. Fast
+/// typing over a slow line can deliver fewer.
 const BURST_MIN: usize = 4;
 /// The most keys that are processed before the next frame is drawn.
 const INPUTS_MAX: usize = 4_096;
@@ -213,9 +213,9 @@ struct Console<'s> {
     has_drawn_data: bool,
     drawn_at: Instant,
     key_at: Instant,
-    /// The next keys belong to the same burst: the terminal had more input than was read at once.
+    /// Whether the next keys belong to the same burst, because the terminal had more input than was read at once.
     is_burst: bool,
-    /// A key of this burst was refused. The remaining ones are dropped.
+    /// Whether a key of the current burst was refused, so that the remaining ones are dropped.
     is_refused: bool,
     is_closed: bool,
     next: Option<Next>,
@@ -447,7 +447,7 @@ impl Console<'_> {
                     MouseEventKind::Down(MouseButton::Left) => {
                         view::click::action(&self.model, (event.column, event.row))
                     }
-                    // Dialogs and text fields have other keys.
+                    // While text is being typed, as in a dialog or a text field, the keys have other meanings.
                     _ if self.model.shown().is_typing() => None,
                     MouseEventKind::ScrollDown => Some(Action::Move(Motion::Down)),
                     MouseEventKind::ScrollUp => Some(Action::Move(Motion::Up)),

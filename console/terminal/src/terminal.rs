@@ -32,16 +32,16 @@ const COPY_BYTES_MAX: usize = 8_192;
 
 pub type Screen = Terminal<CrosstermBackend<io::Stdout>>;
 
-/// The terminal is in raw mode and must be restored.
+/// Whether the terminal is in raw mode, and must be restored.
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
-/// The terminal reports clicks and the wheel, and selects text only with shift.
+/// Whether the terminal reports clicks and the wheel. It then selects text only with Shift.
 static USES_MOUSE: AtomicBool = AtomicBool::new(false);
 /// The exit code after a panic, as Rust's own. The process exits instead of aborting, because a core dump could contain
 /// the token.
 const PANIC_CODE: i32 = 101;
 const REPORT_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A thread panicked. Nothing may be drawn any more.
+/// Whether a thread has panicked, after which nothing may be drawn.
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
 /// Fails if no screen can be drawn here. Changes nothing.

@@ -1,4 +1,4 @@
-//! Asks for a token at the terminal, while the console's screen is put away. The token is not shown.
+//! Asks for a token at the terminal, while the console has left its screen. The token is not shown.
 
 use std::io::{self, BufRead, Write};
 

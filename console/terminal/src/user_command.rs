@@ -1,4 +1,4 @@
-//! Runs a user's command in the shell, while the console's screen is put away.
+//! Runs a user's command in the shell, while the console has left its screen.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, Write};

@@ -86,7 +86,7 @@ fn sends(effects: &[Effect]) -> bool {
     effects.iter().any(|effect| matches!(effect, Effect::Send { .. } | Effect::Run { .. }))
 }
 
-/// Presses the keys with a pause before each. Returns the position of the one that sends.
+/// Presses the keys with a pause before each. Returns the position of the key that sends the request.
 fn sending_key(scenario: &mut Scenario, keys: &str) -> Option<usize> {
     keys.split(' ').position(|key| {
         scenario.tick((scenario.model.now.micros() - t(0).micros()) / 1_000 + 400);

@@ -138,7 +138,7 @@ fn isolated_leader_is_replaced_and_rejoins() {
     let contents = console.contents();
     let (before, _) = contents.split_once(" is isolated").expect("it was shown");
     let node = before.split_whitespace().last().expect("a name").to_owned();
-    // Only a server that has a leader beside it counts as cut off.
+    // The server counts as cut off only once the others have a leader.
     console.wait_for_text(&format!("{node} is cut off"));
     console.press(&format!("2/{node}\r"));
     console.wait_for_text("1 of 5");
@@ -147,7 +147,7 @@ fn isolated_leader_is_replaced_and_rejoins() {
     console.wait_for_text(&format!("{node} is reconnected"));
     console.press("3");
     console.wait_for_text("[3 Raft]");
-    // The leader may have removed the server meanwhile, and then adds it again.
+    // The leader may have removed the server meanwhile, and then adds it again, so all three voters return.
     console.wait_for_text("3 of 3 voters up");
     console.press("\x03");
     assert_eq!(console.wait_for_exit(), 0);
@@ -190,7 +190,7 @@ fn leadership_is_transferred_and_a_peer_removed() {
         console.press("jR");
         node = peer_to_remove();
     }
-    // Right after a transfer the dialog may require another text.
+    // Wait for the usual confirmation text, because right after a transfer the dialog may require another one.
     console.wait_for_text(&format!("type  {node}  to confirm"));
     console.press(&node);
     console.wait_for_text("[ Remove  enter ]");

@@ -136,7 +136,7 @@ fn polled_outage_lasts_from_the_last_contact_to_the_new_leader() {
     scenario.stopped(9_000, &[0]);
     scenario.tick(9_000);
     check_first_line(&mut scenario, "NO LEADER 8.5s");
-    // A vote that the agent granted counts as contact.
+    // A vote that the agent has granted counts as contact with a leader, and must not shorten the outage.
     poll_self(&mut scenario, 10_000, "Follower", "0.1s");
     scenario.log_line(14_300, "[INFO]  agent.server: New leader elected: payload=hc-3");
     scenario.press("3");

@@ -14,7 +14,7 @@ use shared_events::VoteAnswer::{Granted, Refused, Silent};
 
 use crate::fixture::{self, IDS, Scenario, answer, t};
 
-/// The follower's own Raft state: it last heard from the leader `silent` ago.
+/// Sends the follower's own Raft state, in which it last heard from the leader `silent` ago.
 fn stats(scenario: &mut Scenario, agent: u8, ms: i64, term: u64, silent: &str, leader: &str) {
     let stats = json!({"state": "Follower", "term": term.to_string(), "last_contact": silent, "leader_addr": leader,
         "last_log_index": "30", "commit_index": "30", "applied_index": "30"});

@@ -117,7 +117,7 @@ fn holder_of_a_lock_and_the_reason_of_its_loss_are_shown() {
     scenario.event(61_000, "web-1", Body::Lock(LockEvent::Acquired { key: key(), session: job() }));
     send_locked_value(&mut scenario, Some("5f0c11a2"));
     assert_shows(&mut scenario, &["locked by session 5f0c11a2 since 10:01:01"]);
-    // The name of the session is requested once.
+    // The name of the session that holds the key is requested only once.
     let wanted =
         |scenario: &Scenario| scenario.model.cluster.catalog_watch.keys.as_ref().and_then(|keys| keys.session.clone());
     assert_eq!(wanted(&scenario).as_deref(), Some("5f0c11a2"));
@@ -280,7 +280,7 @@ fn history_contains_no_keys_and_values() {
     assert_shows(&mut scenario, &["the history contains no keys and values"]);
     assert_hides(&mut scenario, &["web.json", "port"]);
     let history = format!("{:?}", scenario.model.history);
-    // `PORT_80` in base64, as it would be recorded.
+    // The second text is the value `PORT_80` in Base64, as it would be recorded.
     assert!(!history.contains("web.json") && !history.contains("eyJwb3J0IjogODB9Cg=="), "{history}");
 }
 

@@ -55,7 +55,7 @@ fn confirmation(scenario: &Scenario) -> Option<&Confirmation> {
 #[test]
 fn client_leaves_after_confirmation_by_one_key() {
     let mut scenario = fixture::three();
-    // db-1 is the fourth row: the worst status comes first.
+    // db-1 is the fourth row, because the worst status comes first.
     let effects = scenario.press("2 j j j L");
     let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into(), node: "db-1".into() };
     assert_eq!(effects, [Effect::Probe { agent: AGENT, probe }]);

@@ -16,8 +16,8 @@ const PATIENT_WAN: &str = r#"gossip_wan { probe_interval = "30s" probe_timeout =
 const AUTOPILOT: &str =
     r#"autopilot { server_stabilization_time = "1s" last_contact_threshold = "10s" cleanup_dead_servers = false }"#;
 
-/// Each case has two equal folders, one for the command and one for the dialog. Its steps begin with the key `a` of such
-/// a folder selected: each has keys to press, and a text to wait for.
+/// Each case has two equal folders, one for the command and one for the dialog. Its steps begin with the key `a` of
+/// such a folder selected: each has keys to press, and a text to wait for.
 const CASES: [(&str, &[(&str, &str)]); 8] = [
     ("delete-one", &[("X", "-modify-index")]),
     ("delete-folder", &[("G", "▸sub/"), ("X", "sub/y")]),

@@ -98,7 +98,7 @@ fn resize_is_drawn_even_when_a_key_arrives_with_it() {
     for (rows, cols) in [(24, 80), (1, 2), (36, 120)].into_iter().cycle().take(60) {
         console.resize(rows, cols);
         console.press("j");
-        // The last line contains the keys.
+        // The last line of the screen is the footer, which lists the keys.
         let footer = |screen: &vt100::Screen| screen.contents().lines().nth(usize::from(rows) - 1).map(str::to_owned);
         console
             .wait_until("the footer", |screen| rows == 1 || footer(screen).is_some_and(|line| line.contains("q quit")));

@@ -117,7 +117,7 @@ fn transfer_to_a_failed_server_is_locked() {
     scenario.press("tab space space");
     assert_shows(&mut scenario, &["(•) srv-3", "srv-3 is failed: it cannot lead", "Transfer (locked)"]);
     assert_eq!(scenario.press("tab tab enter"), []);
-    // The dialog is locked and unlocked while it is open.
+    // A change of the choice locks and unlocks the dialog while it is open.
     scenario.press("tab space space");
     assert_shows(&mut scenario, &["(•) srv-2", "[ Transfer  y ]"]);
     let gone = member("srv-2", "172.20.20.11", IDS[1], MemberStatus::Failed);

@@ -123,7 +123,7 @@ impl Store for World {
             if self.chance(0.25) {
                 self.interfere(true).await;
             }
-            // A lost deletion cannot be told from the same deletion by somebody else.
+            // A deletion whose response was lost cannot be told from the same deletion by somebody else.
             let current = self.state().await;
             if self.chance(0.1) && steps.iter().all(|step| step.is_expected(&current)) {
                 return Err(lost());

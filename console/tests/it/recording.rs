@@ -307,7 +307,7 @@ fn tokens_values_and_keys_are_never_recorded() {
     live.polled(64_000, Polled::Instances { service: "web".into(), entries });
     let mut recorder = recorder(directory.path(), 0);
     feed(&mut recorder, &live.sent);
-    // Keys are never recorded either, nor what they type.
+    // Key presses are never recorded either, nor the text that they type.
     for c in secrets[4].chars() {
         recorder.add(Msg::Action(console_ui::msg::Action::FilterChar(c)));
     }

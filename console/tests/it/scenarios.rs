@@ -141,7 +141,7 @@ fn last_data_stay_visible_until_the_agent_returns() {
     assert_shows(&mut scenario, &["DISCONNECTED", "did not answer in time", "trying now, attempt 4"]);
     scenario.link(75_100, ConnectionState::Live { kind: AgentKind::Quorate });
     assert_hides(&mut scenario, &["DISCONNECTED"]);
-    // The resumed stream had time to deliver any change.
+    // By now the resumed stream has had time to deliver any change.
     scenario.tick(77_000);
     assert_shows(&mut scenario, &["QUORUM OK", "connected again to 172.20.20.10:8500"]);
 }

@@ -1,7 +1,7 @@
 //! Compares the screens of all fixtures with snapshots at several sizes.
 //!
-//! One snapshot holds one screen; its folder names fixture and size, its file the keys. After a change, run the tests with
-//! `INSTA_UPDATE=always` and review the difference as a user would.
+//! One snapshot holds one screen; its folder names fixture and size, its file the keys. After a change, run the tests
+//! with `INSTA_UPDATE=always` and review the difference as a user would.
 
 use console_ui::polled::Polled;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;

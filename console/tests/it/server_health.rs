@@ -59,7 +59,7 @@ fn raft_screen_shows_contact_and_sync_times() {
         scenario.event(second * 1_000, "srv-1", progress(1, 0, 18_204, ms));
         scenario.event(second * 1_000, "srv-1", progress(2, 0, 18_204, 9));
         scenario.contact(second * 1_000, 900);
-        // Drawing updates the rows.
+        // Draw a frame, because that updates the rows.
         scenario.screen(120, 36);
         scenario.tick(second * 1_000);
     }

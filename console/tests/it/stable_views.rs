@@ -32,7 +32,7 @@ fn selected_service_stays_selected_when_rows_move() {
     let mut well = checks("critical", "down");
     well.last_mut().expect("the check of redis").status = "passing".into();
     scenario.polled(590_200, Polled::Checks(well));
-    // web is the first row now, but was not selected.
+    // web is now the first row, but the selection stays on redis.
     assert_shows(&mut scenario, &["▸● redis", "Instances of redis"]);
     scenario.press("esc");
     assert_shows(&mut scenario, &["▸● redis", "Instances of redis"]);
@@ -250,7 +250,7 @@ fn repeated_demo_key_acts_on_the_same_node() {
     let isolate = [Effect::Demo { node: "srv-1".into(), action: DemoAction::Isolate }];
     assert_eq!(scenario.press("3 C"), isolate);
     scenario.follow(61_000, "srv-1", 42, 1);
-    // Another server is the first row now.
+    // Another server is now the first row.
     assert_shows(&mut scenario, &[" ★ srv-2", "▸"]);
     assert_eq!(scenario.press("C"), isolate);
 }

@@ -43,7 +43,7 @@ pub enum Route {
     /// The agent itself listens at the address.
     #[default]
     Direct,
-    /// A tunnel or a proxy is between. It has led to one agent so far, and may lead to another one next.
+    /// A tunnel or a proxy is in between. It has led to one agent so far, and may lead to another one next.
     Proxy,
     /// The address has answered as each of these nodes.
     Balancer(BTreeSet<String>),
@@ -114,7 +114,7 @@ pub enum ConnectionState {
 pub enum ConnectionError {
     Refused,
     TimedOut,
-    /// The peer closed an established connection.
+    /// The peer has closed an established connection.
     Ended,
     /// The host name does not resolve.
     Unresolved,

@@ -46,7 +46,8 @@ pub enum Polled {
     Coordinates(Vec<CoordinateEntry>),
     /// `/v1/health/state/any`, from both kinds of agent, as recordings have it
     Checks(Vec<HealthCheck>),
-    /// The checks that appeared, changed their status or were removed; recordings have them between two [`Self::Checks`]
+    /// The checks that appeared, changed their status or were removed; recordings have them between two
+    /// [`Self::Checks`]
     CheckChanges { changed: Vec<HealthCheck>, removed: Vec<CheckKey> },
     /// [`Self::Checks`] reduced to the fields of the model
     #[serde(skip)]

@@ -195,7 +195,8 @@ impl Theme {
         }
     }
 
-    /// Style over a cell of the selected row that is drawn in `color`. Reverse video would turn each colour into a patch.
+    /// Style over a cell of the selected row that is drawn in `color`. Reverse video would turn each colour into a
+    /// patch.
     pub fn selected_row(&self, color: Color) -> Style {
         if self.capabilities.colors != Colors::Indexed {
             return self.part(Part::Selected).fg(Color::Reset).remove_modifier(Modifier::DIM);

@@ -19,7 +19,7 @@ use shared_text::{error, format};
 
 use crate::output::{print, remark};
 
-/// The number of backups that are kept by default, the same as for the agent's `backup.retain`.
+/// The number of backups that a schedule keeps by default, the same as for the agent's `backup.retain`.
 const RETAIN_DEFAULT: usize = 48;
 
 pub(crate) fn run(agents: &[Settings], options: &Options) -> Result<ExitCode> {

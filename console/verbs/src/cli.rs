@@ -73,8 +73,8 @@ pub fn verbs() -> impl Iterator<Item = Verb> {
     BEFORE_LISTS.iter().copied().chain(questions).chain(lists).chain(AFTER_LISTS.iter().copied())
 }
 
-/// The verbs that the help lists before those that print lists. To add a verb, add a row here or to [`AFTER_LISTS`].
-/// Its flags are rows of `options::FLAGS`.
+/// The verbs that the help lists before the questions and the lists. To add a verb, add a row here or to
+/// [`AFTER_LISTS`]. Its flags are rows of `options::FLAGS`.
 const BEFORE_LISTS: &[Verb] = &[
     Verb {
         name: "",

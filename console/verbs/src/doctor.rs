@@ -20,7 +20,8 @@ use crate::status::Report;
 /// The most findings of one rule that are printed. `--json` has all.
 const PRINTED_MAX: usize = 10;
 
-/// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
+/// Runs the doctor. Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent
+/// answers.
 pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
     let Examination { findings, well, agents, is_token_weak, .. } = with_progress(|| examine(target, recordings))?;
     let code = match findings.first().map(|finding| finding.severity) {

@@ -35,7 +35,7 @@ pub(crate) fn export(target: &Target, options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Exit codes: 0 if nothing would change, 2 if something would.
+/// Prints the plan for a directory. Exit codes: 0 if nothing would change, 2 if something would.
 pub(crate) fn plan(target: &Target, options: &Options) -> Result<ExitCode> {
     let declaration = declaration(options, "plan")?;
     let executor = Executor::new()?;
@@ -45,7 +45,8 @@ pub(crate) fn plan(target: &Target, options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::from(if proposal.plan.is_empty() { 0 } else { 2 }))
 }
 
-/// Exit codes: 0 when the cluster has the content of the files, 2 if the plan was declined or is outdated.
+/// Applies the plan for a directory. Exit codes: 0 when the cluster has the content of the files, 2 if the plan was
+/// declined or is outdated.
 pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
     if options.json && !options.yes {
         bail!("apply --json cannot ask; add --yes");

@@ -18,8 +18,9 @@ use shared_events::Pool;
 
 use crate::status::{self, Report};
 
-/// Reports the quorum now, after a crash and after a leave of all given nodes. The exit code describes the state
-/// after a crash: 0 if one more voter may fail or the only one is up, 2 if none may or the state is unknown, 3 without a quorum.
+/// Reports the quorum now, after a crash and after a leave of all given nodes. The exit code describes the state after
+/// a crash: 0 if one more voter may fail or the only one is up, 2 if none may or the state is unknown, 3 without a
+/// quorum.
 pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report> {
     if nodes.is_empty() {
         bail!("impact needs the name of at least one node; see console --help");
@@ -101,7 +102,7 @@ struct Impact {
     now: Quorum,
     crash: Quorum,
     leave: Quorum,
-    /// The leader is among the nodes.
+    /// Whether the leader is among the nodes.
     leads: bool,
     /// Whether there is a leader, which shows that the running voters reach each other.
     has_leader: bool,

@@ -52,8 +52,8 @@ struct Shell {
 }
 
 impl Shell {
-    /// Ignores the signals that would interrupt a migration: from now on, neither a closed terminal nor Control-Z may
-    /// leave the cluster without a quorum.
+    /// Catches the signals, so that neither a closed terminal nor Control-Z can leave the cluster without a quorum. A
+    /// signal to end only marks the migration as interrupted.
     fn catch_signals(&self) -> Result<()> {
         let executor = Executor::new()?;
         let mut signals = executor.block_on(async { Signals::new() })?;

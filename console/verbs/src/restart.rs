@@ -23,7 +23,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// The time for a login by ssh and a first request at each server.
 const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
 
-/// Exit codes: 0 when all servers are done, 2 if it has stopped. Fails if it cannot begin.
+/// Restarts the servers one by one. Exit codes: 0 when all servers are done, 2 if it has stopped. Fails if it cannot
+/// begin.
 pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
     if options.exec.is_none() && !std::io::stdin().is_terminal() {
         bail!("restart needs --exec COMMAND, or a terminal at which you confirm each server");

@@ -15,7 +15,7 @@ use crate::status::Report;
 /// The most rows that are printed for writes, and for reads. `--json` has all.
 const PRINTED_MAX: usize = 10;
 
-/// Exit codes: 0, or 2 if nothing could be measured.
+/// Reports the heaviest callers. Exit codes: 0, or 2 if nothing could be measured.
 pub(crate) fn report(target: &Target, is_json: bool) -> Result<Report> {
     let Load { top, omissions } = survey::load(target)?;
     let omissions: Vec<Finding> = omissions.into_findings().collect();

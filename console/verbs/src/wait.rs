@@ -24,7 +24,8 @@ const PERIOD: Duration = Duration::from_millis(200);
 /// Whether a condition holds, and the state in words.
 type State = (bool, String);
 
-/// Exit codes: 0 when all conditions hold, 2 at the time-out. Fails if the token can never tell.
+/// Waits for the conditions of the options. Exit codes: 0 when all conditions hold, 2 at the time-out. Fails if the
+/// token can never tell.
 pub fn report(target: &Target, options: &Options) -> Result<Report> {
     if options.can_lose.is_none() && !options.leader && options.service.is_none() {
         bail!("wait needs a condition: --can-lose N, --leader or --service NAME");

@@ -11,7 +11,7 @@ use shared_text::format::clean;
 
 use crate::status::Report;
 
-/// Exit codes: 0 if the token has the permission, 2 if not.
+/// Explains whether a token has a permission. Exit codes: 0 if the token has the permission, 2 if not.
 pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Report> {
     let [accessor, permission @ ..] = arguments else {
         bail!("why needs the accessor ID of a token and a permission, such as key:write app/db");

@@ -75,7 +75,7 @@ impl Comparison {
         }
     }
 
-    /// Reads the lists that are due. Values of keys are transferred only while the changes are shown.
+    /// Reads the lists that are due. The values of keys are transferred only while the changes are shown.
     pub(super) async fn next(&mut self, session: &AgentSession, is_shown: bool) -> Report {
         let mut changes = Vec::new();
         for list in &mut self.lists {
@@ -155,7 +155,7 @@ impl List {
         let _permit = session.shared_connection().await;
         let begun = Instant::now();
         let result = self.fetch(session).await;
-        // Consul: 401 means that ACLs are off.
+        // Consul: 401 means that ACLs are off, which is no failure of the list.
         self.has_failed = !matches!(result, Ok(_) | Err(Error::Status { code: 401, .. }));
         self.due = match result {
             Err(Error::Status { code: 401 | 404, .. } | Error::Decode { .. }) => None,

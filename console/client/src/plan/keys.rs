@@ -32,7 +32,7 @@ pub struct Keys<'a>(pub &'a Client);
 #[derive(Debug, Default)]
 pub struct Found {
     pub state: State,
-    /// The agent says that ACLs hide keys.
+    /// Whether the agent says that ACLs hide some of the keys.
     pub is_filtered: bool,
 }
 

@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// The place where the objects of a plan are stored.
 pub trait Store: Sync {
-    /// The current versions of the objects of these steps, by a consistent read.
+    /// Reads the current versions of the objects of these steps, by a consistent read.
     fn read<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, JobError>>;
 
     /// Applies all steps or none, and returns the versions that they left.

@@ -69,7 +69,8 @@ fn outdated_note(mut keys: Vec<String>) -> Option<(Mark, String)> {
     (!keys.is_empty()).then(|| (Mark::Warning, t!("Left out, since somebody else has changed them: {names}.", names)))
 }
 
-/// Refuses a plan that would write a locked key. Only a deletion may take a key from the holder of its lock.
+/// Refuses a plan that would change or remove a locked key. Only an explicit deletion, which skips this check, may take
+/// a key from the holder of its lock.
 fn unlocked(plan: Plan) -> Result<Plan, JobError> {
     if let Some(name) = plan.summary().locked.first() {
         return Err(JobError::Refused(t!("a session holds {key}: release it, or leave the key out", key = name.text)));

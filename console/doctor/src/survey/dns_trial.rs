@@ -20,7 +20,7 @@ use super::resolver::{self, Resolver, WHAT};
 const SERVICES_MAX: usize = 8 * DNS_SERVICES_MAX;
 /// The most mismatches between DNS and catalog that are checked a second time. Further ones are not reported.
 const MISMATCHES_MAX: usize = 16;
-/// The time for a change of the catalog to reach every server and cache.
+/// The pause before a mismatch is checked again, in which a change of the catalog reaches every server and cache.
 const SETTLE: Duration = Duration::from_millis(500);
 /// No further batch of DNS queries begins this long before the end of the survey, which leaves time to check mismatches
 /// again.
@@ -71,8 +71,8 @@ async fn compare(contact: &Contact<'_>, here: &Contact<'_>, has_self_test: bool)
     Some(DnsTrial { resolved, mismatches: mismatches.into_iter().flatten().collect(), port_error: None })
 }
 
-/// Repeats the DNS queries that did not match the catalog. A mismatch counts only if the catalog is the same before and
-/// after.
+/// Repeats the DNS query for a service whose answer did not match the catalog. A mismatch counts only if the catalog is
+/// the same before and after.
 async fn confirm(
     contact: &Contact<'_>,
     here: &Contact<'_>,

@@ -108,7 +108,7 @@ struct Run {
     depth: Depth,
     /// The deadline of all requests of the survey.
     end: Instant,
-    /// The doctor may connect to addresses of the member list.
+    /// Whether the doctor may connect to addresses of the member list.
     may_discover: bool,
     catalog: OnceCell<Option<Vec<census::catalog::Node>>>,
     own: RefCell<OwnRequests>,

@@ -68,8 +68,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Sends a query to the agent's DNS port. Returns the response code if the answer has no record that leads to an
-/// address.
+/// Sends a query to the agent's DNS port. Returns the response code if the answer has no usable record.
 pub(super) async fn empty_answer(contact: &Contact<'_>, name: &str, kind: RecordType) -> Option<String> {
     let port = endpoint(contact).await?;
     let packet = timeout_at(contact.api.run.end, port.exchange(&encode(name, kind).ok()?)).await.ok()?.ok()?;

@@ -157,7 +157,7 @@ pub fn discard_input() {
 pub fn shell(script: &str, is_attached: bool) -> Command {
     let mut command = Command::new("/bin/sh");
     if is_attached {
-        // The shell's children inherit the ignored SIGINT, so that `C-c` does not cut an upgrade short.
+        // Ignore SIGINT in the shell. Its children inherit that, so `C-c` does not cut an upgrade short.
         command.args(["-c", &format!("trap '' INT\n{script}")]);
     } else {
         command.args(["-c", script]).process_group(0);

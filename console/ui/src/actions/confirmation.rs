@@ -11,9 +11,9 @@ use crate::model::Model;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Confirmation {
-    /// The key `y`, for a small effect.
+    /// The operator presses the key `y`, because the effect is small.
     Key,
-    /// These words, typed in full, for a grave effect.
+    /// The operator must type these words in full, because the effect is grave.
     Words(String),
 }
 

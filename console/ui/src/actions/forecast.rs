@@ -49,7 +49,7 @@ pub enum Forecast {
     Dependents(Dependents),
     Object {
         current: Box<Version>,
-        /// The tokens and roles that depend on the object; `None` for a type on which nothing depends.
+        /// The dependents of the object; `None` for a type on which nothing depends.
         dependents: Option<Dependents>,
     },
     Snapshot(Box<SnapshotPreview>),

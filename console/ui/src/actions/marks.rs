@@ -10,7 +10,7 @@ use crate::model::Model;
 /// The meaning of marks for an action.
 #[derive(Clone, Copy)]
 pub(crate) enum Marks {
-    /// The action refers to no row.
+    /// The action refers to no row, so marks do not matter to it.
     Ignored,
     /// The action takes the marked rows of these kinds, and is refused in another list with marks.
     Of(fn(&'static ObjectKind) -> bool),

@@ -242,7 +242,7 @@ pub fn all(model: &Model) -> Vec<Command> {
         commands.extend(Question::ALL.into_iter().map(ask));
     }
     commands.extend(without_keys(model));
-    // The keys that move the selection come last, so that they win only where nothing else matches as well.
+    // The keys that move the selection are listed last, so that they win only where nothing else matches as well.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
         TABLE.iter().partition(|binding| binding.group == Group::Move);
     let bindings = other.into_iter().chain(moving);

@@ -35,7 +35,7 @@ const CONTROL: KeyModifiers = KeyModifiers::CONTROL;
 /// The part of the screen that a key acts on. Help and footer list the keys in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// The pane in focus, or the present state of the screen, such as a lost quorum.
+    /// The key acts on the pane in focus, or on the present state of the screen, such as a lost quorum.
     Focus,
     General,
     OtherPane,
@@ -155,7 +155,7 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
             Overlay::Palette => palette_key(key.code, modifiers),
             _ => filter_key(key.code, modifiers),
         };
-        // Ignore input when there is no room to display it.
+        // Keys are ignored if the terminal is too small to display their effect.
         let is_visible = model.layout() != Layout::Tiny;
         return action.filter(|action| is_visible || matches!(action, Action::Back | Action::Close | Action::Suspend));
     }

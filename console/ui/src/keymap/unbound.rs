@@ -12,7 +12,7 @@ use crate::model::screens::{INNER_SCREENS, SCREENS};
 /// Why a key does nothing now.
 pub fn unbound(model: &Model, key: KeyEvent) -> Option<String> {
     let model = model.shown();
-    // The smallest screen has no line for a message.
+    // Give no message on the smallest screen, which has no line for one.
     if key.kind == KeyEventKind::Release || model.layout() == Layout::Tiny {
         return None;
     }

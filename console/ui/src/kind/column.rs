@@ -144,7 +144,7 @@ pub enum SortKey<'a> {
     Number(u64),
     Address(IpAddr, u64),
     Text(Cow<'a, str>),
-    /// Missing values come last in both directions.
+    /// A missing value, which comes last in both sort directions.
     Last,
 }
 

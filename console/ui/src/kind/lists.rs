@@ -145,7 +145,7 @@ pub trait List: Sync {
     /// Name of a column in sort order, column choice and export.
     fn name(&self, model: &Model, column: usize) -> String {
         let names = self.headings()[column].names;
-        // Columns that are named after data, such as voters, share their first name.
+        // Columns that are named after data, such as voters, share their first name, so their titles name them instead.
         let is_shared = self.headings().iter().filter(|other| other.names.first() == names.first()).count() > 1;
         match self.title(model, column) {
             Some(title) if is_shared => title.into_owned(),

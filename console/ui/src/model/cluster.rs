@@ -63,7 +63,7 @@ pub struct Cluster {
     /// Highest event sequence number that was logged, by origin node and boot ID. Prevents duplicate entries when
     /// several agents relay one event.
     pub last_seqs: HashMap<(String, String), u64>,
-    /// A snapshot is arriving. Its events describe state and are not logged as new.
+    /// Whether a snapshot of the event stream is arriving. Its events describe state, and are not logged as new.
     pub is_loading_snapshot: bool,
     /// Snapshot events that are applied at the end of the snapshot.
     pub deferred_events: Vec<Event>,
@@ -159,7 +159,7 @@ impl Cluster {
         }
     }
 
-    /// The last request to this endpoint got a 403.
+    /// Whether the last request to this endpoint got a 403.
     pub fn is_forbidden(&self, source: Source) -> bool {
         self.poll_errors.get(&source) == Some(&PollError::Forbidden)
     }

@@ -124,12 +124,12 @@ pub struct Form {
     pub confirmation: Confirmation,
     /// The count that also confirms the action when it is typed, as of the last refresh.
     count: Option<String>,
-    /// The required confirmation became stronger while the dialog was open.
+    /// Whether the required confirmation has become stronger while the dialog was open.
     pub is_worse: bool,
     /// The addresses of the dialog's probe that get no token until the operator accepts them.
     pub(crate) withheld: Vec<String>,
     awaits_forecast: bool,
-    /// The editor opens as soon as the document is known.
+    /// Whether the editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
     /// Whether the dialog's probe still has to be sent.
     pub(crate) is_probe_due: bool,

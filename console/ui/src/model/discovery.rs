@@ -31,9 +31,9 @@ pub struct Discovered {
     pub like: AgentId,
     /// Whether the agent gets the token, because the operator has agreed to that or TLS has proven it a server.
     pub with_token: bool,
-    /// The client has been asked to connect.
+    /// Whether the client has been asked to connect to the agent.
     pub is_requested: bool,
-    /// The client has been asked to disconnect. If the server returns, it is discovered again.
+    /// Whether the client has been asked to disconnect from the agent. If the server returns, it is discovered again.
     pub has_departed: bool,
 }
 

@@ -11,9 +11,9 @@ pub struct Filter {
     /// The parsed form of the filter's text. `Filter` dereferences to it.
     rows: RowFilter,
     pub cursor: Cursor,
-    /// The input line is open.
+    /// Whether the filter's input line is open.
     pub open: bool,
-    /// Rows that do not match stay visible: the text is searched, not filtered.
+    /// Whether rows that do not match stay visible, so that the text is searched for instead of filtered by.
     pub keeps_rows: bool,
 }
 

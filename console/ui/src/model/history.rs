@@ -1,8 +1,8 @@
 //! Recorded history for stepping back in time: received messages, periodic copies of the model, and the steps worth
 //! showing. An earlier moment is rebuilt from the preceding copy and the messages after it.
 //!
-//! The console's own history is bounded by weight, so that fewer messages are kept of large clusters. A [`LoadedSegment`]
-//! holds a part of a recording on disk in the same form.
+//! The console's own history is bounded by weight, so that fewer messages are kept of large clusters. A
+//! [`LoadedSegment`] holds a part of a recording on disk in the same form.
 
 use std::collections::VecDeque;
 
@@ -42,7 +42,7 @@ pub struct Step {
     pub seq: u64,
     pub at: WallTime,
     pub kind: Kind,
-    /// The leader changed.
+    /// Whether the leader changed in this step.
     #[serde(rename = "turns_leader")]
     pub is_leader_change: bool,
 }
@@ -87,12 +87,12 @@ pub struct LoadedSegment {
 /// Contents that a history keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Retention {
-    /// The newest messages.
+    /// The history keeps only the newest messages.
     #[default]
     Newest,
-    /// All messages. Copies of the model become rarer instead.
+    /// The history keeps all messages. Copies of the model become rarer instead.
     All,
-    /// Only steps.
+    /// The history keeps only the steps, and no messages.
     Steps,
 }
 

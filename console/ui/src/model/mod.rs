@@ -213,7 +213,7 @@ impl Model {
         Some(&mut self.focused().list?.change(self).filter)
     }
 
-    /// Keys enter text, because a dialog, the palette or a filter is open.
+    /// Whether keys enter text, because a dialog, the palette or a filter is open.
     pub fn is_typing(&self) -> bool {
         self.cluster.private.dialog.is_some()
             || self.place.overlay == Overlay::Palette
@@ -252,7 +252,7 @@ impl Model {
         self.height.saturating_sub(panes::ABOVE + panes::BELOW + u16::from(self.tour_text().is_some()))
     }
 
-    /// One pane fills the body, because it is zoomed or the terminal is small.
+    /// Whether one pane fills the body, because it is zoomed or the terminal is small.
     pub fn is_single(&self) -> bool {
         self.place.zoomed || self.layout() == Layout::Single
     }

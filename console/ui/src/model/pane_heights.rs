@@ -8,7 +8,7 @@ pub const EMPTY_HEIGHT: u16 = 3;
 pub enum Content {
     /// The pane keeps its planned height.
     Fixed,
-    /// This many rows below a header.
+    /// The pane has this many rows below a header.
     Rows(usize),
 }
 

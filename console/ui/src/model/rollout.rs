@@ -42,7 +42,7 @@ pub struct Rollout {
     pub needs_authorization: bool,
     /// The result of the last quorum check, unless something has happened since.
     quorum_check: Option<QuorumCheck>,
-    /// The command gets the terminal.
+    /// Whether the restart command gets the terminal.
     pub is_attached: bool,
     /// The leader when the restart of `current` began. It must keep leading, and the `bystanders` must stay up.
     leader: Option<String>,
@@ -50,7 +50,7 @@ pub struct Rollout {
     has_transferred: bool,
     /// The old process of `current`, if it is in sight.
     process: Option<Process>,
-    /// `current` was seen stopped, or with a new process.
+    /// Whether `current` was seen stopped, or with a new process.
     has_restarted: bool,
     waiting_since: Option<WallTime>,
     unchanged_since: Option<WallTime>,

@@ -15,7 +15,7 @@ pub struct TableSettings {
     pub reversed: bool,
     /// Columns that the user hid, and optional ones that the user chose.
     pub toggled: BTreeSet<usize>,
-    /// Long texts take several lines.
+    /// Whether long texts are wrapped over several lines.
     pub wraps: bool,
 }
 
@@ -77,8 +77,8 @@ impl<K: Clone> TableState<K> {
         self.is_outdated || self.arranged_by.as_ref() != Some(&self.settings)
     }
 
-    /// Takes the indexes of the visible rows if those of the new settings are among them, in the same order. So a filter
-    /// that grows as the user types tests fewer and fewer rows.
+    /// Takes the indexes of the visible rows if those of the new settings are among them, in the same order. So a
+    /// filter that grows as the user types tests fewer and fewer rows.
     pub fn take_narrowed(&mut self) -> Option<Vec<usize>> {
         if self.is_outdated {
             return None;

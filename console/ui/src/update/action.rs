@@ -165,7 +165,7 @@ fn toggle(model: &mut Model, overlay: Overlay) {
 
 fn move_focus(model: &mut Model, by: isize) {
     model.place.pinned_node = None;
-    // Members has one pane, which shows the LAN or the WAN pool.
+    // The Members screen has only one pane, so the key switches between the LAN and the WAN pool.
     if model.place.screen == Screen::Members {
         return model.cluster.members.switch_pool();
     }

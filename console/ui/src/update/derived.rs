@@ -53,7 +53,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     refresh_panes(model);
     navigation::arrive(model);
     secret::follow_selection(model);
-    // Operations and dialogs always refer to the present.
+    // Update operations and dialogs only in the model of the present, to which they always refer.
     if model.playhead.is_none() {
         if model.setup.demo
             && let Some(next) = model.demo.tour.next(model)

@@ -54,7 +54,7 @@ pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = connect(model);
     let is_ready = model.setup.discover != Discover::Off && !model.cluster.is_loading_snapshot;
     let Some(agent) = model.cluster.agent().filter(|agent| is_ready && !agent.is_remote()) else { return effects };
-    // Behind ssh, the addresses of the servers mean other hosts here, or none.
+    // Behind ssh, the addresses of the servers mean other hosts on this machine's network, or none.
     let is_same_network = !address::is_ssh(&agent.address);
     if model.cluster.is_live() {
         effects.extend(disconnect(model));

@@ -80,7 +80,8 @@ fn copy_for_history(model: &mut Model) -> Model {
     copy
 }
 
-/// Time and count of the newest event. One that happens again, such as a second failure, takes no new position in the log.
+/// Time and count of the newest event. One that happens again, such as a second failure, takes no new position in the
+/// log.
 fn last_repetition(model: &Model) -> Option<(WallTime, u32)> {
     model.cluster.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
 }

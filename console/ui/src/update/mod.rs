@@ -1,8 +1,8 @@
 //! Update: applies messages to the model and returns the effects that the runtime must perform.
 //!
-//! `event` handles the stream of Quorate agents, `polled` the responses of Consul's API and `monitor_log` the log
-//! lines of HashiCorp's agents. All three fill the same model, and `leadership` decides from them who leads. `action` handles keys; `derived` rebuilds derived
-//! state before a frame is drawn.
+//! `event` handles the stream of Quorate agents, `polled` the responses of Consul's API and `monitor_log` the log lines
+//! of HashiCorp's agents. All three fill the same model, and `leadership` decides from them who leads. `action` handles
+//! keys; `derived` rebuilds derived state before a frame is drawn.
 
 mod action;
 mod clipboard;

@@ -72,7 +72,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
         Run::Goto | Run::Context | Run::Ask(_) => command.argument.is_some(),
     };
     if !works_here && command.argument.is_none() && command.completion().ends_with(' ') {
-        // Without a selected row, the command needs its argument.
+        // Without a selected row the command needs its argument, so the palette stays open and completes its name.
         shown.place.palette.set(command.completion());
         return Vec::new();
     }
@@ -172,7 +172,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
             }
             effects
         }
-        // Operations and demo faults refer to the selected row.
+        // Operations and demo faults act on the selected row.
         _ => {
             let shown = model.shown_mut();
             let target = match action {

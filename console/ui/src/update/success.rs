@@ -50,7 +50,7 @@ fn result(model: &Model) -> Option<String> {
 
 fn result_of_operation(operation: &Operation) -> Option<&str> {
     let [_sent, later @ ..] = &operation.steps[..] else { return None };
-    // The response may come after the effect, and may still be a refusal.
+    // Wait for the response too: it may come after the effect, and may still be a refusal.
     let has_ended = operation.finished.is_some() && operation.accepted.is_some();
     let is_plain = later.iter().all(|step| step.mark == Mark::Good);
     if has_ended && is_plain { later.last().map(|step| step.text.as_str()) } else { None }

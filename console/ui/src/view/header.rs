@@ -45,7 +45,7 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     if agent.is_balancer() {
         pieces.push(piece(t!("via balancer "), text));
     }
-    // Behind a balancer, only Quorate's agents can be told apart.
+    // The header names a node only if one agent answers. Behind a balancer, only Quorate's agents can be told apart.
     let is_one_node = !agent.is_balancer() || agent.kind == Some(AgentKind::Quorate);
     if is_one_node
         && !agent.is_remote()

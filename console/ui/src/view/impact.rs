@@ -30,7 +30,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn loss_of_nodes(view: &DialogView<'_>) -> Vec<Line> {
     let model = view.model();
     let nodes = target::nodes(model);
-    // Only the present can be asked for its services and locks.
+    // Services and locks are shown only in the present, because they must be read from an agent.
     if nodes.is_empty() || model.playhead.is_some() {
         return Vec::new();
     }

@@ -29,8 +29,7 @@ const BAR_WIDTH: usize = 12;
 const GROWTH_STEP: u16 = 16;
 /// The most lines that one wrapped row can take.
 const WRAPPED_MAX: usize = 12;
-/// How many rows, besides the visible ones, each frame searches for a value in a column before it hides the column as
-/// empty.
+/// How many of a list's first rows each frame searches, besides the visible ones, before it hides a column as empty.
 const SEARCHED_ROWS_MAX: usize = 500;
 
 /// Draws the visible rows. Lists on the Overview have no header.

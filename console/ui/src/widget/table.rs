@@ -85,7 +85,7 @@ pub struct Table<'t> {
     pub columns: &'t [Column],
     /// Rows start with a glyph.
     pub marked: bool,
-    /// This table has the keyboard focus.
+    /// Whether the table has the keyboard focus.
     pub focused: bool,
 }
 

@@ -25,7 +25,8 @@ pub(super) enum Lookup {
 }
 
 impl Query {
-    /// Completes `web` and `web.service` with the datacenter and the first domain. An IP address is looked up in reverse.
+    /// Completes `web` and `web.service` with the datacenter and the first domain. An IP address is looked up in
+    /// reverse.
     pub(super) fn parse(argument: &str, domains: &[&str], datacenter: Option<&str>) -> Result<Self, InquiryError> {
         let usage = || InquiryError::Usage(Question::Dns);
         let (typed, kind) = match argument.split_whitespace().collect::<Vec<_>>()[..] {

@@ -16,7 +16,7 @@ use super::keys::KeyList;
 use super::{Churn, RATES, churn_of, read_if_found};
 use crate::survey::AgentApi;
 
-/// A key that is not written within this time is of no interest.
+/// How long the search waits for a key to be written. A key that is not written within this time is of no interest.
 const SETTLE: Duration = Duration::from_millis(500);
 const SEARCH_REQUESTS_MAX: usize = 200;
 /// The most keys that the search, and the following of each prefix, may make a server walk. A server walks all keys of
@@ -24,7 +24,7 @@ const SEARCH_REQUESTS_MAX: usize = 200;
 const WALKED_KEYS_MAX: usize = 500_000;
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 4;
-/// A prefix with this many changing branches is followed as a whole.
+/// A prefix with at least this many changing branches is followed as a whole, instead of branch by branch.
 const SPREAD_MIN: usize = 5;
 const FOLLOWED_MAX: usize = 8;
 const FOLLOW_TIME: Duration = Duration::from_secs(2);

@@ -71,8 +71,8 @@ fn folder(key: &str) -> &str {
     key.match_indices('/').take(FOLDER_DEPTH).last().map_or(key, |(at, _)| &key[..=at])
 }
 
-/// Chooses the keys whose values are measured. It takes one key of each shape of name in turn, so that a large folder
-/// does not use up the budget.
+/// Chooses the keys whose values are measured. It takes one key from each group of similarly named folders in turn, so
+/// that a large folder does not use up the budget.
 fn sample(names: &[String]) -> Vec<&String> {
     let mut seen: HashMap<String, usize> = HashMap::new();
     let mut ranked: Vec<(usize, &String)> = Vec::new();

@@ -44,8 +44,8 @@ impl Grants {
         self.all().map(|(label, _)| label).collect::<Vec<_>>().join(" ")
     }
 
-    /// These grants, changed to have exactly the given labels. Grants that stay keep their datacenters, which no label
-    /// shows.
+    /// Returns a copy with exactly the grants that have the given labels. Grants that stay keep their datacenters,
+    /// which no label shows.
     pub(super) fn changed_to(&self, model: &Model, labels: &[&str]) -> Result<Self, UnknownGrant> {
         let mut changed = self.clone();
         // The lists below must be filtered in the order of `all`, because they consume this one iterator.

@@ -66,7 +66,7 @@ pub struct Reported {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     Waiting,
-    /// This node does not answer.
+    /// The agent of this node does not answer.
     Silent {
         node: String,
         error: ConnectionError,
@@ -87,7 +87,7 @@ pub enum Finding {
     },
     /// The agents name different leaders, although they see the same members.
     Leaders,
-    /// This node is behind the other one.
+    /// The log of this node is behind that of the other one.
     Behind {
         node: String,
         entries: u64,
@@ -100,7 +100,7 @@ pub enum Finding {
 pub struct Compare {
     /// The agent that is compared with the one in use.
     pub other: Option<AgentId>,
-    /// A node that is compared as soon as its agent is found.
+    /// A node that the operator has chosen for the comparison, which begins as soon as its agent is found.
     pub awaited: Option<String>,
     pub views: BTreeMap<AgentId, Reported>,
     /// The agents whose views were requested last.

@@ -1,4 +1,5 @@
-//! The comparison on the Network screen: the cluster as two agents see it, side by side, and whether it is split between them.
+//! The comparison on the Network screen: the cluster as two agents see it, side by side, and whether it is split
+//! between them.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

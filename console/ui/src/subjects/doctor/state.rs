@@ -48,7 +48,7 @@ impl Doctor {
         if let Some((_, Diagnosis::Made { findings, .. })) = &self.last { findings } else { &[] }
     }
 
-    /// The passed checks, unless the cluster has changed or is being examined again.
+    /// The lines about the checks that passed, unless the cluster has changed or is being examined again.
     pub fn well(&self) -> &[String] {
         if self.is_running || self.is_outdated {
             return &[];

@@ -32,8 +32,8 @@ pub(crate) fn election_step(model: &mut Model, at: WallTime, node: &str, mark: M
     model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
 }
 
-/// The level under which an agent's log line is shown if the console has no words of its own for it. Such lines stay
-/// behind the level filter.
+/// The level under which an agent's raw log line is shown. Info becomes debug, so that such lines stay behind the level
+/// filter.
 pub(super) fn raw_level(level: Level) -> Level {
     if level == Level::Info { Level::Debug } else { level }
 }
@@ -107,7 +107,7 @@ pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
     }
     match mode {
         LogMode::Skip => {}
-        // A won election adds no row, because the row about its new leader stands for it.
+        // A won election is logged only as a step, because the row about its new leader stands for it.
         LogMode::Now if record.result == ElectionResult::Won => election_step(model, at, from, mark, text),
         LogMode::Now => raft(model, at, from, mark, text),
         LogMode::Past => {

@@ -22,11 +22,11 @@ pub(crate) enum Fact<'a> {
     HeartbeatLost {
         last_leader: &'a str,
     },
-    /// This server became a candidate. Consul: since 1.20 a pre-vote comes first, and `term` may never begin.
+    /// The logging server became a candidate. Consul: since 1.20 a pre-vote comes first, and `term` may never begin.
     BecameCandidate {
         term: u64,
     },
-    /// This server requests a vote or a pre-vote, of itself or of another one. Consul: not in the log of 1.8.
+    /// The logging server requests a vote or a pre-vote, of itself or of another server. Consul: 1.8 does not log this.
     Requests {
         term: u64,
         is_pre_vote: bool,
@@ -37,7 +37,7 @@ pub(crate) enum Fact<'a> {
         term: u64,
         tally: u32,
     },
-    /// This server refused its vote. `candidate` is a Raft address.
+    /// The logging server refused its vote. `candidate` is a Raft address.
     VoteRefused {
         candidate: &'a str,
         reason: &'a str,
@@ -62,7 +62,7 @@ pub(crate) enum Fact<'a> {
     PreVoteUnsupported {
         voter: &'a str,
     },
-    /// This server has won the pre-vote, so the term of its election begins.
+    /// The logging server has won the pre-vote, so the term of its election begins.
     PreVoteWon {
         term: u64,
     },
@@ -79,14 +79,14 @@ pub(crate) enum Fact<'a> {
         term: Option<u64>,
         tally: u32,
     },
-    /// This server became a follower. `leader` is empty if unknown.
+    /// The logging server became a follower. `leader` is empty if unknown.
     BecameFollower {
         leader: &'a str,
     },
-    /// This server, the leader, asks another one to start an election. Consul: the line has pointers for its ID and
-    /// address.
+    /// The logging server, which leads, asks another one to start an election. Consul: the line prints pointers in
+    /// place of that server's ID and address.
     TransfersLeadership,
-    /// This server lost the leadership.
+    /// The logging server lost the leadership.
     SteppedDown,
     NewLeader {
         node: &'a str,
@@ -100,7 +100,7 @@ pub(crate) enum Fact<'a> {
     Suspect {
         node: &'a str,
     },
-    /// This agent refuted a suspicion about itself.
+    /// The logging agent refuted a suspicion about itself.
     Refuted {
         by: &'a str,
     },

@@ -90,9 +90,9 @@ impl Kinds {
 pub struct Entry {
     /// Position since the console started. Moves when entries are merged or inserted.
     pub seq: u64,
-    /// Time of the last repetition.
+    /// The time of the entry, or of its last repetition.
     pub at: WallTime,
-    /// Shared by the copies of the model in the history, as is the text.
+    /// The name of the node. Like the text, it is shared by the copies of the model in the history.
     pub node: Arc<str>,
     pub kind: Kind,
     pub level: Level,

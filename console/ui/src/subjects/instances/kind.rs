@@ -119,8 +119,8 @@ impl Rows for InstanceRows {
 
     const COLUMNS: &'static [Column<Instance>] = &[
         Column::<Instance>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).strong().searched(),
-        // An ID that equals the service name adds nothing. If a node has several instances, only the ID tells them
-        // apart.
+        // The ID column matters only if it tells instances apart: an ID that equals the service name adds nothing, but
+        // several instances on one node differ only by it.
         Column::<Instance>::new("ID", &["id"], (4, 40), |_, row| row.id.as_str().into())
             .title(|model| model.cluster.instances.has_ids.then_some("ID".into()))
             .ranked(|model| if model.cluster.instances.shares_nodes { 1 } else { 4 })

@@ -23,7 +23,7 @@ const MANY: usize = 500;
 pub struct InstanceCheck {
     pub id: String,
     pub name: String,
-    /// A check of the node, not of this service.
+    /// Whether this is a check of the node, not of this service.
     pub is_node_check: bool,
     /// Check type such as `http` or `ttl`; empty if unknown.
     pub kind: String,
@@ -171,7 +171,7 @@ pub struct Instances {
     pub shares_nodes: bool,
     /// Whether the ID of some instance differs from the name of the service. Derived from the rows.
     pub has_ids: bool,
-    /// The instances were received since the service was selected.
+    /// Whether the instances were received since the service was selected.
     pub known: bool,
     /// The [`Service::revision`] that the rows of a past moment were rebuilt from.
     rebuilt_from: Option<u64>,

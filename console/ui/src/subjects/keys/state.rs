@@ -98,7 +98,7 @@ pub struct KeyValues {
     pub table: TableState<String>,
     /// The selected key's value; `None` until received.
     pub value: Option<KeyValue>,
-    /// The selected key was deleted.
+    /// Whether the selected key was deleted.
     pub is_deleted: bool,
     /// The ID of the last session whose details were requested, with its details; these are `None` if the session had
     /// ended.

@@ -66,7 +66,7 @@ pub struct Network {
     /// The suspicions by accuser, and then by target.
     suspicions: BTreeMap<String, BTreeMap<String, Suspicions>>,
     coordinates: BTreeMap<String, Coordinate>,
-    /// The coordinates were requested successfully.
+    /// Whether the coordinates were requested successfully.
     pub is_measured: bool,
     /// Rows and columns of both tables: the servers, then the nodes with suspicions, then the others.
     pub nodes: Vec<String>,

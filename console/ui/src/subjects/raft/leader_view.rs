@@ -98,8 +98,8 @@ impl LeaderView {
         self.until = Some(self.until.map_or(at, |until| until.min(at)));
     }
 
-    /// This view as it carries over to a new connection. A resumed stream does not repeat an unchanged state, so its
-    /// report is kept; an expired polled report is dropped, since polls repeat it.
+    /// Carries the view over to a new connection. A resumed stream does not repeat an unchanged state, so its report is
+    /// kept; an expired polled report is dropped, since polls repeat it.
     pub fn reconnect(self, at: WallTime) -> Option<Self> {
         match self.until {
             Some(until) if until <= at && self.event.is_none() => None,

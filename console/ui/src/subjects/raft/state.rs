@@ -53,7 +53,8 @@ pub struct Raft {
     /// Number of voters that the cluster lost because dead servers were removed, until it has as many again or the
     /// notice is dismissed.
     pub lost_voters: Option<LostVoters>,
-    /// The configuration is that of the leader's side, because the active agent is not on it.
+    /// Whether the Raft configuration is taken from the leader's side of a partition, because the active agent is not
+    /// on that side.
     pub is_configured_remotely: bool,
     /// The current period without a leader. It stays open after a leader is known, until the term shows whether that is
     /// the old leader.

@@ -81,7 +81,7 @@ pub(super) struct TimelineView<'a> {
     /// The current time. Columns after it stay empty.
     pub(super) now: WallTime,
     pub(super) utc_offset_s: i32,
-    /// The present is displayed, not an earlier moment.
+    /// Whether the present is displayed, and not an earlier moment.
     pub(super) is_present: bool,
     /// Draws the row `leader`, which labels the times without writes.
     pub(super) with_leader: bool,

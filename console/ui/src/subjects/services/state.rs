@@ -14,8 +14,8 @@ use crate::text_width;
 
 /// Instance keys kept for all services together. Services beyond that are counted again when they become visible.
 const INSTANCES_MAX: usize = 100_000;
-/// The most full registrations that are kept for past moments, for all services together. The next constant is the
-/// limit for one service.
+/// The most full registrations that are kept for past moments, for all services together. [`SERVICE_REGISTRATIONS_MAX`]
+/// is the limit for one service.
 const REGISTRATIONS_MAX: usize = 5_000;
 const SERVICE_REGISTRATIONS_MAX: usize = 500;
 /// The most services whose instances are requested at a time.
@@ -54,7 +54,7 @@ pub struct Service {
     instances: Option<Arc<[ListedInstance]>>,
     /// The instances with their addresses and tags, if there is room to keep them. Their checks may be outdated.
     pub registrations: Option<Arc<Vec<Instance>>>,
-    /// The catalog changed since the instances were requested.
+    /// Whether the catalog has changed since the instances were requested.
     is_stale: bool,
     /// Derived: the checks of the instances, sorted by instance.
     checks: Arc<[Arc<Check>]>,
@@ -125,12 +125,12 @@ pub struct Services {
     /// Whether the catalog has responded at least once.
     pub known: bool,
     pub table: TableState<String>,
-    /// Instances or checks changed since the last count.
+    /// Whether instances or checks have changed since the instances were last counted.
     is_count_outdated: bool,
     /// Number of instance keys in all rows.
     instance_count: usize,
     registration_count: usize,
-    /// Services or checks changed since each service got its checks.
+    /// Whether services or checks have changed since the checks were last assigned to their services.
     are_checks_outdated: bool,
     /// Derived: the rows with a failing instance, worst first.
     unhealthy: Vec<usize>,

@@ -31,7 +31,7 @@ use crate::widget::{Piece, piece, text_field};
 const NAME_WIDTH_MIN: usize = 16;
 /// The typed confirmation gets at least this width, or else a line of its own.
 const TYPED_WIDTH_MIN: usize = 8;
-/// The least width of a text field's line. Behind a longer text, the line goes on by the next constant.
+/// The least width of a text field's line. Behind a longer text, the line goes on for [`FIELD_TAIL`] columns.
 const FIELD_WIDTH: usize = 24;
 const FIELD_TAIL: usize = 3;
 
@@ -79,7 +79,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) struct DialogView<'a> {
     scene: Scene<'a>,
     pub(crate) columns: usize,
-    /// The text field with the cursor, or else the remark. The footer repeats it while a long effect pushes it out of sight.
+    /// The text field with the cursor, or else the remark. The footer repeats it while a long effect pushes it out of
+    /// sight.
     focused_field: RefCell<Option<Line>>,
 }
 

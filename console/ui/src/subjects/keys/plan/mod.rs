@@ -188,7 +188,7 @@ enum Exit {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlanEvent {
-    /// This many steps are applied.
+    /// The number of steps that are applied so far.
     Progress(usize),
     Ended {
         journal: Box<Journal>,

@@ -62,7 +62,7 @@ pub enum Origin {
         key: String,
         to_index: u64,
     },
-    /// The state around a write of several keys, for the smallest folder that contains them all.
+    /// The state at `to_index` of the smallest folder that contains all keys of a bulk write.
     Write {
         write: BulkWrite,
         to_index: u64,
