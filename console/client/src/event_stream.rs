@@ -215,8 +215,8 @@ async fn read_one(
     }
 }
 
-/// Classifies the error of an event stream that was already open. Such a stream counts as closed by the agent, whatever
-/// error the HTTP library returns.
+/// Classifies the error of an event stream that was already open. Unless the network, a timeout or TLS is the cause,
+/// the stream counts as closed by the agent, whatever error the HTTP library returns.
 fn classify_broken_stream(error: &Error) -> ConnectionError {
     match classify(error) {
         reason @ (ConnectionError::Unreachable(_) | ConnectionError::TimedOut | ConnectionError::TlsFailed(_)) => {

@@ -44,8 +44,8 @@ pub fn read<'a>(request: Request<'a>, kinds: &'a str) -> BoxFuture<'a, Option<Ve
             parser.feed(&chunk, &mut items);
             for item in items.drain(..) {
                 let Item::Frame(frame) = item else { continue };
-                // Earlier versions ignore the request for past events and open a live stream, so stop at the end of its
-                // snapshot.
+                // Earlier versions ignore the request for past events and open a live stream. The end of its snapshot
+                // shows that, and there is no result.
                 if frame.event == SNAPSHOT_END || events.len() > COUNT {
                     return None;
                 }

@@ -71,7 +71,7 @@ impl World {
         if expects_all { running == self.processes.len() } else { running > self.processes.len() / 2 }
     }
 
-    /// Advances the simulation by one step, in which each leader takes a write.
+    /// Performs the restarts that are due, and lets each leader take a write.
     fn advance(&mut self) {
         let due: Vec<_> = self.restarts.extract_if(.., |(at, _)| *at <= Instant::now()).collect();
         due.into_iter().for_each(|(_, server)| self.apply(Command::UndoStop, server));

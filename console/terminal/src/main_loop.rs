@@ -447,7 +447,7 @@ impl Console<'_> {
                     MouseEventKind::Down(MouseButton::Left) => {
                         view::click::action(&self.model, (event.column, event.row))
                     }
-                    // While text is being typed, as in a dialog or a text field, the keys have other meanings.
+                    // The wheel moves nothing while a dialog, the palette or a filter is open.
                     _ if self.model.shown().is_typing() => None,
                     MouseEventKind::ScrollDown => Some(Action::Move(Motion::Down)),
                     MouseEventKind::ScrollUp => Some(Action::Move(Motion::Up)),

@@ -111,7 +111,7 @@ pub fn losses<'a>(
     .boxed()
 }
 
-/// Makes a link refer to its policy by name, because a policy that does not exist yet has no ID.
+/// Uses a link's name as its ID, because a policy that does not exist yet has no ID.
 fn link_by_name(link: &mut Link) {
     link.id = link.name.to_lowercase();
 }

@@ -50,7 +50,7 @@ pub enum WriteError {
     /// The transaction was too large, and nothing has changed. The size is the agent's limit, as far as the agent has
     /// named it.
     TooLarge(Size, JobError),
-    /// The agent has refused the transaction, and nothing has changed.
+    /// The transaction was refused, or never reached the agent, so nothing has changed.
     Refused(JobError),
     /// The outcome is unknown: the steps may have been applied, or may still be applied later.
     Unknown(JobError),

@@ -415,7 +415,7 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
     let with = |argument: String| Command { argument: Some(argument), ..command.clone() };
     let lower = text.to_lowercase();
     let candidates: Box<dyn Iterator<Item = String>> = match command.takes {
-        // These arguments are free text, which has no completions.
+        // A command without an argument, or with free text, has no completions.
         Argument::None | Argument::Address | Argument::Filter | Argument::Text(_) if text.is_empty() => {
             return vec![command.clone()];
         }

@@ -16,9 +16,8 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     model.now = model.now.max(at);
     let Some(agent) = model.cluster.agent_mut(id) else { return false };
     let was_live = matches!(agent.connection, ConnectionState::Live { .. });
-    let was_lost = agent.lost_at.is_some();
-    let had_contact = agent.last_contact.is_some();
     let address = shared_api::address::node(&agent.address).unwrap_or(&agent.address).to_owned();
+    let message = log_message(agent, &address, &state);
     match &state {
         ConnectionState::Live { kind } => {
             agent.kind = Some(*kind);
@@ -35,28 +34,6 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         ConnectionState::Observed { kind } => (agent.kind, agent.lost_at) = (Some(*kind), None),
         ConnectionState::Connecting { .. } | ConnectionState::Idle | ConnectionState::Unobserved { .. } => {}
     }
-    let was_unobserved = matches!(agent.connection, ConnectionState::Unobserved { .. });
-    let message = match &state {
-        ConnectionState::Live { .. } if was_lost => {
-            let text = if had_contact {
-                t!("connected again to {address}", address)
-            } else {
-                t!("connected to {address}", address)
-            };
-            Some((Level::Info, Mark::Good, text))
-        }
-        ConnectionState::Lost { error, .. } if was_live || !was_lost => {
-            Some((Level::Error, Mark::Failed, format!("{address} {}", error.text())))
-        }
-        ConnectionState::Observed { .. } if was_unobserved => {
-            Some((Level::Info, Mark::Good, t!("reads the elections of {address} again", address)))
-        }
-        ConnectionState::Unobserved { error } if !was_unobserved => {
-            let text = t!("cannot read the elections of {address}: it {error}", address, error = error.text());
-            Some((Level::Warn, Mark::Warning, text))
-        }
-        _ => None,
-    };
     if was_live && !matches!(state, ConnectionState::Live { .. }) && id == model.cluster.active {
         model.cluster.checks.gaps.begin(at);
     }
@@ -82,6 +59,35 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         }
     }
     true
+}
+
+/// The entry of the event log about a new connection state, if it deserves one. `agent` still has the old state.
+fn log_message(agent: &Agent, address: &str, state: &ConnectionState) -> Option<(Level, Mark, String)> {
+    let was_live = matches!(agent.connection, ConnectionState::Live { .. });
+    let was_lost = agent.lost_at.is_some();
+    let had_contact = agent.last_contact.is_some();
+    let was_unobserved = matches!(agent.connection, ConnectionState::Unobserved { .. });
+    match state {
+        ConnectionState::Live { .. } if was_lost => {
+            let text = if had_contact {
+                t!("connected again to {address}", address)
+            } else {
+                t!("connected to {address}", address)
+            };
+            Some((Level::Info, Mark::Good, text))
+        }
+        ConnectionState::Lost { error, .. } if was_live || !was_lost => {
+            Some((Level::Error, Mark::Failed, format!("{address} {}", error.text())))
+        }
+        ConnectionState::Observed { .. } if was_unobserved => {
+            Some((Level::Info, Mark::Good, t!("reads the elections of {address} again", address)))
+        }
+        ConnectionState::Unobserved { error } if !was_unobserved => {
+            let text = t!("cannot read the elections of {address}: it {error}", address, error = error.text());
+            Some((Level::Warn, Mark::Warning, text))
+        }
+        _ => None,
+    }
 }
 
 /// Whether this agent currently tells the console what happens in the cluster.

@@ -188,8 +188,8 @@ pub(super) fn log_change(model: &mut Model, before: Option<&str>) {
     }
 }
 
-/// The rows of the servers, made from their public status. The last data of the lost agent would count a dead server as
-/// up.
+/// The rows of the servers. While the public status is the only source, the last data of the lost agent are left out,
+/// because they would count a dead server as up.
 pub(crate) fn server_rows(model: &Model) -> Vec<ServerRow> {
     let raft = &model.cluster.raft;
     if is_only_source(model) {
