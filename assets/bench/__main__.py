@@ -61,7 +61,7 @@ BENCHES = {
         *(conditions.conditions, identity.identity, training.training),
     )
 }
-# `cost` takes all programs at once.
+# `cost` is not among `BENCHES`, because it takes all programs at once instead of one `Run`.
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
 # The benchmarks that obey `--case` and `--profile`.
 WITH_CASES = {"production", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
@@ -157,7 +157,7 @@ def run_in_turns(bench: str, paths: dict[str, str], options: argparse.Namespace,
     table: Table = {}
     turns = {name: partial(BENCHES[bench], Run(name, path, options)) for name, path in paths.items()}
     if bench.startswith("history"):
-        # Consul has none.
+        # Consul has no history of keys.
         turns.pop("Consul", None)
     if bench in ("replicated", "zones") and options.etcd:
         turns[etcd.NAME] = partial(BENCHES[bench], Run(etcd.NAME, options.etcd, options))
@@ -170,7 +170,7 @@ def run_in_turns(bench: str, paths: dict[str, str], options: argparse.Namespace,
             except FAILURES as error:
                 print(f"FAILED {bench}, {name}: {error}", flush=True)
                 failed = True
-                # The steps of `record` that a program survived are a result too.
+                # `record` keeps the samples from before a failure, since they show how far a program scales.
                 samples = samples if bench == "record" else []
             for case, metric, value in samples:
                 table.setdefault((case, metric), {}).setdefault(name, []).append(value)
@@ -205,7 +205,7 @@ def main() -> int:
     if {"record", "watchers"} & set(options.benches):
         options.load = options.load or programs.built("agent-load")
     if not options.program or "cost" in options.benches:
-        # The private network has no way to Debian.
+        # Consul is fetched now, because the private network namespace cannot reach Debian's mirror.
         os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()
     paths = dict(options.program or [("Consul", programs.real_consul()), ("Quorate", programs.built("agent"))])
     consoles = dict(options.console)

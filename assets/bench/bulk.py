@@ -24,10 +24,10 @@ from lab.launcher import wait_for
 KEYS = 300_000
 KEYS_LARGE = 1_500_000
 SERVICES = 5_000
-# The default limits of a history hold a deletion of this many keys, and its restore.
+# A history of keys with its default limits can hold the deletion and the restore of this many keys.
 HISTORY_KEYS = 50_000
 ROUNDS = 3
-# 255 bytes.
+# The value of each key has 255 bytes when it is decoded.
 BASE64_VALUE = "dnZ2" * 85
 SLOW_BYTES_PER_S = 2 << 20
 SLOW_READ_S = 3
@@ -35,7 +35,7 @@ READ_BYTES = 256 << 10
 REQUEST_LIMIT_S = 180
 TREE = "/v1/kv/tree/?recurse"
 NEW_TERMS = "new terms"
-# A follower stays in the configuration while it is down.
+# Autopilot must not remove the follower that is down while the keys are written.
 CONFIG = {"autopilot": {"cleanup_dead_servers": False}}
 
 NOTHING = "nothing else happens"
@@ -76,7 +76,7 @@ def bulk_busy(run: Run) -> Samples:
 def bulk_production(run: Run) -> Samples:
     """One round of `bulk` through a client, in the set-up of `production`."""
     with secured.cluster(run, CONFIG) as cluster:
-        yield from Bench(run, cluster.servers, KEYS, cluster.client).measure(1)
+        yield from Bench(run, cluster.servers, KEYS, cluster).measure(1)
 
 
 @contextlib.contextmanager
@@ -88,11 +88,12 @@ def spinning(count: int) -> Iterator[None]:
 
 
 class Bench:
-    def __init__(self, run: Run, servers: list[Agent], keys: int, client: Agent | None = None) -> None:
+    def __init__(self, run: Run, servers: list[Agent], keys: int, cluster: secured.Cluster | None = None) -> None:
         self.run = run
         self.servers = servers
-        self.client = client
-        # Scales all sizes down, for `--quick`.
+        self.cluster = cluster
+        self.client = cluster.client if cluster else None
+        # `--quick` divides the numbers of keys and services by this.
         self.divisor = 50 if run.options.quick else 1
         self.keys = keys // self.divisor
 
@@ -133,6 +134,9 @@ class Bench:
             yield from self.change_and_restore()
 
     def change_and_restore(self) -> Samples:
+        # A Quorate client reads a snapshot straight from the leader that writes it.
+        if self.cluster:
+            self.cluster.unblock_leader()
         yield from self.case(SNAPSHOT, self.save)
         # Consul has no history of keys.
         if self.run.name != "Consul":
@@ -222,7 +226,7 @@ class Bench:
             list(pool.map(read, range(readers)))
 
     def read_slowly(self, path: str) -> None:
-        """Hangs up before the end."""
+        """Reads the start of a response at a slow pace, and closes the connection before its end."""
         with self.response("GET", path) as response:
             for _ in range(SLOW_READ_S * SLOW_BYTES_PER_S // READ_BYTES):
                 response.read(READ_BYTES)

@@ -19,7 +19,7 @@ from lab.launcher import ExitedError, Launcher, Process, merged, wait_for
 
 now = time.perf_counter
 
-# Case, metric with its unit, value.
+# Each sample is a case, a metric with its unit, and a value.
 Samples = Iterator[tuple[str, str, float]]
 # Values by case and metric, then by program.
 Table = dict[tuple[str, str], dict[str, list[float]]]
@@ -153,9 +153,9 @@ class Run:
     name: str
     program: str
     options: argparse.Namespace
-    # Keeps apart the clusters that run at the same time.
+    # The third byte of the agents' addresses, which keeps apart the clusters that run at the same time.
     subnet: int = 0
-    # Precedes the command of each agent.
+    # A command that precedes that of each agent, such as valgrind with its flags.
     wrapper: Sequence[str] = ()
 
     def address(self, number: int) -> str:

@@ -27,17 +27,17 @@ def name_of(address: str) -> str:
     return "node-" + address.replace(".", "-")
 
 
-def report(address: str, poll: bytes, is_troubled: bool) -> bytes:
+def report(address: str, poll: bytes, has_condition: bool) -> bytes:
     """The answer to the poll that was sent to this address. The poll is the last field of its message."""
     time_now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     condition = {"Type": "descriptors", "Evidence": "1020 of 1024 file descriptors are open", "Since": time_now}
-    conditions = b"\x91" + pack(condition) if is_troubled else b"\x90"
+    conditions = b"\x91" + pack(condition) if has_condition else b"\x90"
     fields = pack("node") + pack(name_of(address)) + pack("now") + pack(time_now) + pack("conditions") + conditions
     return DIRECT + b"\x81" + pack("Report") + b"\x84" + fields + poll[poll.index(POLL_FIELD) :]
 
 
 @contextlib.contextmanager
-def answering(troubled: threading.Event) -> Iterator[None]:
+def answering(has_condition: threading.Event) -> Iterator[None]:
     """Answers the polls to all loopback addresses."""
     ended = threading.Event()
 
@@ -46,7 +46,7 @@ def answering(troubled: threading.Event) -> Iterator[None]:
             with contextlib.suppress(TimeoutError):
                 packet, ((_, _, info),), _, server = sock.recvmsg(2048, 64)
                 if packet.startswith(DIRECT):
-                    sock.sendto(report(socket.inet_ntoa(info[8:12]), packet, troubled.is_set()), server)
+                    sock.sendto(report(socket.inet_ntoa(info[8:12]), packet, has_condition.is_set()), server)
 
     with socket.socket(type=socket.SOCK_DGRAM) as sock:
         sock.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
@@ -89,8 +89,8 @@ def conditions(run: Run) -> Samples:
     nodes, seconds = (200, 5) if run.options.quick else (10_000, ROUND_S)
     with pool(run, nodes, "0.4.0") as server:
         yield from measure(f"{nodes} members, not polled", server, seconds, 0)
-    troubled = threading.Event()
-    with answering(troubled), pool(run, nodes, "0.5.0") as server:
+    has_condition = threading.Event()
+    with answering(has_condition), pool(run, nodes, "0.5.0") as server:
         yield from measure(f"{nodes} members, all well", server, seconds, nodes)
-        troubled.set()
+        has_condition.set()
         yield from measure(f"{nodes} members, all with a condition", server, seconds, nodes)

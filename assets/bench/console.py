@@ -28,13 +28,16 @@ def read_for(terminal: int, seconds: float) -> bytes:
 
 
 def shows(terminal: int, text: bytes) -> bool:
-    # Other frames have only the cells that changed.
+    # A redraw is requested because ordinary frames have only the changed cells, which may omit the text.
     os.write(terminal, REDRAW)
     return text in read_for(terminal, 0.5)
 
 
 def key_to_frame_ms(terminal: int) -> float:
-    """The console writes a frame when all of it is drawn, so the first byte counts. Rarely it is the clock's frame."""
+    """Returns the time from a key to the first byte of output, since the console writes only finished frames.
+
+    In rare cases that byte belongs to a frame which the console's clock has caused, and the time is too short.
+    """
     began = now()
     os.write(terminal, DOWN)
     if not select.select([terminal], [], [], 10)[0]:

@@ -31,7 +31,7 @@ IDLE_MEMORY = {("idle server", "RSS, MiB"): "Rss", ("idle server", "anonymous me
 @dataclass
 class Case:
     name: str
-    # The first receives the requests. The CPU time of all counts.
+    # The first agent receives the requests, and the CPU time of all these agents counts.
     agents: Sequence[Agent]
     # Returns the request with a given number.
     request: Callable[[int], bytes]
@@ -148,7 +148,7 @@ def check_response(case: Case, sock: socket.socket) -> None:
 
 
 def read_response(sock: socket.socket) -> tuple[bytes, bytes]:
-    """Returns the head and the undecoded body. `http.client` would take longer than the agent."""
+    """Returns the head and the undecoded body. `lab.http_client` would use more CPU time than the agent."""
     received = b""
     while part := sock.recv(1 << 16):
         received += part

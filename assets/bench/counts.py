@@ -17,9 +17,9 @@ from bench.scale import read_index, watch
 from bench.throughput import register, register_web, term
 
 WATCHERS = 100
-# With fewer, the variation of the work at rest would show.
+# With fewer requests, variations of the servers' work at rest would distort the counts for one request.
 REQUESTS_MIN = 300
-# Keeps the leader although callgrind slows it down.
+# Long election timeouts keep the leader in office although callgrind slows it down.
 CALLGRIND_CONFIG = {"performance": {"raft_multiplier": 10}}
 
 # Sends requests, checks the responses, and returns their number.
@@ -29,7 +29,7 @@ Step = Callable[[], int]
 def counts(run: Run) -> Samples:
     """CPU time, instructions, allocations, system calls and wake-ups of three servers for one request."""
     with run.servers(3) as servers:
-        # The path of the run may be a wrapper.
+        # `run.program` may be a wrapper script, so the executable is taken from the process.
         program = Path(f"/proc/{servers[0].process.pid}/exe").resolve()
         # Tracing costs CPU time, so each meter has requests of its own.
         yield from measure(servers, [meters.scheduler, meters.system_calls], 0.6)
@@ -46,7 +46,7 @@ def counts(run: Run) -> Samples:
 def measure(servers: Sequence[Agent], all_meters: Sequence[meters.Meter], seconds: float) -> Samples:
     first_term = term(servers[0])
     with prepared_steps(servers) as steps:
-        # Warms up.
+        # Three unmeasured passes keep the one-time costs of first requests out of the counts.
         for step in [*steps.values()] * 3:
             step()
         for meter in all_meters:
@@ -103,7 +103,7 @@ def wake_rounds(agent: Agent, sockets: list[socket.socket]) -> Iterator[int]:
     index = max(map(read_index, sockets))
     for port in itertools.cycle((9000, 9001)):
         watch(sockets, index)
-        # Lets the queries begin to wait, also at a slow agent.
+        # A request and a pause give even a slow agent the time to block the queries before the change.
         agent.http.send("GET", "/v1/status/leader")
         time.sleep(0.01)
         register(agent.http, 0, port)

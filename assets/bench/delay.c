@@ -16,7 +16,7 @@
 
 enum { PACKETS_MAX = 1024, NS_PER_S = 1000000000 };
 
-// A ring. While it is full, packets wait in the queue of the device.
+// A ring buffer of the delayed packets. While it is full, packets wait in the queue of the device.
 static struct packet {
     int64_t due_ns;
     ssize_t length;
@@ -37,7 +37,7 @@ int main(int argc, char **argv) {
     int tun = open("/dev/net/tun", O_RDWR | O_NONBLOCK);
     if (tun < 0 || ioctl(tun, TUNSETIFF, &device)) return perror("/dev/net/tun"), 1;
     prctl(PR_SET_TIMERSLACK, 1);
-    // Only root gets this priority. Without it, the delay grows while all cores are busy.
+    // Only root gets real-time priority. Without it, the delay grows while all cores are busy.
     sched_setscheduler(0, SCHED_FIFO, &(struct sched_param){.sched_priority = 1});
     uint64_t received = 0;
     uint64_t sent = 0;

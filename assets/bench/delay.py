@@ -11,7 +11,7 @@ from lab.launcher import wait_for
 
 DEVICE = "delay"
 ONE_WAY_US = 1000
-# Raft and forwarded requests, of the agents and of etcd.
+# The delayed ports carry Raft and forwarded requests: 8300 for the agents, and 2380 for etcd.
 PORTS = (8300, 2380)
 
 
@@ -29,11 +29,11 @@ def between_servers(one_way_us: int = ONE_WAY_US, ports: Sequence[int] = PORTS) 
         for name, value in settings.items():
             for device in "all", DEVICE:
                 Path("/proc/sys/net/ipv4/conf", device, name).write_text(value)
-        # With an IPv6 address here, getaddrinfo would deny h2load those of IPv4.
+        # The device gets no IPv6 address, because getaddrinfo would then return no IPv4 addresses to h2load.
         ip(f"link set {DEVICE} addrgenmode none")
         ip(f"link set {DEVICE} mtu 65535 up")
         ip(f"route add 127.0.0.0/8 dev {DEVICE} src 127.0.0.1 table 1")
-        # `iif lo` matches a packet as it is sent, and not when it returns.
+        # `iif lo` matches a packet as it is sent, and not when it returns from the device, so it is delayed once.
         rules = [f"pref 1 iif lo {end} {port} lookup 1" for port in ports for end in ("sport", "dport")]
         with routing_rules(*rules):
             yield

@@ -1,4 +1,4 @@
-"""etcd under load through gRPC, from h2load. Its JSON gateway only tells the leader and counts the writes."""
+"""etcd under load through gRPC, from h2load. The JSON gateway is used only to find the leader and count writes."""
 
 import contextlib
 import json
@@ -57,7 +57,7 @@ def h2load(at: Agent, connections: int, seconds: int, method: str) -> Load:
     first_revision = revision(at)
     output = subprocess.check_output(argv, text=True, timeout=seconds + 60)
     times_ms = [int(line.split()[2]) / 1e3 for line in log.read_text().splitlines()]
-    # A call that fails has HTTP status 200 too, so its effect is counted.
+    # A failed gRPC call has HTTP status 200 too, so success is checked by the effect of the calls.
     if method == "Put":
         confirmed = revision(at) - first_revision
     else:

@@ -29,10 +29,10 @@ from lab.launcher import wait_for
 CONSUL = "Consul"
 ONSET = "slowness begins"
 LOSSES = {"killed": signal.SIGKILL, "silent": signal.SIGSTOP}
-# Raft, forwarded requests and gossip.
+# The round trip applies to these ports, which carry Raft, forwarded requests and gossip.
 PORTS = (8300, 8301, 8302)
 BETWEEN_WRITES_S = 0.02
-# Writes renew the lease of a leader, and so can hide that its heartbeats fail.
+# The writer pauses for this time, because writes renew a leader's lease and can hide that its heartbeats fail.
 IDLE_S = 2
 # Clusters that start at the same moment would take the cores from those under measurement.
 BETWEEN_STARTS_S = 1
@@ -48,7 +48,10 @@ class Cell:
     program: str
 
     def patience_s(self) -> float:
-        """More than a write needs at a Consul follower: two round trips, and two syncs each on leader and follower."""
+        """Returns how long the writer waits for a response before it sends the next write.
+
+        A write at a Consul follower needs less: two round trips, and two syncs each on leader and follower.
+        """
         return 0.5 + (2 * self.round_trip_ms + 4 * self.sync_ms) / 1e3
 
 
@@ -64,7 +67,7 @@ class Trial:
 
 
 class Writer:
-    """Sends one write at a time. It sends the next if one takes too long, but a late acknowledgement still counts."""
+    """Sends one write at a time, or the next after `patience_s`. A late acknowledgement still counts."""
 
     def __init__(self, server: Agent, patience_s: float) -> None:
         self.server = server
@@ -226,7 +229,7 @@ def main() -> int:
         given = {path: programs.executable(path) for path in options.agent or []}
         options.paths = given or {"Quorate": programs.built("agent")}
     if options.only != "quorate":
-        # The private network has no way to Debian.
+        # Consul is fetched now, because the private network namespace cannot reach Debian's mirror.
         options.paths[CONSUL] = os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()
     isolate()
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -1,4 +1,4 @@
-"""What the history of keys and the audit log cost. Only Quorate has them."""
+"""The cost of the history of keys and of the audit log. Consul 1.8.7 has neither."""
 
 import contextlib
 import dataclasses
@@ -20,7 +20,7 @@ STATUS = "/v1/kv-history/?recurse&limit=0"
 
 @contextlib.contextmanager
 def cluster(run: Run, size: int, has_history: bool, config: dict[str, Any]) -> Iterator[list[Agent]]:
-    """ACLs are on, so that each write has an author."""
+    """Starts servers with ACLs, so that the history and the audit log record a token for each write."""
     tokens = dict.fromkeys(("initial_management", "default"), str(uuid.uuid4()))
     acl = {"enabled": True, "default_policy": "deny", "tokens": tokens}
     with run.servers(size, {"acl": acl, **config}) as servers:
@@ -39,7 +39,7 @@ def history(run: Run) -> Samples:
             case: stack.enter_context(cluster(dataclasses.replace(run, subnet=subnet), 3, *setting))
             for subnet, (case, setting) in enumerate(settings.items(), 1)
         }
-        # In turns of a second, so that all meet the same noise.
+        # The clusters take turns every second, so that other load on the machine affects all three alike.
         for _ in range(run.options.secs):
             for case, servers in clusters.items():
                 before = cpu_s(servers)

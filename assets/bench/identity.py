@@ -1,4 +1,4 @@
-"""Logins and certificates, which a cluster is asked for all at once when a large job starts."""
+"""Logins and certificates, which a large job requests all at once when it starts."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -13,13 +13,13 @@ ROOT = "7d3f5c1e-9a42-4b68-8e07-2c6b1f4a9d53"
 CONFIG = {
     "primary_datacenter": "dc1",
     "acl": {"enabled": True, "default_policy": "allow", "tokens": {"master": ROOT}},
-    # By default both sign 50 certificates a second.
+    # The default limit of Consul and Quorate, 50 certificates a second, would hide the cost of signing.
     "connect": {"enabled": True, "ca_config": {"csr_max_per_second": 0}},
 }
 
 
 def measure(case: str, servers: Sequence[Agent], ask: Callable[[Http, int], str]) -> Samples:
-    """Each answer must be another one."""
+    """Sends `COUNT` requests on several connections. Two equal answers fail the run, since each must be newly made."""
 
     def share(first: int) -> list[str]:
         http = Http(servers[0].address)

@@ -1,4 +1,4 @@
-"""Fills a server's gossip pool with members that do not run. It probes one a second, so nearly all stay alive."""
+"""Fills a server's gossip pool with members that do not run. Most stay alive: it probes only one a second."""
 
 import socket
 import struct
@@ -31,7 +31,7 @@ def pack(value: object) -> bytes:
 
 
 def announce(server: Agent, addresses: Mapping[str, str], port: int = 8301, tags: Mapping[str, str] = {}) -> None:
-    """Sends these clients, by name, in push/pulls. They have `tags` besides the usual ones."""
+    """Announces clients to the server by push/pull. `addresses` is by node name, and `tags` are added to each."""
     members = []
     for number, (name, address) in enumerate(addresses.items()):
         meta = b"\xff" + pack({**TAGS, **tags, "id": f"{number:08x}-0000-4000-8000-000000000000"})

@@ -8,40 +8,20 @@ from multiprocessing.connection import Connection
 from bench.cluster import Agent, BenchError, Http, Samples, now
 
 REST_S = 0.002
-# Work that a request leaves behind, such as freeing memory, counts too.
+# The probes go on for this time after the work, so that what it leaves behind, such as freeing memory, counts too.
 AFTERMATH_S = 0.5
 REPORT_LIMIT_S = 90
-REFUSALS_MAX = 3
 LONGEST = "longest request, ms"
 READ_KEY = "probe/read"
 
 
-def send(http: Http, method: str, number: int) -> None:
-    if method == "GET":
-        http.send(method, f"/v1/kv/{READ_KEY}")
-        return
+def write(http: Http, value: str) -> None:
     try:
-        http.send(method, "/v1/kv/probe/written", f"{number:0256}")
+        http.send("PUT", "/v1/kv/probe/written", value)
     except BenchError as error:
         # Consul fails the writes that are under way during a restore. Their time still counts.
         if "snapshot restored while committing log" not in str(error):
             raise
-
-
-def send_past_leader(http: Http, method: str, number: int) -> None:
-    """Repeats a request that a client has tried to send to the leader, from which `secured.cluster` keeps it.
-
-    After a failed write, a Consul client turns to its next server, and gives that up only after another failure.
-    """
-    for _ in range(REFUSALS_MAX):
-        try:
-            send(http, method, number)
-        except BenchError as error:
-            if "connect: permission denied" not in str(error):
-                raise
-        else:
-            return
-    raise BenchError(f"the client has tried the leader {REFUSALS_MAX} times in a row, and no follower")
 
 
 def probe(address: str, method: str, parent: Connection) -> None:
@@ -55,7 +35,10 @@ def probe(address: str, method: str, parent: Connection) -> None:
         while not parent.poll(REST_S):
             number += 1
             began = now()
-            send_past_leader(http, method, number)
+            if method == "PUT":
+                write(http, f"{number:0256}")
+            else:
+                http.send(method, f"/v1/kv/{READ_KEY}")
             longest_s = max(longest_s, now() - began)
         parent.send(longest_s)
     except BenchError as error:
@@ -72,7 +55,7 @@ def report(child: Connection) -> float:
 
 
 def beside(case: str, at: Agent, work: Callable[[], object]) -> Samples:
-    """Does the work while the probes run. Each has a process of its own, so that the work's threads delay neither."""
+    """Does the work while the probes run. Each probe is a process, so that the work's threads cannot delay it."""
     pipes = {method: multiprocessing.Pipe() for method in ("PUT", "GET")}
     children = [multiprocessing.Process(target=probe, args=(at.address, it, pipes[it][1])) for it in pipes]
     writer, reader = (ours for ours, _ in pipes.values())

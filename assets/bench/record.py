@@ -38,7 +38,7 @@ def clients(run: Run, count: int, servers: Sequence[Agent]) -> Iterator[Step]:
 
 
 def changes(case: str, name: str, servers: Sequence[Agent], step: Step) -> Samples:
-    """The CPU time is without that which the servers need at rest."""
+    """Measures the time until a change reaches all clients, and the servers' CPU time for it, less that at rest."""
     before_s = cpu_s(servers)
     time.sleep(2)
     resting, before_s, began = (cpu_s(servers) - before_s) / 2, cpu_s(servers), now()
@@ -55,7 +55,7 @@ def add_server(run: Run, leader: Agent) -> float:
         return int(itself.get("Stats", {}).get("raft", {}).get("applied_index", 0))
 
     goal = applied(leader)
-    # The Raft index of HashiCorp's servers is ahead of their state.
+    # A Consul server reports an applied index that is ahead of its state, so a stale read must confirm the state.
     path = "/v1/health/service/database?stale"
     with run.agent(4, "-server", f"-retry-join={leader.address}") as new:
         wait_for("a catch-up", lambda: applied(new) >= goal and b"warning" in new.http.probe(path, 10), 240, 0.1)

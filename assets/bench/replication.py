@@ -1,4 +1,4 @@
-"""Writes and consistent reads on three servers, on loopback and across zones. etcd takes part in both."""
+"""Writes and consistent reads on three servers, on loopback and across zones. Both benchmarks can also run etcd."""
 
 import os
 import statistics
@@ -31,7 +31,7 @@ def replicated(run: Run) -> Samples:
 
 
 def zones(run: Run) -> Samples:
-    """The same with a round trip of 2 ms between the servers."""
+    """The loads of `replicated`, with a round trip of 2 ms between the servers."""
     with delay.between_servers():
         network_ms = delay.round_trip_ms()
         disk_ms = sync_ms()

@@ -29,6 +29,7 @@ def read_index(sock: socket.socket) -> int:
 
 
 def watch(sockets: list[socket.socket], index: int) -> None:
+    """Sends a blocking query on each socket. Raw sockets let one thread keep thousands of queries waiting."""
     for sock in sockets:
         sock.sendall(f"GET {HEALTH}&index={index}&wait=600s HTTP/1.1\r\nHost: bench\r\n\r\n".encode())
 
@@ -55,7 +56,7 @@ def blocking(run: Run) -> Samples:
             register_web(server, 3)
             time.sleep(1)
             case, before_mib = f"{count} watchers", server.memory_mib()
-            # Connections are limited for each client address.
+            # An agent limits the connections from one address, so each hundred watchers have an address of their own.
             sources = [(f"127.0.1.{1 + number // 100}", 0) for number in range(count)]
             sockets = [
                 stack.enter_context(socket.create_connection((server.address, 8500), 30, one)) for one in sources
@@ -83,7 +84,7 @@ def large(run: Run) -> Samples:
     def fill(first: int) -> None:
         client = Http(server.address)
         for number in range(first, count, writers):
-            # Random hex digits, which gzip halves.
+            # The values are random hex digits, so that a snapshot's gzip halves them instead of removing them.
             client.send("PUT", f"/v1/kv/bench/{number}", hashlib.shake_128(b"%d" % number).hexdigest(128))
 
     with run.servers(1) as (server,), ThreadPoolExecutor(writers) as pool:
@@ -136,7 +137,7 @@ def big_catalog(run: Run) -> Samples:
     """Memory, large responses, restart and the console with 10,000 nodes and 50,000 checked instances."""
     nodes = 1000 if run.options.quick else 10_000
     case, program = f"{nodes} nodes", run.options.consoles[run.name]
-    # The address of the large service's first instance.
+    # The Services screen, on key 4, must show the address of the large service's first instance.
     services = {"4": b"10.1.0.0:8000"}
 
     def fill(part: int) -> None:

@@ -2,7 +2,7 @@
 
 import contextlib
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -23,8 +23,10 @@ class Cluster:
     servers: list[Agent]
     # Requests to the client without a token have `LIMITED_TOKEN`.
     client: Agent
-    # Has the certificates, and the audit logs in a folder for each agent.
+    # The directory has the certificates, and the audit logs in a folder for each agent.
     directory: Path
+    # Lets the client connect to the leader's RPC port from now on.
+    unblock_leader: Callable[[], None]
 
     @property
     def leader(self) -> Agent:
@@ -92,7 +94,8 @@ def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = Fals
             wait_for("the ACL system", partial(server.http.probe, "/v1/acl/policies"), every_s=0.05)
         create_token(servers[0], "limited")
         to_leader = f"from {run.address(4)} to {servers[0].address} ipproto tcp dport 8300"
-        stack.enter_context(routing_rules(f"pref 10 {to_leader} prohibit"))
+        block = stack.enter_context(contextlib.ExitStack())
+        block.enter_context(routing_rules(f"pref 10 {to_leader} prohibit"))
         client = start(4, client_config)
 
         def client_writes() -> bool:
@@ -100,7 +103,7 @@ def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = Fals
             return client.http.writes("probe/ready")
 
         wait_for("a write through the client", client_writes, every_s=0.05)
-        yield Cluster(servers, client, directory)
+        yield Cluster(servers, client, directory, block.close)
 
 
 def create_token(leader: Agent, name: str, denials: Sequence[str] = ()) -> str:

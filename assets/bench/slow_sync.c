@@ -14,13 +14,13 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-// Further syncs at the same time wait for one of these.
+// At most this many syncs are delayed side by side; a further one waits until one of them has ended.
 enum { SYNCS_AT_ONCE = 16 };
 
 static const char *delay_file;
 static int listener;
 
-// Without the file there is no delay.
+// Returns the delay that FILE holds now, or 0 if the file is missing.
 static unsigned delay_us(void) {
     unsigned us;
     FILE *file = fopen(delay_file, "r");

@@ -10,7 +10,7 @@ from bench import bulk, production
 from bench.probes import LONGEST
 from bench.replication import CONSISTENT, FOLLOWER, LEADER
 
-# By program, benchmark, case and metric.
+# The median of each figure, by program, benchmark, case and metric.
 Medians = Mapping[tuple[str, str, str, str], float]
 # Benchmark, case and metric, by the label of the row.
 Rows = dict[str, tuple[str, str, str]]
@@ -75,12 +75,12 @@ SIZING = (
 
 
 def read_medians(results: Path) -> Medians:
-    """Includes the programs that passed a benchmark in which another one failed."""
+    """Reads `.partial` files too, which have the programs that passed a benchmark in which another one failed."""
     values = defaultdict(list)
     for file in *results.glob("*.jsonl"), *results.glob("*.partial"):
         for sample in map(json.loads, file.read_text().splitlines()):
             values[sample["program"], sample["bench"], sample["case"], sample["metric"]].append(sample["value"])
-    # One election in any round matters.
+    # New terms are summed, because a median would hide an election in a single round.
     return {key: sum(it) if key[3] == bulk.NEW_TERMS else statistics.median(it) for key, it in values.items()}
 
 
@@ -154,7 +154,7 @@ def fill(page: str, blocks: Mapping[str, str]) -> str:
 
 
 def compare(medians: Medians, title: str, rows: Rows) -> str:
-    """Leaves out the columns without figures."""
+    """Returns a table with a column for each program that has figures, and the ratio of Quorate to Consul."""
     columns = {name: [medians.get((name, *key)) for key in rows.values()] for name in ("Quorate", "Consul", "etcd")}
     pairs = zip(columns["Quorate"], columns["Consul"], strict=True)
     columns["Quorate / Consul"] = [ours / theirs if ours and theirs else None for ours, theirs in pairs]

@@ -1,4 +1,4 @@
-"""Benchmarks under load from wrk and dnsperf. They need the machine to themselves."""
+"""Benchmarks under load from wrk and dnsperf. Their figures hold only on an otherwise idle machine."""
 
 import os
 import re
@@ -53,7 +53,7 @@ def run_wrk(connections: int, seconds: int, *arguments: str) -> Load:
 
 
 def measure(run: Run, case: str, servers: Sequence[Agent], at: Agent, request: str, levels: Sequence[int]) -> Samples:
-    """Warms up, then loads one server. After writes of keys it counts them."""
+    """Warms up, then loads one server. After writes of keys, checks that all acknowledged keys exist."""
     acknowledged = wrk(at.address, 16, 1, request).succeeded
     for connections in levels:
         before = cpu_s(servers)
@@ -81,7 +81,7 @@ def kv_write(run: Run) -> Samples:
         first_term = term(servers[0])
         yield from measure(run, "3 servers, at the leader", servers, servers[0], "key", CONNECTIONS)
         yield from measure(run, "3 servers, at a follower", servers, servers[1], "key", CONNECTIONS)
-        # A fast failover must not be bought with false elections.
+        # Short election timeouts make failover fast, but must not cause elections under load.
         yield "3 servers", "elections under load", term(servers[0]) - first_term
 
 

@@ -101,12 +101,12 @@ def elect_kill(run: Run) -> Samples:
 
 
 def elect_stop(run: Run) -> Samples:
-    """The same after SIGSTOP, which looks like a silent host."""
+    """From SIGSTOP of the leader, which looks like a silent host, to a new one and the first write."""
     return elections(run, signal.SIGSTOP)
 
 
 def failover(run: Run) -> Samples:
-    """A short form of both, with raft_multiplier 1."""
+    """A short form of `elect_kill` and `elect_stop`, only with raft_multiplier 1."""
     for how in signal.SIGKILL, signal.SIGSTOP:
         with run.starting(3, TIMINGS["raft_multiplier 1"]) as servers:
             for _ in range(run.options.trials):
@@ -177,7 +177,7 @@ def converge(agents: Sequence[Agent], began: float, test: Callable[[dict[str, in
 
     def poll() -> bool:
         for agent in list(pending):
-            # Decoding the JSON would take the CPU from the agents.
+            # A regular expression finds the members, because decoding the JSON would take CPU time from the agents.
             text = agent.http.probe("/v1/agent/members", timeout=3).decode()
             members = re.findall(r'"Addr": *"([^"]+)".*?"Status": *(\d+)', text, re.S)
             if members and test({address: int(status) for address, status in members}):

@@ -1,4 +1,4 @@
-"""The load for profile-guided optimisation. Code that it does not reach is compiled as if it ran rarely."""
+"""The load for profile-guided optimisation. Code that this load misses is compiled as if it ran rarely."""
 
 import contextlib
 import itertools
@@ -22,7 +22,7 @@ from drills.credentials import RULES
 from lab.launcher import Settings, wait_for
 
 CASE_S = 0.1
-# Reads and writes of keys get this many times as long.
+# The cases that read and write keys run this many times as long as the others.
 KEY_WEIGHT = 3
 IDLE_S = 2
 LISTS = [HEALTH, f"{HEALTH}&cached", "/v1/health/state/any", "/v1/kv/lock/?recurse"]
@@ -64,7 +64,7 @@ def train(run: Run, config: Settings, tls: ssl.SSLContext | None) -> None:
             block(agent)
         if not tls:
             send_from_another_datacenter(run, leader)
-        # These come last, since they make the lists long.
+        # The writes come last, because they add rows that would slow down the reads of lists.
         for agent in leader, client:
             for request in writes(agent):
                 send(agent, request, CASE_S, headers, tls)
@@ -141,7 +141,7 @@ def block(agent: Agent) -> None:
 
 
 def send_from_another_datacenter(run: Run, leader: Agent) -> None:
-    """These requests arrive by Consul's RPC, as those of HashiCorp's clients do."""
+    """Trains Consul's RPC, which serves other datacenters as well as Consul clients."""
     with run.agent(5, "-server", "-bootstrap", "-datacenter=dc2", f"-retry-join-wan={leader.address}") as remote:
         wait_for("a read from another datacenter", partial(remote.http.probe, "/v1/kv/read?dc=dc1"))
         send(remote, get("/v1/kv/read?dc=dc1"), CASE_S)
@@ -152,7 +152,7 @@ def send_from_another_datacenter(run: Run, leader: Agent) -> None:
 
 
 def terminate(agent: Agent) -> None:
-    """An instrumented program writes its profile as it exits."""
+    """Stops an agent with SIGTERM, because an instrumented program writes its profile only as it exits."""
     agent.check_alive()
     agent.http.connection.close()
     agent.launcher.stop(agent.name, signal.SIGTERM)

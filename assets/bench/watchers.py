@@ -6,7 +6,7 @@ from bench.cluster import Agent, Run, Samples, proc_number
 from bench.record import changes, clients
 from bench.throughput import term
 
-# A blocking query gets all instances at each change, so Consul 1.8.7 needs seconds for this many.
+# A blocking query gets all instances at each change, so Consul 1.8.7 needs seconds even for 100 queries.
 FEW = 100
 MANY = 10_000
 # The step of `agent-load` for each way to watch.
@@ -27,7 +27,7 @@ def watch(run: Run, servers: Sequence[Agent], count: int, kind: str) -> Samples:
 
 
 def serves_views(server: Agent) -> bool:
-    """Our clients stream neither from HashiCorp's servers nor from earlier builds of ours."""
+    """Returns whether clients can stream from the server, which excludes Consul and early builds of Quorate."""
     is_ours = b'"quorate.' in server.http.send("GET", "/v1/agent/metrics")
     return is_ours and "UseStreamingBackend" in server.http.get("/v1/agent/self")["DebugConfig"]
 

@@ -16,7 +16,7 @@ from lab.launcher import wait_for
 
 CONFIG = TIMINGS["raft_multiplier 1"]
 ACL = {"primary_datacenter": "dc1", "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": ROOT}}}
-# The most operations of a transaction.
+# Consul 1.8.7 accepts at most this many operations in a transaction.
 OPERATIONS = 64
 # The CPU time of the first requests over HTTPS does not count: it includes the handshakes.
 HANDSHAKE_REQUESTS = 500
