@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use hickory_proto::op::Message;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::dns::questions;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server_with_acls};
@@ -39,6 +39,39 @@ fn dns_and_services_of_files_need_no_default_token() {
     let agent = Agent::start(dir.path(), &["-config-file", &file.to_string_lossy()]);
     eventually("the service in DNS", || count_records(&agent, "web.service.consul SRV"), |count| *count == Some(1));
     assert_eq!(agent.get("/v1/catalog/service/web").json(), json!([]), "HTTP has neither token");
+}
+
+#[test]
+fn dns_at_a_client_follows_deregistrations_and_the_policy_of_its_token() {
+    let dir = scratch();
+    let other = scratch();
+    let server = server_with_acls(dir.path());
+    let put = |path: &str, body: Value| {
+        let answer = server.put(&format!("{path}?{ROOT}"), &body.to_string());
+        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        answer.json()
+    };
+    let policy = |nodes: &str| {
+        let rules = format!(r#"service "web" {{ policy = "read" }} node_prefix "{nodes}" {{ policy = "read" }}"#);
+        json!({ "Name": "dns", "Rules": rules })
+    };
+    let created = put("/v1/acl/policy", policy("a"));
+    let policy_path = format!("/v1/acl/policy/{}", created["ID"].as_str().expect("an ID"));
+    put("/v1/acl/token", json!({ "SecretID": SECRET, "Policies": [{ "Name": "dns" }] }));
+    for node in ["a1", "a2", "b1", "b2"] {
+        put("/v1/catalog/register", json!({ "Node": node, "Address": "192.0.2.1", "Service": { "Service": "web" } }));
+    }
+    let tokens = format!(r#"-hcl=acl {{ tokens {{ agent = "root" dns = "{SECRET}" }} }}"#);
+    let client = client(other.path(), &server, &[ACL, &tokens]);
+    // The client answers the second query from its cache, after the server has confirmed the tag.
+    let twice = || [(); 2].map(|()| count_records(&client, "web.service.consul SRV"));
+    eventually("the instances on a1 and a2", twice, |counts| *counts == [Some(2); 2]);
+    put("/v1/catalog/deregister", json!({ "Node": "a2" }));
+    assert_eq!(twice(), [Some(1); 2], "after a deregistration");
+    for (nodes, count) in [("", 3), ("b", 2), ("none", 0)] {
+        put(&policy_path, policy(nodes));
+        assert_eq!(twice(), [Some(count); 2], "with the node prefix {nodes:?}");
+    }
 }
 
 #[test]

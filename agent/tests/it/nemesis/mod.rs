@@ -6,6 +6,7 @@
 
 mod checker;
 mod client;
+mod client_reads;
 mod cluster;
 mod convergence;
 mod faults;

@@ -1,0 +1,186 @@
+//! Writes and reads that follow each other through the client agent of a production cluster, under faults.
+//!
+//! The client answers a repeated read from its own rendering if a server confirms the tag. Such a read must still have
+//! the last acknowledged write, and exactly the rows that its token may read at that time.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::cluster::{Cluster, LIMIT, Setup};
+use super::request::{self, Answer};
+use crate::support::{reserve_core, within};
+
+const SERVERS: [usize; 3] = [0, 1, 2];
+/// Each node has an instance of `web`, and the only instance of a service with the node's name.
+const NODES: [&str; 3] = ["a", "b", "c"];
+const HEALTH: &str = "/v1/health/service/web";
+const SERVICES: &str = "/v1/catalog/services";
+/// The query strings of a default and a consistent read.
+const BOTH_MODES: &[&str] = &["", "?consistent"];
+/// The first read after a write gets new rows from a server, and the second only their tag.
+const REPEATS: usize = 2;
+
+#[test]
+#[ignore = "needs root"]
+fn reads_through_a_client_have_the_last_write_and_the_rows_of_their_token() {
+    reserve_core();
+    let cluster = Cluster::start(SERVERS.len(), Setup::Production);
+    let mut run = Run::new(&cluster);
+    run.round("without a fault", BOTH_MODES);
+
+    // Each server is killed in turn, so that the leader and the client's server are among them.
+    for server in cluster.servers() {
+        server.kill();
+        run.round(&format!("with {} killed", server.name), BOTH_MODES);
+        server.start();
+        agreed_leader(&cluster, &SERVERS);
+    }
+
+    // The client still reaches the deposed leader, which may answer default reads until its lease ends.
+    let deposed = agreed_leader(&cluster, &SERVERS);
+    let majority: Vec<usize> = SERVERS.into_iter().filter(|server| *server != deposed).collect();
+    cluster.lan.part(&[deposed], &majority);
+    agreed_leader(&cluster, &majority);
+    run.round("with a leader that is cut off", &["?consistent"]);
+    cluster.lan.heal();
+    agreed_leader(&cluster, &SERVERS);
+    run.round("after the partition", BOTH_MODES);
+
+    assert_eq!([cluster.tend(), cluster.alarms()].concat(), Vec::<String>::new());
+}
+
+/// A token whose policy lets it read some of [`NODES`] and their services.
+struct Reader {
+    secret: String,
+    accessor: String,
+    policy: String,
+    nodes: Vec<&'static str>,
+}
+
+struct Run<'a> {
+    cluster: &'a Cluster,
+    readers: Vec<Reader>,
+    /// The last version that was written. All instances have it as their tag.
+    version: u64,
+}
+
+impl<'a> Run<'a> {
+    fn new(cluster: &'a Cluster) -> Self {
+        let mut run = Self { cluster, readers: Vec::new(), version: 0 };
+        // Dead servers stay in the configuration, so that a restarted one is a voter at once.
+        run.write("PUT /v1/operator/autopilot/configuration", &json!({ "CleanupDeadServers": false }));
+        run.readers = vec![run.create_reader(vec!["a", "b"]), run.create_reader(vec!["b", "c"])];
+        run
+    }
+
+    /// Changes the instances, then a policy, then deletes a token, and reads in each of `modes` after each change.
+    fn round(&mut self, when: &str, modes: &[&str]) {
+        // This token sees the rows of the first reader, so the client still has their rendering after its deletion.
+        let doomed = self.create_token(self.readers[0].policy.clone(), self.readers[0].nodes.clone());
+        self.register_next_version();
+        for reader in self.readers.iter().chain([&doomed]) {
+            self.check_rows(reader, when, modes);
+        }
+
+        // A changed policy changes the token's rows, but not the index of the catalog.
+        let nodes = if self.readers[1].nodes.len() == 1 { vec!["b", "c"] } else { vec!["c"] };
+        let id = &self.readers[1].policy;
+        self.write(&format!("PUT /v1/acl/policy/{id}"), &json!({ "Name": id, "Rules": rules(&nodes) }));
+        self.readers[1].nodes = nodes;
+        for reader in &self.readers {
+            self.check_rows(reader, when, modes);
+        }
+
+        self.write(&format!("DELETE /v1/acl/token/{}", doomed.accessor), &Value::Null);
+        for path in paths(modes) {
+            let answer = self.read(&doomed, &path);
+            assert_eq!(answer.status, 403, "{path} with a deleted token, {when}: {}", answer.body);
+        }
+    }
+
+    fn check_rows(&self, reader: &Reader, when: &str, modes: &[&str]) {
+        let tags = json!([self.version.to_string()]);
+        for path in paths(modes) {
+            let answer = self.read(reader, &path);
+            assert_eq!(answer.status, 200, "{path}, {when}: {}", answer.body);
+            let mut expected: BTreeMap<_, _> = reader.nodes.iter().map(|it| ((*it).to_owned(), tags.clone())).collect();
+            let found = if path.starts_with(HEALTH) {
+                tags_by_node(&answer.json())
+            } else {
+                expected.insert("web".to_owned(), tags.clone());
+                answer.json()
+            };
+            assert_eq!(found, json!(expected), "{path}, {when}");
+        }
+    }
+
+    /// Repeats a read until it succeeds or its token is refused, so that a run cannot pass by failed reads.
+    fn read(&self, reader: &Reader, path: &str) -> Answer {
+        let client = self.cluster.client();
+        let line = format!("GET {path}");
+        let ask = || client.host.within(|| request::ask_as(&reader.secret, client.address, &line, "", LIMIT));
+        let answer = within(LIMIT, &line, ask, |answer| matches!(answer, Ok(Answer { status: 200 | 403, .. })));
+        answer.expect("an answer")
+    }
+
+    /// Repeats a write until it is acknowledged. Each try waits for its response: an abandoned one could take effect
+    /// after a later write.
+    fn write(&self, line: &str, body: &Value) -> Value {
+        let ask = || self.cluster.client().ask(line, &body.to_string(), LIMIT);
+        let answer = within(LIMIT, line, ask, |answer| matches!(answer, Ok(Answer { status: 200, .. })));
+        answer.expect("an answer").json()
+    }
+
+    fn register_next_version(&mut self) {
+        self.version += 1;
+        for node in NODES {
+            for name in ["web", node] {
+                let service = json!({ "Service": name, "Tags": [self.version.to_string()] });
+                let registration = json!({ "Node": node, "Address": "192.0.2.1", "Service": service });
+                self.write("PUT /v1/catalog/register", &registration);
+            }
+        }
+    }
+
+    fn create_reader(&self, nodes: Vec<&'static str>) -> Reader {
+        let policy = self.write("PUT /v1/acl/policy", &json!({ "Name": nodes.concat(), "Rules": rules(&nodes) }));
+        self.create_token(text(&policy["ID"]), nodes)
+    }
+
+    fn create_token(&self, policy: String, nodes: Vec<&'static str>) -> Reader {
+        let token = self.write("PUT /v1/acl/token", &json!({ "Policies": [{ "ID": policy }] }));
+        Reader { secret: text(&token["SecretID"]), accessor: text(&token["AccessorID"]), policy, nodes }
+    }
+}
+
+fn paths(modes: &[&str]) -> Vec<String> {
+    let paths = modes.iter().flat_map(|mode| [HEALTH, SERVICES].map(|path| format!("{path}{mode}")));
+    paths.flat_map(|path| std::iter::repeat_n(path, REPEATS)).collect()
+}
+
+fn rules(nodes: &[&str]) -> String {
+    let services = nodes.iter().chain(&["web"]).map(|name| format!(r#"service "{name}" {{ policy = "read" }}"#));
+    let nodes = nodes.iter().map(|name| format!(r#"node "{name}" {{ policy = "read" }}"#));
+    services.chain(nodes).collect::<Vec<_>>().join("\n")
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().expect("a string").to_owned()
+}
+
+fn tags_by_node(health: &Value) -> Value {
+    let instances = health.as_array().expect("a list of instances");
+    Value::Object(instances.iter().map(|it| (text(&it["Node"]["Node"]), it["Service"]["Tags"].clone())).collect())
+}
+
+/// Waits until all of `servers` name the same one among them as their leader, and returns that.
+fn agreed_leader(cluster: &Cluster, servers: &[usize]) -> usize {
+    let named_by = |server: &usize| {
+        let address = cluster.agents[*server].ask("GET /v1/status/leader", "", LIMIT).ok()?.json();
+        servers.iter().copied().find(|leader| address == format!("{}:8300", cluster.agents[*leader].host.address))
+    };
+    let named = || servers.iter().map(named_by).collect::<Option<Vec<_>>>();
+    let is_agreed = |named: &Option<Vec<usize>>| named.as_ref().is_some_and(|all| all.iter().all(|it| *it == all[0]));
+    within(LIMIT, "the servers agree on a leader", named, is_agreed).expect("a leader")[0]
+}
