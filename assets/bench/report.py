@@ -25,7 +25,7 @@ STOP_LIMIT_S = 10
 ROUNDS = 3
 LOAD_S = 2
 # `production` has one round, because Consul takes minutes to load its catalog and fill its cache.
-PRODUCTION_LOAD_S = 4
+PRODUCTION_LOAD_S = 3
 # The first round has all benchmarks, so that the time limit costs only repetitions.
 REPEATED = ("replicated", "zones", "ceiling", "single", "failover", "history")
 ONCE = ("production", "bulk_production", "bulk", "bulk_large", "bulk_busy", "counts", "watchers", "record")
