@@ -276,7 +276,8 @@ impl Wire {
 
     /// Waits for packets or for the next delayed one, and returns the hosts with packets to read.
     fn wait(&self) -> Vec<usize> {
-        let until_due = self.on_the_way.peek().map_or(STOP_CHECK_INTERVAL, |late| late.due.saturating_duration_since(now()));
+        let until_due =
+            self.on_the_way.peek().map_or(STOP_CHECK_INTERVAL, |late| late.due.saturating_duration_since(now()));
         let limit = Timespec::try_from(until_due.min(STOP_CHECK_INTERVAL)).expect("a short time");
         let mut ends: Vec<_> = self.links.iter().map(|link| PollFd::new(link, PollFlags::IN)).collect();
         // An interrupted poll is ignored, since the caller polls again.
