@@ -3,6 +3,7 @@
 import base64
 import itertools
 import json
+import math
 import os
 import random
 import socket
@@ -33,6 +34,10 @@ GROUPS = 10
 # The number of groups that each of the last ten tokens may not see.
 HIDDEN_GROUPS = 3
 WARM_UP_S = 1
+# The requests under way at the end of a load cost CPU time but do not count, which would understate a slow program.
+# So a load is lengthened until it has about this many responses, but to no more than `SLOW_LOAD_S`.
+RESPONSES_MIN = 1_000
+SLOW_LOAD_S = 10
 CACHE_FILL_LIMIT_S = 180
 CACHE_FILL_CONNECTIONS = 8
 REPLICATION_LIMIT_S = 60
@@ -323,12 +328,14 @@ class Bench:
 
     def measure(self, case: str, load: Callable[[int], Load], check: Callable[[], None]) -> Samples:
         """Checks the answers before and after the load, whose responses are checked only for their status."""
+        seconds = self.run.options.secs
         if not self.run.options.quick:
-            load(WARM_UP_S)
+            needed_s = math.ceil(RESPONSES_MIN / max(1, load(WARM_UP_S).per_s))
+            seconds = max(seconds, min(needed_s, SLOW_LOAD_S))
         check()
         with profiled(self.run, case, self.cluster.servers, self.cluster.client):
             before_s = cpu_s(self.cluster.agents)
-            result = load(self.run.options.secs)
+            result = load(seconds)
             used_s = cpu_s(self.cluster.agents) - before_s
         if result.failed or not result.succeeded:
             raise BenchError(f"{case}: {result.failed} errors beside {result.succeeded} successes")
