@@ -1,8 +1,8 @@
 //! Consul's records and bodies. Each is one type for the JSON API, byte for byte as 1.8.7 writes it, and for the
 //! MessagePack of Consul's RPC and snapshot archives; `encoding` has the fields that differ between the two.
 //!
-//! Missing fields have Go's zero value, unknown ones are ignored. Lists and maps are optional where Go's nil differs from
-//! empty. The store converts its own records, which are validated and typed, to and from these.
+//! Missing fields have Go's zero value, unknown ones are ignored. Lists and maps are optional where Go's nil differs
+//! from empty. The store converts its own records, which are validated and typed, to and from these.
 //!
 //! Agent, commands and console all use these types, so that each record of Consul is defined once.
 

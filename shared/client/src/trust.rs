@@ -1,7 +1,8 @@
 //! Decides which addresses get the secrets of [`Settings`]: the token, the password of a proxy, and a login by ssh.
 //!
-//! An address gets them if the operator gave or accepted it, or over connections that each prove a name by TLS. Settings
-//! carry that list into their copies, and [`super::Client`] applies it, so a copy for any other address is anonymous.
+//! An address gets them if the operator gave or accepted it, or over connections that each prove a name by TLS.
+//! Settings carry that list into their copies, and [`super::Client`] applies it, so a copy for any other address is
+//! anonymous.
 
 use std::collections::BTreeMap;
 

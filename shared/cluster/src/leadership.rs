@@ -18,8 +18,8 @@ pub enum Leadership {
 }
 
 impl Leadership {
-    /// Decides from [`ObservedRaft::reports`]. `voters` are those of the configuration or, without one, the servers that
-    /// gossip lists.
+    /// Decides from [`ObservedRaft::reports`]. `voters` are those of the configuration or, without one, the servers
+    /// that gossip lists.
     pub fn of(raft: &ObservedRaft, voters: &[Peer]) -> Self {
         let claim = newest_claim(raft);
         if let Some(claim) = claim.clone().filter(|claim| is_acknowledged(raft, voters, claim)) {
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
     use crate::raft::Report;
 
-    /// A word for each of the servers a, b, c and so on: `-` out of reach, `x` stopped, `_4` without a leader in term 4,
-    /// `b4` follows b in term 4, `b4?` the same without a quorum, `b4!` the same without contact.
+    /// A word for each of the servers a, b, c and so on: `-` out of reach, `x` stopped, `_4` without a leader in term
+    /// 4, `b4` follows b in term 4, `b4?` the same without a quorum, `b4!` the same without contact.
     #[track_caller]
     fn check(servers: &str, expected: &str) {
         let mut raft = ObservedRaft::default();

@@ -1,12 +1,12 @@
 //! The rules about a cluster, and their words, for every front end that shows one: the console and the agent's pages.
 //!
-//! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and [`server`]
-//! has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of losing or
-//! removing servers). [`election`] is the log of elections, [`diagnosis`] has the rules that find problems,
-//! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs.
-//! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the servers.
-//! [`service_impact`] and [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions.
-//! [`wording`] has the words. All of them are pure: time and data are arguments.
+//! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and
+//! [`server`] has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of
+//! losing or removing servers). [`election`] is the log of elections, [`diagnosis`] has the rules that find problems,
+//! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs. [`locks`] tells who holds
+//! a lock or lost it, [`registration`] which agents have not registered with the servers. [`service_impact`] and
+//! [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions. [`wording`] has the
+//! words. All of them are pure: time and data are arguments.
 //!
 //! The console and the agent's web UI share this package, so that both reach the same verdict and say it in the same
 //! words.

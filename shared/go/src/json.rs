@@ -1,6 +1,6 @@
-//! Encodes JSON as Go's `encoding/json` does: escapes `<`, `>`, `&`, U+2028 and U+2029, writes numbers in Go's
-//! notation and bytes in base64, and indents pretty output by four spaces. For HTTP responses and the values that watches
-//! hand over.
+//! Encodes JSON as Go's `encoding/json` does: escapes `<`, `>`, `&`, U+2028 and U+2029, writes numbers in Go's notation
+//! and bytes in base64, and indents pretty output by four spaces. For HTTP responses and the values that watches hand
+//! over.
 
 use std::io::{self, Write};
 

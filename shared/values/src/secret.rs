@@ -57,8 +57,8 @@ fn is_whole_secret_field(line: &str) -> bool {
     suggests_secret(name) && (is_quoted || is_plain)
 }
 
-/// Whether a secret may follow a line that suggests one, as in PEM or a block of YAML. A word such as `private` or `pass`
-/// is common in configurations, so it counts only in the place of a name.
+/// Whether a secret may follow a line that suggests one, as in PEM or a block of YAML. A word such as `private` or
+/// `pass` is common in configurations, so it counts only in the place of a name.
 fn may_introduce_secret(line: &str) -> bool {
     let is_nested = line.contains(['{', '[']);
     if is_nested || line.contains("-----BEGIN") || has_secret_part(&words(line)) {

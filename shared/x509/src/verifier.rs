@@ -147,7 +147,8 @@ impl Verifier {
         verified.map(drop).map_err(to_rustls)
     }
 
-    /// Checks what Go does and webpki does not: the key usage of intermediate CAs, and the constraints of the trusted one.
+    /// Checks what Go does and webpki does not: the key usage of intermediate CAs, and the constraints of the trusted
+    /// one.
     fn check_issuers(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         let anchor = path.anchor();
         let is_anchor = |one: &Certificate<'_>| {

@@ -1,7 +1,7 @@
 //! Gossip encryption: AES-GCM with a keyring. The first key encrypts, and all keys are tried to decrypt.
 //!
-//! `driver` encrypts and decrypts packets, `tcp` and `streams` do so with streams. Messages that cannot be decrypted are
-//! counted and never reach the state machine.
+//! `driver` encrypts and decrypts packets, `tcp` and `streams` do so with streams. Messages that cannot be decrypted
+//! are counted and never reach the state machine.
 
 use std::fmt;
 use std::sync::Arc;

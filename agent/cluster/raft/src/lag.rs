@@ -1,7 +1,7 @@
 //! Measures how far the applied state trails the leader's commits, as a time.
 //!
-//! Every heartbeat and batch has the leader's commit index, whatever the follower has stored. Once that index is applied,
-//! the state is as current as the message. A leader reports its own commits while a quorum confirms it.
+//! Every heartbeat and batch has the leader's commit index, whatever the follower has stored. Once that index is
+//! applied, the state is as current as the message. A leader reports its own commits while a quorum confirms it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

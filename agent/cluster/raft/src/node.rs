@@ -549,8 +549,8 @@ fn openraft_config(timing: &Timing) -> Result<openraft::Config, OpenError> {
     openraft::Config {
         cluster_name: "agent".to_owned(),
         heartbeat_interval: millis(timing.narrowest().heartbeat),
-        // `campaign` starts the elections. openraft's lease is its longest election timeout; the shortest is the time in
-        // which the target of a transfer has to catch up.
+        // `campaign` starts the elections. openraft's lease is its longest election timeout; the shortest is the time
+        // in which the target of a transfer has to catch up.
         enable_elect: false,
         election_timeout_min: millis(LEASE_CEILING / 2),
         election_timeout_max: millis(LEASE_CEILING),

@@ -1,7 +1,8 @@
 //! Takes large computations off the runtime's workers, where one would hold up every small request and Raft's
 //! heartbeats: a busy worker may also be the one that polls the sockets.
 //!
-//! The caller gives a weight: about the bytes of JSON that could be rendered in the same time. Light work runs in place.
+//! The caller gives a weight: about the bytes of JSON that could be rendered in the same time. Light work runs in
+//! place.
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -30,7 +30,8 @@ pub const EVIDENCE_BYTES_MAX: usize = 400;
 const EVIDENCE_REFRESH: Duration = Duration::from_secs(1);
 
 static TABLE: Mutex<Table> = Mutex::new(Table(BTreeMap::new()));
-/// Whether the table has entries of each kind. Requests that succeed clear conditions, and must not share a lock for it.
+/// Whether the table has entries of each kind. Requests that succeed clear conditions, and must not share a lock for
+/// it.
 static IS_PRESENT: [AtomicBool; Kind::ALL.len() + 1] = [const { AtomicBool::new(false) }; _];
 static ARE_NAMES_WITHHELD: AtomicBool = AtomicBool::new(false);
 

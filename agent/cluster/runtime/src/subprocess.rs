@@ -47,8 +47,8 @@ pub struct Subprocess {
 }
 
 impl Program<'_> {
-    /// Starts the program with one pipe for standard output and errors, which keeps their order. Errors have the texts of
-    /// Go.
+    /// Starts the program with one pipe for standard output and errors, which keeps their order. Errors have the texts
+    /// of Go.
     pub fn start(self) -> Result<Subprocess, Error> {
         let [name, arguments @ ..] = self.words else { return Err(Error::NoName) };
         let failed = |cause| Error::Start { program: name.clone(), cause };

@@ -5,8 +5,8 @@
 //!
 //! A host whose process was killed refuses connections. After two refusals, and no ack through the indirect probes, the
 //! member fails at once. A firewall may refuse them too, so refusals count only at a port that has accepted a TCP ping
-//! while its member was alive. A host that is down, cut off or suspended refuses nothing, so its suspicion takes the full
-//! timeout.
+//! while its member was alive. A host that is down, cut off or suspended refuses nothing, so its suspicion takes the
+//! full timeout.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! serde's `Deserializer` for [`Reader`]. It obeys the type hints, so only the method of a visitor that fits its type is
-//! compiled. rmp-serde gives every visitor the dispatch on all types, which takes three times the code.
+//! serde's `Deserializer` for [`Reader`]. It obeys the type hints, so only the method of a visitor that fits its type
+//! is compiled. rmp-serde gives every visitor the dispatch on all types, which takes three times the code.
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 

@@ -1,4 +1,5 @@
-//! The JSON of an agent's journal of registrations in format 1, whose services have the fields of the positional format.
+//! The JSON of an agent's journal of registrations in format 1, whose services have the fields of the positional
+//! format.
 
 use serde::Deserialize;
 use serde_json::Value;

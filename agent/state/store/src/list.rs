@@ -1,7 +1,7 @@
 //! Queries for pages of lists, and their answers. `list_query` answers them.
 //!
-//! Filters have the language of [`shared_text::row_filter`]. An order is the name of a column, with a `-` in front to reverse
-//! it. Both are sent between agents, so the names of their variants and fields stay.
+//! Filters have the language of [`shared_text::row_filter`]. An order is the name of a column, with a `-` in front to
+//! reverse it. Both are sent between agents, so the names of their variants and fields stay.
 
 use std::sync::Arc;
 

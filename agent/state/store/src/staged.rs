@@ -1,5 +1,5 @@
-//! The state that a restore loads, and the effect of restores on indexes. `restore` changes them, `snapshot` has them in
-//! its format.
+//! The state that a restore loads, and the effect of restores on indexes. `restore` changes them, `snapshot` has them
+//! in its format.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -1,4 +1,5 @@
-//! The verdict in one line: heading, arithmetic, consequence and leader, as phrases that each front end joins in its own way.
+//! The verdict in one line: heading, arithmetic, consequence and leader, as phrases that each front end joins in its
+//! own way.
 //!
 //! `● QUORUM OK  3 of 3 voters up · needs 2 · can lose 1    ★ srv-1 leads term 41 for 3h12m`
 

@@ -53,7 +53,8 @@ fn layer_of(folder: &str) -> Option<&str> {
     folder.strip_prefix("agent/")?.split('/').next().filter(|name| LAYERS.contains(name))
 }
 
-/// Returns one message for each dependency that is unused, that is in a higher layer, or that a pure package must not have.
+/// Returns one message for each dependency that is unused, that is in a higher layer, or that a pure package must not
+/// have.
 fn breaches(files: &[(String, String)]) -> Vec<String> {
     let manifests = files.iter().filter(|(file, _)| !file.starts_with('.')).filter_map(|(file, text)| {
         Some((file.strip_suffix("Cargo.toml")?, text.parse::<Table>().expect("a manifest")))

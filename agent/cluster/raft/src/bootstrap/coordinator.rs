@@ -145,8 +145,8 @@ impl BootstrapCoordinator {
     }
 
     /// Returns the name of another server in the pool that answers that it has Raft state. Asks again until each server
-    /// that gossip lists with a cluster has answered or failed. `listed` returns them as they are now; this coordinator's
-    /// own list follows a join a moment later.
+    /// that gossip lists with a cluster has answered or failed. `listed` returns them as they are now; this
+    /// coordinator's own list follows a join a moment later.
     pub async fn find_server_with_state(&self, listed: impl Fn() -> Vec<GossipServer>) -> Option<String> {
         loop {
             let alive = listed();

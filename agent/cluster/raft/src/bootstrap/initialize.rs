@@ -1,4 +1,5 @@
-//! The steps by which Raft starts on a server without state: agree to a cluster, then form it. `coordinator` decides when.
+//! The steps by which Raft starts on a server without state: agree to a cluster, then form it. `coordinator` decides
+//! when.
 
 use std::collections::BTreeMap;
 use std::io;

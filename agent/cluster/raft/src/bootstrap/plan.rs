@@ -1,4 +1,5 @@
-//! PURE: which servers form a cluster with `bootstrap_expect`, and which of them proposes it. `coordinator` carries it out.
+//! PURE: which servers form a cluster with `bootstrap_expect`, and which of them proposes it. `coordinator` carries it
+//! out.
 //!
 //! Only the server with the lowest ID of exactly `bootstrap_expect` servers proposes, and forms the cluster once all
 //! have agreed durably. An agreement binds a server until the proposer of that cluster, the only one that could have

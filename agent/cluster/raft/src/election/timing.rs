@@ -1,6 +1,6 @@
 //! Raft's timeouts, which widen with the round trips to the other servers and with the sync times of their disks.
-//! `peer_liveness` measures both. openraft's timeouts are fixed at its start, so its election timer is off and its lease
-//! is only a ceiling: `campaign`, `voting` and `check_quorum` take their place.
+//! `peer_liveness` measures both. openraft's timeouts are fixed at its start, so its election timer is off and its
+//! lease is only a ceiling: `campaign`, `voting` and `check_quorum` take their place.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -265,8 +265,8 @@ impl Reconfiguration {
         let _ = timeout(self.timing.current().silence(), answer).await;
     }
 
-    /// Asks a server whether its disk takes entries. None: it does not answer. Earlier versions do not know the message;
-    /// they stop when their disk is full, so one that answers has space.
+    /// Asks a server whether its disk takes entries. None: it does not answer. Earlier versions do not know the
+    /// message; they stop when their disk is full, so one that answers has space.
     pub(crate) async fn takes_entries(&self, id: ServerId) -> Option<bool> {
         let address = self.peers.address_of(id)?;
         let limit = self.timing.current().silence();

@@ -26,8 +26,8 @@ impl World {
         machine.old_disk = machine.up.is_some().then(|| machine.disk.crash(&mut self.rng));
     }
 
-    /// Restarts a machine with its backup. There are no other faults meanwhile, since the lost entries must be on the other
-    /// disks.
+    /// Restarts a machine with its backup. There are no other faults meanwhile, since the lost entries must be on the
+    /// other disks.
     pub(super) async fn restores(&mut self, n: usize) {
         let Some(disk) = self.machines[n].old_disk.take() else { return };
         self.heal();

@@ -1,7 +1,8 @@
 //! Runs random schedules, each from a seed.
 //!
-//! Each build runs the same seeds; `SIM_RUNS` runs that many random ones, `SIM_SEED` repeats one. A failure prints the seed, a shortened schedule and the command
-//! to repeat it. The judge is tested too: it must detect each intentional bug.
+//! Each build runs the same seeds; `SIM_RUNS` runs that many random ones, `SIM_SEED` repeats one. A failure prints the
+//! seed, a shortened schedule and the command to repeat it. The judge is tested too: it must detect each intentional
+//! bug.
 
 use std::fmt::Write as _;
 

@@ -1,6 +1,6 @@
 //! A disk with realistic faults. A power failure keeps synced data and any part of the rest, also of directory entries.
-//! The disk may be full, and writes and syncs may fail. After a failed sync any part of the data is on disk; the rest is
-//! lost, although reads still return it.
+//! The disk may be full, and writes and syncs may fail. After a failed sync any part of the data is on disk; the rest
+//! is lost, although reads still return it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

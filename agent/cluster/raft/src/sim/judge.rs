@@ -140,8 +140,8 @@ impl Judge {
         self.excused.as_ref().is_some_and(|(excused, last)| place.starts_with(excused.as_str()) && index <= *last)
     }
 
-    /// Checks the stored vote of a starting server. A committed vote names the leader that it followed; its own vote may
-    /// have gone to another candidate.
+    /// Checks the stored vote of a starting server. A committed vote names the leader that it followed; its own vote
+    /// may have gone to another candidate.
     pub(crate) fn starts(&mut self, server: ServerId, vote: Option<Vote>) {
         if self.excused_vote.take_if(|excused| *excused == server).is_some() {
             return;

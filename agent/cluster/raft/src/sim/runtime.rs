@@ -1,5 +1,5 @@
-//! openraft's runtime in tests: tokio with a seeded random generator, and with watch channels that wake their waiters in
-//! order, since tokio's order is random.
+//! openraft's runtime in tests: tokio with a seeded random generator, and with watch channels that wake their waiters
+//! in order, since tokio's order is random.
 
 use std::future::Future;
 use std::io;

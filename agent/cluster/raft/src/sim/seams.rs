@@ -40,7 +40,8 @@ thread_local! {
     static HERE: RefCell<Option<Simulation>> = const { RefCell::new(None) };
 }
 
-/// Starts a simulation on this thread. It ends when the returned guard is dropped. Requires a runtime with a paused clock.
+/// Starts a simulation on this thread. It ends when the returned guard is dropped. Requires a runtime with a paused
+/// clock.
 pub(crate) fn begin(seed: u64, tasks: &Tasks, judge: &Arc<Mutex<Judge>>) -> Begun {
     clock::simulate(true);
     let rng = SmallRng::seed_from_u64(seed);

@@ -1,5 +1,5 @@
-//! Finds out whether a server that starts at a new address has moved or was copied: the original of a copy still answers
-//! at the address in the configuration. `node` starts it.
+//! Finds out whether a server that starts at a new address has moved or was copied: the original of a copy still
+//! answers at the address in the configuration. `node` starts it.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The periods that a history can answer for, and the clock by which its versions age.
 //!
-//! The times of the log follow the leaders' clocks, which may be wrong, and the restore of a snapshot cuts a period out.
+//! The times of the log follow the leaders' clocks, which may be wrong, and the restore of a snapshot cuts a period
+//! out.
 
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;

@@ -1,4 +1,5 @@
-//! Consul's hashes of tokens, policies and roles: BLAKE2b with 256 bits over their contents, in base64. Clients compare them.
+//! Consul's hashes of tokens, policies and roles: BLAKE2b with 256 bits over their contents, in base64. Clients compare
+//! them.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

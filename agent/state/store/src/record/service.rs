@@ -60,7 +60,8 @@ impl ServiceFields {
         !self.connect.is_empty()
     }
 
-    /// The service whose requests a proxy receives. Consul: registering the proxy needs permission to write that one too.
+    /// The service whose requests a proxy receives. Consul: registering the proxy needs permission to write that one
+    /// too.
     pub fn destination(&self) -> Option<String> {
         (self.kind == "connect-proxy").then(|| {
             let proxy: serde_json::Value = serde_json::from_str(&self.proxy).unwrap_or_default();
@@ -120,8 +121,8 @@ impl Service {
     }
 }
 
-/// HashiCorp's clients compare what they registered with what comes back, and register it again if it differs. So absent
-/// lists and maps stay apart from empty ones.
+/// HashiCorp's clients compare what they registered with what comes back, and register it again if it differs. So
+/// absent lists and maps stay apart from empty ones.
 impl From<&ServiceFields> for NodeService {
     fn from(fields: &ServiceFields) -> Self {
         let address = |(tag, (address, port)): (&String, &(String, u16))| {

@@ -178,8 +178,8 @@ proptest! {
         let mut replica = Replica::at(2);
         for command in log {
             let (outcome, _) = replica.apply(command.clone());
-            // Autopilot writes raise the index even when they change nothing. A lock may be delayed only the first time.
-            // A transaction may undo its own effects.
+            // Autopilot writes raise the index even when they change nothing. A lock may be delayed only the first
+            // time. A transaction may undo its own effects.
             let may_change = matches!(
                 command,
                 Command::Kv(KvCommand::Cas { .. } | KvCommand::Lock(_)) | Command::Autopilot(_) | Command::Txn(_)
