@@ -21,11 +21,11 @@ NF == 0 || /^note: run with/ { next }
 /panicked at/ && test != "" { add(test " " $NF, 3); delete unexplained[test]; test = ""; next }
 /^error: (test failed|could not compile|[0-9]+ targets? failed)/ { wanted = 0; next }
 
-# Compilers and linters, conformance and upgrade, drills, the manual, and Python's tests and exceptions.
+# Compilers and linters, conformance and upgrade, drills, the manual, pictures, and Python's tests and exceptions.
 /^error(\[.*\])?: |: error: |^Diff in / { add($0, 1); next }
 /^(DIFF|STALE|CONSUL) / { sub(/ \[[^]]*\] /, " "); add($0, 2); next }
-/^FAILED [^(]/ { add($0, 3); next }
-/^\| `.*` \| (FAILED|HARMFUL)/ || /^(FAIL|ERROR): / { add($0, 0); next }
+/^(FAILED [^(]|cannot draw )/ { add($0, 3); next }
+/^\| `.*\| (FAILED|HARMFUL|MISSED)/ || /^(FAIL|ERROR): / { add($0, 0); next }
 /^  File ".*", line / { place = $2 $4; sub(/.*\//, "", place); next }
 /^[A-Za-z_.]*(Error|Exception|Expired)(:|$)/ && place != "" { add(place " " $0, 1); place = ""; next }
 
