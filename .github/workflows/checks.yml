@@ -4,26 +4,93 @@ on:
   pull_request:
 permissions:
   contents: read
+# Each job on Linux runs steps of .ci/run, which takes Consul and its other tools from Debian.
+# A job's limit exceeds the sum of the limits of its checks in .ci/run, so that a hang is reported with its step.
 jobs:
-  run:
+  # These steps compile nothing but cargo-deny.
+  sources:
     runs-on: ubuntu-latest
-    # The comparison takes Consul from Debian, and network namespaces need a privileged root.
-    container:
-      image: rust:bookworm
-      options: --privileged --init
-    timeout-minutes: 40
+    container: rust:bookworm
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
-      - run: .ci/run
+      - uses: actions/cache@v5
+        with:
+          path: target/tools/cargo-deny-*/bin
+          key: cargo-deny-${{ hashFiles('.ci/run') }}
+          restore-keys: cargo-deny-
+      - run: .ci/run format scripts web licences
+
+  lints:
+    runs-on: ubuntu-latest
+    container: rust:bookworm
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/run lints docs
+
+  tests:
+    runs-on: ubuntu-latest
+    # Network namespaces need a privileged root.
+    container: &privileged
+      image: rust:bookworm
+      options: --privileged --init
+    timeout-minutes: 100
+    steps:
+      - uses: actions/checkout@v7
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+      - run: .ci/run tests
+
+  release:
+    runs-on: ubuntu-latest
+    container: *privileged
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/run release package
+      - uses: actions/upload-artifact@v6
+        with:
+          name: programs
+          path: |
+            target/release/agent
+            target/release/console
+          if-no-files-found: error
+          retention-days: 3
+
+  clusters:
+    name: ${{ matrix.steps }}
+    needs: release
+    strategy:
+      fail-fast: false
+      matrix:
+        steps: [conformance, drills manual, alerts upgrade doctor pictures bench]
+    runs-on: ubuntu-latest
+    container: *privileged
+    timeout-minutes: 55
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v7
+        with:
+          name: programs
+          path: target/release
+      # An artifact keeps no permissions.
+      - run: chmod 755 target/release/agent target/release/console
+      - run: .ci/run ${{ matrix.steps }}
 
   # The integration tests need Linux: network namespaces and /proc.
   macos:
     runs-on: macos-latest
-    timeout-minutes: 40
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
       - run: rustup toolchain install stable --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked --workspace --lib --bins --no-fail-fast
       - run: cargo build --locked -p agent -p console
       - name: Use an agent through HTTP, DNS and the console
@@ -38,8 +105,9 @@ jobs:
 
   windows:
     runs-on: windows-latest
-    timeout-minutes: 20
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
       - run: rustup toolchain install stable --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p console --no-default-features -- --version

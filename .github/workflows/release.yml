@@ -25,7 +25,20 @@ jobs:
           sudo apt-get update
           sudo apt-get install -y qemu-user
       - run: assets/package/build static-x86_64 static-aarch64 "$RUNNER_TEMP/release"
+      - name: Write the notes, with the sizes of the programs
+        shell: bash
+        run: |
+          mib() { stat -c %s "$1" | awk '{ printf "%.1f MiB", $1 / 1048576 }'; }
+          {
+            printf 'See assets/docs/CHANGELOG.md.\n\n| architecture | agent | console |\n|---|---|---|\n'
+            for architecture in x86_64 aarch64; do
+              built=target/$architecture-unknown-linux-musl/dist
+              agent=$(mib "$built/agent")
+              console=$(mib "$built/console")
+              echo "| $architecture | $agent | $console |"
+            done
+          } | tee "$RUNNER_TEMP/notes.md"
       - name: Publish
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes 'See assets/docs/CHANGELOG.md.' "$RUNNER_TEMP"/release/*
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" "$RUNNER_TEMP"/release/*
         env:
           GH_TOKEN: ${{ github.token }}
