@@ -272,8 +272,8 @@ async fn a_defeated_fence_or_a_wrong_start_is_named_and_undone() {
         (InjectedFault::DoesNothing(Command::Stop), "the servers stop"),
         (InjectedFault::DoesNothing(Command::Copy), "n0 has not started from this snapshot"),
         (InjectedFault::DoesNothing(Command::Start), "the first new server answers; n0 is stopped"),
-        (Fault::DoesNothing(Command::Start), "not running after --start: n0; the agent's log"),
-        (Fault::Fails(Command::Start, 0), "not running after --start: n0; the agent's log"),
+        (InjectedFault::DoesNothing(Command::Start), "not running after --start: n0; the agent's log"),
+        (InjectedFault::Fails(Command::Start, 0), "not running after --start: n0; the agent's log"),
     ] {
         for (to, count) in clusters() {
             let simulation = Simulation::new(to, count, &[fault]);
