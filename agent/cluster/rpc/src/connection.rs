@@ -46,9 +46,9 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// exponentially, so after a partition of minutes a heartbeat would otherwise wait for minutes.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
 
-/// The time limit for connecting. The handshakes get as much, and the time of their round trips.
+/// The time limit for a TCP connect. The handshakes get as much again, plus the time of their round trips.
 const DIAL_MAX: Duration = Duration::from_secs(2);
-/// Up to two for TLS, and one for the version.
+/// The round trips of the handshakes: up to two for TLS, and one for the protocol version.
 const HANDSHAKE_ROUND_TRIPS: u32 = 3;
 
 /// A connection to another agent. Clones share it, and it closes with the last of them.
@@ -190,7 +190,7 @@ impl Connection {
         if !self.is_legacy() {
             return self.send(service, payload, deadline).await;
         }
-        // Boxed, so that the many blocking queries take no memory for this.
+        // The future is boxed, so that the many blocking queries take no memory for it.
         legacy::call(self.address(), service, payload, |sent| self.send(service, sent, deadline)).boxed().await
     }
 
@@ -328,7 +328,8 @@ fn report_tls(address: SocketAddr, error: &DialError) {
     handshake::report_failure(address, || format!("a connection to it has failed: {error}"));
 }
 
-/// Returns the time limit for the handshakes too, which follows the round trip of the connect.
+/// Opens a TCP connection. Also returns the time limit for the handshakes, which grows with the round trip of the
+/// connect.
 async fn connect(
     address: SocketAddr,
     source: Option<IpAddr>,
@@ -364,7 +365,7 @@ async fn negotiate(socket: TcpStream, priority: Priority, tls: Option<RpcClient>
     bytes.write_all(&hello(priority)).await.map_err(failed)?;
     bytes.flush().await.map_err(failed)?;
     let mut welcome = [0; HELLO_BYTES];
-    // With TLS 1.3, the server refuses this agent's certificate only now.
+    // With TLS 1.3, a server's refusal of this agent's certificate shows only in this read, after the handshake.
     bytes.read_exact(&mut welcome).await.map_err(failed)?;
     if welcome == TLS_DEMANDED {
         return Err(DialError::Tls(
@@ -405,7 +406,8 @@ async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>
     while let Some(first) = frames.recv().await {
         let is_busy = shared.lock().calls.len() > 1;
         if is_busy && priority != Priority::Urgent {
-            // The callers that are ready share the write. tokio would run this task again after each of them.
+            // Yielding lets all callers that are ready share one write. tokio would otherwise run this task again after
+            // each of them.
             tokio::task::yield_now().await;
         }
         let mut next = Some(first);
@@ -415,7 +417,7 @@ async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>
             }
             next = if bytes.len() < WRITE_BYTES { frames.try_recv().ok() } else { None };
         }
-        // Cancellations whose wake-up found the queue full.
+        // Sends the cancellations that could not wake the writer because its queue was full.
         if !encode_cancelled(shared, &mut bytes) || !flush(&mut write, &mut bytes).await {
             return;
         }
@@ -455,7 +457,7 @@ pub async fn flush(write: &mut (impl AsyncWrite + Unpin), bytes: &mut BytesMut) 
             }
         }
     }
-    // TLS keeps what the socket did not take.
+    // TLS buffers the bytes that the socket did not take, so the stream has to be flushed.
     if !matches!(timeout(STALL_MAX, write.flush()).await, Ok(Ok(()))) {
         metrics::counter!("quorate.rpc.stalled").increment(1);
         return false;

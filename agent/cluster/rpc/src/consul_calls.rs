@@ -44,14 +44,14 @@ const READ_BYTES: usize = 4 << 10;
 /// The answer to a call.
 #[derive(Clone, Debug, Default)]
 pub struct ConsulAnswer {
-    /// Consul's text. Empty: the call succeeded.
+    /// The text of Consul's error. Empty: the call succeeded.
     pub error: String,
-    /// The message that follows.
+    /// The message that follows the header of the answer.
     pub body: Bytes,
 }
 
 pub(super) struct ConsulConnections {
-    /// By address. Calls to one address wait for each other only while it is dialled.
+    /// The connection to each address. Calls to one address wait for each other only while it is dialled.
     slots: Mutex<HashMap<SocketAddr, Arc<tokio::sync::Mutex<Slot>>>>,
     calls: Arc<Semaphore>,
 }
@@ -71,7 +71,7 @@ impl ConsulConnections {
 #[derive(Default)]
 struct Slot {
     connection: Option<Connection>,
-    /// The last dial failed. Until this time, so do further calls.
+    /// Set after a failed dial: further calls fail with the same error until this time.
     failed: Option<(Moment, DialError)>,
 }
 
@@ -85,14 +85,15 @@ impl Slot {
     }
 }
 
-/// Clones share a connection, which closes with the last of them.
+/// A yamux connection to a server. Clones share it, and it closes with the last of them.
 #[derive(Clone)]
 struct Connection {
     control: Control,
     closed: CancellationToken,
     is_encrypted: bool,
     opened_at: Moment,
-    /// A server that demands TLS accepts the connection and closes it later.
+    /// Whether a call on this connection has got an answer. A successful dial proves little, since a server that
+    /// demands TLS accepts the connection and closes it later.
     has_answered: Arc<AtomicBool>,
     _in_use: Arc<DropGuard>,
 }
@@ -244,7 +245,8 @@ impl Pool {
         let slot = {
             let mut slots = self.inner.consul.slots.lock();
             if !slots.contains_key(&address) {
-                // A caller that dials has a reference.
+                // Drops the slots of unused addresses. A caller that is dialling holds a reference to its slot, which
+                // therefore stays.
                 slots.retain(|_, slot| Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|it| it.is_in_use()));
             }
             Arc::clone(slots.entry(address).or_default())
@@ -276,7 +278,7 @@ impl Pool {
 
     async fn open_consul(&self, address: SocketAddr, protocol: u8) -> Result<Stream, DialError> {
         let mut opened = open_stream(address, self.inner.source, self.tls(address), &[CONSUL_TLS]).await;
-        // Consul: a server announces TLS if it has a CA, even without a certificate.
+        // Falls back to plain text, because a Consul server announces TLS if it has a CA, even without a certificate.
         if matches!(opened, Err(DialError::NoCertificate)) && !self.always_encrypts() {
             opened = open_stream(address, self.inner.source, None, &[]).await;
         }
@@ -289,7 +291,8 @@ impl Pool {
         let tasks = &self.inner.tasks;
         let stream = self.open_consul(address, ConsulProtocol::Multiplexed as u8).await?;
         let is_encrypted = matches!(stream, Stream::Tls(_));
-        // It answers pings, and closes a connection whose peer does not answer its own for 30 seconds.
+        // The yamux session answers pings, and closes the connection if the peer leaves its pings unanswered for 30
+        // seconds.
         let mut session = Session::new_client(stream.into_whole(), Config::default());
         let control = session.control();
         let closed = CancellationToken::new();
@@ -299,7 +302,7 @@ impl Pool {
         let ended = closed.clone();
         tasks.spawn("consul rpc connection", async move {
             tokio::select! {
-                // Servers open no streams.
+                // Servers open no streams, so this loop only drives the session until it ends.
                 () = async { while let Some(Ok(_)) = session.next().await {} } => {}
                 () = unused.cancelled() => {}
                 () = stop.cancelled() => {}

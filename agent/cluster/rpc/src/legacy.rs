@@ -1,4 +1,5 @@
-//! Calls on connections of version 1, whose payloads are positional. Callers and handlers see tagged ones only.
+//! Calls on connections of protocol version 1, whose payloads are positional. They are translated here, so that callers
+//! and handlers see only tagged payloads.
 
 use std::net::SocketAddr;
 
@@ -7,7 +8,8 @@ use bytes::Bytes;
 
 use super::{Call, Error, Handler, HandlerResult, Refusal, RefusalCode, Service};
 
-/// A request that the peer cannot read fails as if it had refused it.
+/// Sends a call to a peer of protocol version 1, and translates request and reply. A request that the peer could not
+/// read fails as if the peer had refused it.
 pub(super) async fn call<F: Future<Output = Result<Bytes, Error>>>(
     address: SocketAddr,
     service: Service,

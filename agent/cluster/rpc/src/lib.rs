@@ -65,9 +65,9 @@ impl Service {
 /// Each priority has a connection of its own, so that small urgent messages never wait behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Priority {
-    /// Votes and heartbeats.
+    /// The connection for Raft's votes and heartbeats.
     Urgent = 0,
-    /// Everything else.
+    /// The connection for all other messages.
     Bulk = 1,
 }
 
@@ -133,7 +133,7 @@ pub enum RefusalCode {
     /// The request contradicts what the agent has committed. Earlier versions refuse it with [`RefusalCode::Failed`].
     #[error("conflict")]
     Conflict,
-    /// A code of a later version.
+    /// A refusal code that only a later version knows.
     #[error("refused with code {0}")]
     Other(u8),
 }
@@ -149,10 +149,11 @@ pub type Handlers = Vec<(Service, Handler)>;
 /// The protocols of HashiCorp's agents that a server answers, by the first byte of the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsulProtocol {
-    /// Calls, each on a stream of its own.
+    /// Calls of Consul's RPC, each on a yamux stream of its own.
     Multiplexed = 4,
     Snapshot = 5,
-    /// The request of a certificate. The byte comes before the TLS handshake, in which the client shows none.
+    /// The request for an `auto_encrypt` certificate. This byte comes before the TLS handshake, in which the client
+    /// shows no certificate.
     AutoEncrypt = 7,
     Grpc = 8,
 }

@@ -10,7 +10,7 @@ use serde::de::{DeserializeOwned, DeserializeSeed, Error, MapAccess, SeqAccess, 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
-/// Lists and maps within each other. Consul's messages have fewer than ten levels.
+/// The deepest nesting of lists and maps. Consul's messages have fewer than ten levels.
 const DEPTH_MAX: usize = 64;
 /// Room for the levels of a usual message, so that a scan allocates once.
 const DEPTH_EXPECTED: usize = 16;
@@ -131,35 +131,52 @@ fn append(bytes: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
 
 /// Splits the first value off.
 pub fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    Some(bytes.split_at(Scan::default().end(bytes).ok()??))
+    match measure(bytes).ok()?? {
+        (length, 0) => bytes.split_at_checked(usize::try_from(length).ok()?),
+        _ => Some(bytes.split_at(Scan::default().end(bytes).ok()??)),
+    }
 }
 
-/// The names and values of a map, still encoded. None: it is no map.
-fn fields(map: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
-    let (head, count) = measure(map).ok()?.filter(|_| matches!(map[0], 0x80..=0x8f | 0xde | 0xdf))?;
-    let mut rest = map.get(head as usize..)?;
-    let mut fields = Vec::new();
-    for _ in 0..count / 2 {
-        let (name, after) = split(rest)?;
-        let (value, after) = split(after)?;
-        fields.push((name, value));
-        rest = after;
+/// The names and values of a map, still encoded. Finds several fields with one pass over the map.
+#[derive(Default)]
+pub struct Fields<'a>(Vec<(&'a [u8], &'a [u8])>);
+
+impl<'a> Fields<'a> {
+    /// Returns None unless `map` begins with a whole map.
+    pub fn of(map: &'a [u8]) -> Option<Self> {
+        if !matches!(map.first()?, 0x80..=0x8f | 0xde | 0xdf) {
+            return None;
+        }
+        let (head, count) = measure(map).ok()??;
+        let mut rest = map.get(head as usize..)?;
+        let mut fields = Vec::new();
+        for _ in 0..count / 2 {
+            let (name, after) = split(rest)?;
+            let (value, after) = split(after)?;
+            fields.push((name, value));
+            rest = after;
+        }
+        Some(Self(fields))
     }
-    Some(fields)
+
+    pub fn get(&self, name: &str) -> Option<&'a [u8]> {
+        self.0.iter().find(|(found, _)| is_named(found, name)).map(|(_, value)| *value)
+    }
 }
 
 fn is_named(encoded: &[u8], name: &str) -> bool {
-    decode::<String>(encoded).is_ok_and(|found| found == name)
+    // Compares the raw bytes first, so that most names need not be decoded.
+    encoded.ends_with(name.as_bytes()) && decode::<String>(encoded).is_ok_and(|found| found == name)
 }
 
 /// One field of a map, still encoded.
 pub fn field<'a>(map: &'a [u8], name: &str) -> Option<&'a [u8]> {
-    fields(map)?.into_iter().find(|(found, _)| is_named(found, name)).map(|(_, value)| value)
+    Fields::of(map)?.get(name)
 }
 
 /// The map with this value in one field, and all others as they are.
 pub fn with_field(map: &[u8], name: &str, value: &(impl Serialize + ?Sized)) -> Option<Vec<u8>> {
-    let mut others = fields(map)?;
+    let Fields(mut others) = Fields::of(map)?;
     others.retain(|(found, _)| !is_named(found, name));
     let mut out = [&[0xde][..], &u16::try_from(others.len() + 1).ok()?.to_be_bytes()].concat();
     for (name, value) in others {
@@ -232,7 +249,7 @@ impl StructWriter {
         self.0
     }
 
-    /// The head of a map has one byte for up to 15 fields, and three for more.
+    /// Counts a new field in the head of the map, which has one byte for up to 15 fields, and three for more.
     fn count_field(&mut self) {
         match &mut self.0[..] {
             [marker @ 0x80..0x8f, ..] => *marker += 1,

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use super::msgpack::Scan;
 use super::{Refusal, RefusalCode};
 
-/// The values in a request, the names of fields among them. One may take dozens of bytes in memory, unlike a byte of a
-/// string. The largest request over HTTP has half as many.
+/// The most MessagePack values in a request, including the names of fields. Each may take dozens of bytes in memory,
+/// unlike a byte of a string. The largest request over HTTP has half as many.
 const VALUES_MAX: usize = 2 << 20;
 
 /// A payload that cannot be decoded.
@@ -41,7 +41,7 @@ pub fn decode_untrusted<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeEr
     let mut scan = Scan::default();
     let mut seen = 0;
     loop {
-        // In steps, so that the work ends soon after the limit.
+        // The payload is scanned in steps, so that the work ends soon after the limit is exceeded.
         seen = bytes.len().min(seen + VALUES_MAX);
         match scan.end(&bytes[..seen]) {
             _ if scan.values() > VALUES_MAX => return Err(DecodeError::TooManyValues),

@@ -33,7 +33,7 @@ const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A failed address that nobody has dialled for this long is forgotten.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
-/// Connections for long calls to each address.
+/// The number of connections for long calls to each address.
 const LONG_CALL_CONNECTIONS: usize = 2;
 /// The number of long calls that always fit. The rest of the connections' capacity is for calls that were given up and
 /// whose cancellation is still on its way.
@@ -42,7 +42,7 @@ pub const LONG_CALLS_MAX: usize = LONG_CALL_CONNECTIONS * IN_FLIGHT_MAX * 3 / 4;
 /// A connection's address, priority, and number among those of the same priority.
 type Key = (SocketAddr, Priority, usize);
 
-/// Clones share one pool.
+/// The connections to other agents. Clones share one pool.
 #[derive(Clone)]
 pub struct Pool {
     pub(super) inner: Arc<Inner>,
@@ -60,7 +60,7 @@ pub(super) struct Inner {
     slots: Mutex<HashMap<Key, Slot>>,
     /// The connections to HashiCorp's servers.
     pub(super) consul: ConsulConnections,
-    /// The number of long calls on each of their connections, over all addresses.
+    /// The number of long calls in progress for each of the long-call connections, summed over all addresses.
     long_calls: Mutex<[usize; LONG_CALL_CONNECTIONS]>,
     #[cfg(feature = "simulation")]
     route: Option<Arc<dyn SimulatedNetwork>>,
@@ -166,7 +166,7 @@ impl Pool {
         let _ = self.inner.members.set(members);
     }
 
-    /// The same for the servers of other datacenters.
+    /// Connects from now on with TLS to the servers of other datacenters that announce it in their WAN tags.
     pub fn follow_wan(&self, members: watch::Receiver<Arc<Vec<MemberState>>>) {
         let _ = self.inner.wan_members.set(members);
     }
@@ -207,7 +207,7 @@ impl Pool {
         let find = |pool: &OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>| {
             let members = pool.get()?.borrow().clone();
             let servers = members.iter().filter_map(ConsulServer::from_member);
-            // An address may have had another server before.
+            // Several members may have this address, if it belonged to another server before. The living one counts.
             let server = servers
                 .filter(|it| it.rpc_socket() == Some(address))
                 .max_by_key(|it| (it.is_alive(), it.tags.takes_tls))?;

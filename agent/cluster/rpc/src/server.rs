@@ -32,13 +32,14 @@ use super::{
     Priority, Refusal, RefusalCode, Service, legacy,
 };
 
-/// Connections in the handshake. Others wait for as long as a handshake may take: clients may all start together.
+/// The most connections in the handshake. Further ones wait for as long as a handshake may take, since all clients may
+/// start together.
 const HANDSHAKES_MAX: usize = 128;
-/// Connections of one address that are in the handshake or wait for it.
+/// The most connections of one address that are in the handshake or wait for it.
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
-/// One of HashiCorp's clients has two, and all may be at one server.
+/// The most connections of a server. Each of HashiCorp's clients has two, and all clients may use the same server.
 const CONNECTIONS_MAX: usize = 65_536;
-/// Requests in progress from one address, over all its connections.
+/// The most requests in progress from one address, over all its connections.
 const REQUESTS_PER_ADDRESS_MAX: usize = 4 * IN_FLIGHT_MAX;
 /// The total size of the requests in progress on one connection. Beyond it the next request is not read.
 const REQUEST_KIB_MAX: usize = (FRAME_BYTES_MAX >> 10) + 1_024;
@@ -169,7 +170,9 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
     };
     let must_use_tls = certificates.demands_tls() && !is_tls;
     let byte = stream.bytes().read_u8().await.ok()?;
-    if let Some(protocol) = ConsulProtocol::of(byte).filter(|_| server.consul.is_some()) {
+    if server.consul.is_some()
+        && let Some(protocol) = ConsulProtocol::of(byte)
+    {
         if must_use_tls {
             refuse_plain(peer);
             return None;
@@ -184,7 +187,7 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
 fn refuse_plain(peer: SocketAddr) {
     metrics::counter!("quorate.rpc.plain_refused").increment(1);
     handshake::report_failure(peer, || "it connects without TLS, which this server demands".to_owned());
-    // Consul: the text.
+    // The text of this log line is Consul's.
     let conn = format!("from={peer}");
     tracing::warn!(name: EXPLAINED, target: "agent.server.rpc", conn, "Non-TLS connection attempted with VerifyIncoming set");
 }
@@ -227,7 +230,7 @@ async fn negotiate(
     }
     let (_, priority) = common?;
     if priority == Priority::Urgent {
-        // Consul counts the connections that it hands to Raft.
+        // Consul counts the connections that it hands to Raft. Here the urgent connections stand for those.
         metrics::counter!("consul.rpc.raft_handoff").increment(1);
     }
     Some((version, priority))
@@ -239,12 +242,12 @@ struct ServerConnection {
     version: u8,
     priority: Priority,
     is_encrypted: bool,
-    /// May send the messages of servers.
+    /// Whether the peer may send the messages that only servers send.
     is_server: bool,
     responses: mpsc::Sender<Frame>,
-    /// Permits for KiB of requests.
+    /// Limits the memory of the requests in progress, with one permit for each KiB.
     memory: Arc<Semaphore>,
-    /// By request ID. Dropping an entry cancels the request's handler.
+    /// The requests in progress, by ID. Dropping an entry cancels the request's handler.
     requests: Mutex<BTreeMap<u64, oneshot::Sender<()>>>,
     requests_total: metrics::Counter,
     refused_total: metrics::Counter,
@@ -355,13 +358,15 @@ fn start_request(
         metrics::counter!("quorate.rpc.plain_refused").increment(1);
         return Err(RefusalCode::NoService);
     }
-    // Otherwise the certificate of a client would suffice to write to the log of a server.
+    // Only servers may call these services. Otherwise the certificate of a client would suffice to write to the log of
+    // a server.
     if !connection.is_server && matches!(service, Service::Raft | Service::Bootstrap) {
         metrics::counter!("quorate.rpc.no_server").increment(1);
         tracing::warn!(target: "agent.server.rpc", %peer, "request of a server refused: the peer's certificate is not one of a server");
         return Err(RefusalCode::NoService);
     }
-    let permit = server.requests_per_address.try_acquire(peer.ip()).filter(|_| connection.lock().len() < IN_FLIGHT_MAX);
+    let has_room = connection.lock().len() < IN_FLIGHT_MAX;
+    let permit = if has_room { server.requests_per_address.try_acquire(peer.ip()) } else { None };
     let permit = permit.ok_or_else(|| {
         metrics::counter!("quorate.rpc.over_limit").increment(1);
         RefusalCode::Busy
@@ -371,7 +376,7 @@ fn start_request(
     if connection.lock().insert(id, cancel).is_some() {
         return Err(RefusalCode::Malformed);
     }
-    // Consul counts no messages of Raft.
+    // The messages of Raft are not counted as requests, as in Consul.
     if service != Service::Raft {
         connection.requests_total.increment(1);
     }
@@ -411,7 +416,7 @@ async fn run_request(
     if matches!(frame, Frame::Refusal { .. }) {
         connection.refused_total.increment(1);
     }
-    // Fails only when the connection has ended.
+    // Sending fails only when the connection has ended.
     let _ = connection.responses.send(frame).await;
 }
 
@@ -427,7 +432,7 @@ async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>, c
     while let Some(first) = frames.recv().await {
         let is_busy = !connection.lock().is_empty();
         if is_busy && connection.priority != Priority::Urgent {
-            // The handlers that are ready share the write, as the callers of `connection` do.
+            // Yielding lets all handlers that are ready share one write.
             tokio::task::yield_now().await;
         }
         let mut next = Some(first);

@@ -20,7 +20,7 @@ pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 impl Stream {
-    /// For the messages before the first frame.
+    /// The stream itself, for the messages that precede the first frame.
     pub(super) fn bytes(&mut self) -> &mut dyn Bytes {
         match self {
             Self::Plain(stream) => stream,

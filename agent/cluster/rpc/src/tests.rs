@@ -410,7 +410,8 @@ async fn a_server_can_demand_tls_and_a_certificate() {
     tokio::time::timeout(LONG, connection.closed()).await.expect("closed");
 }
 
-/// The Raft service echoes, and a request is no response: so the refusal shows that both directions were translated.
+/// The Raft service echoes its payload, and a request does not decode as a response. So the refusal shows that both
+/// directions were translated.
 #[tokio::test]
 async fn payloads_are_translated_for_a_caller_of_version_1() {
     let fixture = Fixture::new().await;

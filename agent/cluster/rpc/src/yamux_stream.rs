@@ -20,7 +20,8 @@ impl AsyncRead for YamuxStream {
 
 impl AsyncWrite for YamuxStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        // Registers for the next frame and consumes no data. The write reports a stream that has failed.
+        // Peeking registers the task for the next frame, and consumes no data. Its error is ignored, since the write
+        // reports a failed stream too.
         let _ = self.0.poll_peek(cx, &mut ReadBuf::new(&mut []));
         Pin::new(&mut self.0).poll_write(cx, buf)
     }

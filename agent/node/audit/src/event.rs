@@ -1,4 +1,4 @@
-//! The lines of one request.
+//! The two lines that the audit log has for each request.
 
 use std::net::SocketAddr;
 
@@ -11,9 +11,9 @@ use shared_text::stray_tokens;
 use shared_time::WallTime;
 use uuid::Uuid;
 
-/// Of each text that the caller chose.
+/// The most bytes that are logged of each text that the caller has chosen.
 const TEXT_BYTES_MAX: usize = 2_048;
-/// Enough for the largest transaction.
+/// The most parameters that are logged for a request, which is enough for the largest transaction.
 const PARAMS_MAX: usize = 512;
 
 const RPC: &str = "RPC";
@@ -51,7 +51,7 @@ impl Request {
         Self { kind: "RPCEvent", ..Self::http(RPC, method, peer, "", "") }
     }
 
-    /// The first value of a name counts, as for the API.
+    /// Adds a parameter. Only the first value of a name is logged, since that is the one which the API uses.
     pub fn add_param(&mut self, name: &str, value: &str) {
         if self.query_params.len() < PARAMS_MAX {
             self.query_params.entry(cut(name)).or_insert_with(|| cut(value).into());
@@ -74,7 +74,7 @@ impl From<Request> for Change {
 
 #[derive(Serialize)]
 pub(crate) struct Event {
-    /// The same in both lines.
+    /// The ID that both lines of a request share.
     request_id: Uuid,
     version: &'static str,
     r#type: &'static str,
@@ -116,7 +116,7 @@ struct Response {
 }
 
 impl Event {
-    /// `authorizer` is None for a token that could not be resolved.
+    /// Describes a request and its caller. `authorizer` is None for a token that could not be resolved.
     pub(crate) fn new(authorizer: Option<&Authorizer>, has_acls: bool, request: Request) -> Self {
         let unnamed = |description: &str| Auth { description: description.to_owned(), ..Auth::default() };
         let auth = match authorizer.map(Authorizer::token) {
@@ -132,7 +132,7 @@ impl Event {
         Self { request_id: Uuid::new_v4(), version: "1", r#type: request.kind, auth, request }
     }
 
-    /// The first line has no status and no changes.
+    /// Encodes one line of the request. The first line has no status and no changes.
     pub(crate) fn line(&self, status: Option<u16>, changes: &[Change]) -> String {
         let response = status.map(|status| Response { status: status.to_string() });
         let stage = if response.is_some() { "OperationComplete" } else { "OperationStart" };

@@ -25,7 +25,7 @@ use self::sink::Sink;
 /// nginx's status for a client that left before the response. The request may have taken effect.
 const ABANDONED: u16 = 499;
 
-/// Clones share the sinks.
+/// The audit log. Clones share the sinks.
 #[derive(Clone)]
 pub struct Audit {
     sinks: Arc<[Sink]>,
@@ -41,7 +41,7 @@ pub struct Pending {
 }
 
 impl Audit {
-    /// None if the audit log is off. Fails only if a thread cannot be started.
+    /// Starts the sinks. None if the audit log is off. Fails only if a thread cannot be started.
     pub fn start(settings: &Settings) -> io::Result<Option<Self>> {
         let sinks: Arc<[Sink]> = settings.sinks.iter().map(Sink::start).collect::<io::Result<_>>()?;
         Ok((!sinks.is_empty()).then_some(Self { sinks, records_rpc: settings.records_rpc }))
@@ -51,7 +51,7 @@ impl Audit {
         self.records_rpc
     }
 
-    /// `caller` has the token of the request.
+    /// Writes the first line of a request. `caller` has the token of that request.
     pub fn begin<'a>(&'a self, caller: &'a Backend, request: Request) -> BoxFuture<'a, Pending> {
         async move {
             let authorizer = caller.authorizer().await;
@@ -62,12 +62,12 @@ impl Audit {
         .boxed()
     }
 
-    /// The lines that were lost since the start.
+    /// The number of lines that were lost since the start.
     pub fn dropped(&self) -> u64 {
         self.sinks.iter().map(Sink::dropped).sum()
     }
 
-    /// The sinks that have lost their last line.
+    /// The number of sinks that have lost their last line.
     pub fn failing(&self) -> usize {
         self.sinks.iter().filter(|sink| sink.is_failing()).count()
     }
@@ -103,7 +103,7 @@ impl Drop for Pending {
     }
 }
 
-/// Whether `id` may be logged. People mistake a token's secret for its accessor.
+/// Whether `id` is the accessor of a token, and so may be logged. People mistakenly send a token's secret in its place.
 pub fn is_accessor<'a>(caller: &'a Backend, id: &'a str) -> BoxFuture<'a, bool> {
     async move {
         let Ok(id) = Uuid::try_parse(id) else { return false };

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agent_backend::{Backend, Error, SentChange};
-use agent_rpc::msgpack::{decode, field, items};
+use agent_rpc::msgpack::{Fields, decode, field, items};
 use agent_rpc::{Call, Handler, HandlerResult};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -19,7 +19,8 @@ const NAMES: [&str; 24] = [
     "AuthMethod.Name", "AuthMethodName", "BindingRule.AuthMethod", "BindingRuleID", "Name", "Service.Service",
     "ACLToken.Description",
 ];
-/// These count only for the methods with this prefix: the `Key` of a keyring operation is a secret.
+/// Fields that are logged only for the methods with this prefix. In other methods they may be secrets, such as the
+/// `Key` of a keyring operation.
 const NAMES_BY_METHOD: [(&str, &str); 2] = [("KeyHistory.", "Key"), ("Operator.Raft", "ID")];
 const ACCESSORS: [&str; 2] = ["ACLToken.AccessorID", "TokenID"];
 #[rustfmt::skip]
@@ -50,7 +51,7 @@ impl Pending {
 }
 
 impl Audit {
-    /// `arguments` are those of Consul's RPC.
+    /// Writes the first line of a call from another agent. `arguments` are in the form of Consul's RPC.
     pub fn begin_rpc<'a>(
         &'a self,
         caller: &'a Backend,
@@ -60,8 +61,9 @@ impl Audit {
     ) -> BoxFuture<'a, Pending> {
         async move {
             let mut request = describe(peer, method, arguments);
+            let arguments = fields(arguments);
             for path in ACCESSORS {
-                if let Some(id) = text_at(arguments, path) {
+                if let Some(id) = text_at(&arguments, path) {
                     request.add_param(path, if is_accessor(caller, &id).await { &id } else { HIDDEN });
                 }
             }
@@ -71,7 +73,7 @@ impl Audit {
     }
 }
 
-/// The backend's handler of our agents' requests, audited if that is on.
+/// Returns the backend's handler for the requests of Quorate agents, with auditing if the audit log is on.
 pub fn rpc_handler(audit: Option<&Audit>, backend: &Backend) -> Handler {
     let handler = backend.handler();
     let Some(audit) = audit.filter(|audit| audit.records_rpc()).cloned() else { return handler };
@@ -98,20 +100,22 @@ async fn audited(audit: Audit, backend: Backend, change: SentChange, call: Call)
 
 pub(crate) fn describe(peer: SocketAddr, method: &str, arguments: &[u8]) -> Request {
     let mut request = Request::rpc(method, peer);
+    let arguments = fields(arguments);
+    let elements = |list| arguments.get(list).and_then(items).into_iter().flatten().map(fields).enumerate();
     let own = NAMES_BY_METHOD.into_iter().filter(|(prefix, _)| method.starts_with(prefix)).map(|(_, path)| path);
     for path in NAMES.into_iter().chain(own) {
-        if let Some(name) = text_at(arguments, path) {
+        if let Some(name) = text_at(&arguments, path) {
             request.add_param(path, &name);
         }
     }
-    for (number, check) in field(arguments, "Checks").and_then(items).into_iter().flatten().enumerate() {
-        if let Some(id) = text_at(check, "CheckID") {
+    for (number, check) in elements("Checks") {
+        if let Some(id) = text_at(&check, "CheckID") {
             request.add_param(&format!("Checks.{number}.CheckID"), &id);
         }
     }
-    for (number, operation) in field(arguments, "Ops").and_then(items).into_iter().flatten().enumerate() {
+    for (number, operation) in elements("Ops") {
         for path in NAMES_IN_TXN {
-            if let Some(name) = text_at(operation, path) {
+            if let Some(name) = text_at(&operation, path) {
                 request.add_param(&format!("Ops.{number}.{path}"), &name);
             }
         }
@@ -119,7 +123,14 @@ pub(crate) fn describe(peer: SocketAddr, method: &str, arguments: &[u8]) -> Requ
     request
 }
 
-fn text_at(map: &[u8], path: &str) -> Option<String> {
-    let value = path.split('.').try_fold(map, field)?;
+/// A value that is no map has no fields.
+fn fields(map: &[u8]) -> Fields<'_> {
+    Fields::of(map).unwrap_or_default()
+}
+
+fn text_at(map: &Fields<'_>, path: &str) -> Option<String> {
+    let mut names = path.split('.');
+    let first = map.get(names.next()?)?;
+    let value = names.try_fold(first, field)?;
     decode::<String>(value).ok().filter(|text| !text.is_empty())
 }

@@ -12,11 +12,13 @@ use agent_runtime::conditions::{self, EXPLAINED};
 use agent_telemetry::logs::{FileSettings, LogFile};
 use shared_api::conditions::Kind;
 
-/// The lines that wait for the disk.
+/// The most lines that wait for the disk. Further ones are dropped.
 const LINES_MAX: usize = 32_768;
 const BYTES_MAX: usize = 16 << 20;
-/// Lets lines gather, so that a request need not wake the thread.
+/// The pause of the writing thread, in which lines gather, so that a request need not wake the thread.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Lines share one write up to this size. A file exceeds its `rotate_bytes` by at most one such batch.
+const BATCH_BYTES: usize = 16 << 10;
 const FINISH_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct Sink {
@@ -51,7 +53,7 @@ impl Sink {
         let is_full = self.state.queued_bytes.fetch_add(line.len(), Relaxed) > BYTES_MAX;
         if is_full || self.queue.try_send(Arc::clone(line)).is_err() {
             self.state.queued_bytes.fetch_sub(line.len(), Relaxed);
-            self.state.drop_line(&io::Error::other("the file takes lines more slowly than they come"));
+            self.state.drop_lines(1, &io::Error::other("the file takes lines more slowly than they come"));
         }
     }
 
@@ -71,6 +73,25 @@ impl Sink {
     }
 }
 
+/// The lines of one write.
+struct Batch {
+    lines: Vec<Arc<str>>,
+    bytes: usize,
+}
+
+impl Batch {
+    fn take(waiting: &mut impl Iterator<Item = Arc<str>>) -> Option<Self> {
+        let mut batch = Self { lines: Vec::new(), bytes: 0 };
+        while batch.bytes < BATCH_BYTES
+            && let Some(line) = waiting.next()
+        {
+            batch.bytes += line.len();
+            batch.lines.push(line);
+        }
+        (!batch.lines.is_empty()).then_some(batch)
+    }
+}
+
 impl State {
     fn run(&self, lines: &Receiver<Arc<str>>) {
         let mut file = self.open().inspect_err(|error| self.fail(error));
@@ -79,12 +100,14 @@ impl State {
                 file = self.open();
             }
             let dropped = self.dropped.load(Relaxed);
-            for line in std::iter::once(first).chain(lines.try_iter()).take(LINES_MAX) {
+            let mut waiting = std::iter::once(first).chain(lines.try_iter()).take(LINES_MAX);
+            while let Some(batch) = Batch::take(&mut waiting) {
+                let text = batch.lines.join("\n");
                 match &mut file {
-                    Ok(file) => file.write(&line).unwrap_or_else(|error| self.drop_line(&error)),
-                    Err(error) => self.drop_line(error),
+                    Ok(file) => file.write(&text).unwrap_or_else(|error| self.drop_lines(batch.lines.len(), &error)),
+                    Err(error) => self.drop_lines(batch.lines.len(), error),
                 }
-                self.queued_bytes.fetch_sub(line.len(), Relaxed);
+                self.queued_bytes.fetch_sub(batch.bytes, Relaxed);
             }
             let has_kept_up = dropped == self.dropped.load(Relaxed);
             if has_kept_up && self.is_failing.swap(false, Relaxed) {
@@ -105,8 +128,8 @@ impl State {
         LogFile::open(self.settings.clone())
     }
 
-    fn drop_line(&self, error: &io::Error) {
-        self.dropped.fetch_add(1, Relaxed);
+    fn drop_lines(&self, count: usize, error: &io::Error) {
+        self.dropped.fetch_add(count as u64, Relaxed);
         self.fail(error);
     }
 
