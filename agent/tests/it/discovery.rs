@@ -226,3 +226,24 @@ fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() 
     let old = eventually("an age", || cached(ROOT), |answer| answer.header("age").is_some_and(|age| age != "0"));
     assert!(old.body.contains("\"web\""), "{}", old.body);
 }
+
+#[test]
+fn a_cache_whose_entries_are_all_in_use_keeps_them_and_reads_further_names_from_the_state() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-dev"]);
+    let outcome = |path: &str| {
+        let answer = agent.get(&format!("{path}?cached"));
+        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        (answer.header("x-cache").map(str::to_owned), answer.body)
+    };
+    let numbered = |number: usize| format!("/v1/catalog/service/{number}");
+    for number in 0..1_024 {
+        outcome(&numbered(number));
+    }
+    for address in ["10.0.0.1", "10.0.0.2"] {
+        register(&agent, address);
+        let (cache, body) = outcome(WEB);
+        assert!(cache.as_deref() == Some("MISS") && body.contains(address), "{cache:?}: {body}");
+    }
+    assert_eq!(outcome(&numbered(0)).0.as_deref(), Some("HIT"));
+}

@@ -52,7 +52,10 @@ fn line_of_rule(text: &str, error: &RulesError) -> Option<usize> {
 fn only_line_with(text: &str, word: &str) -> Option<usize> {
     let quoted = format!("{word:?}");
     let mut numbers = (1..).zip(text.lines()).filter(|(_, line)| line.contains(&quoted)).map(|(number, _)| number);
-    numbers.next().filter(|_| numbers.next().is_none())
+    match (numbers.next(), numbers.next()) {
+        (only, None) => only,
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -20,25 +20,26 @@ use super::wire::{self, Response, ResponseCode, Transport, UDP_SIZE_MIN};
 const NAME_SERVERS_MAX: usize = 3;
 /// Consul: the most answers for a client without EDNS, whatever `udp_answer_limit` is.
 const PLAIN_UDP_ANSWERS_MAX: usize = 8;
-/// Consul: the most records of a resolved alias for such a client.
+/// Consul: the most records of a resolved alias that a client without EDNS gets.
 const PLAIN_ALIAS_RECORDS_MAX: usize = 5;
-/// Consul: the most answers over TCP, of which those are sent that fit.
+/// Consul: the most answers in a response over TCP. Fewer are sent if they do not fit into the message.
 const TCP_ANSWERS_MAX: usize = 4096;
 const TCP_SRV_MAX: usize = 1024;
 /// The smallest answer: a name pointer, ten fixed bytes and an IPv4 address.
 const ANSWER_SIZE_MIN: usize = 16;
-/// Consul: bytes of the 512 that stay free when the number of answers was limited; in 1.21, of every UDP response.
+/// Consul leaves this many of the 512 bytes of a UDP response free when it has limited the number of answers. Consul
+/// 1.21 leaves them free in every UDP response.
 const NUMBER_LIMIT_SPARE: usize = 8;
 
 /// Settings of the answers. TTLs are in seconds.
 #[derive(Clone, Debug)]
 pub(super) struct AnswerConfig {
     pub(super) node_ttl: u32,
-    /// By service name. `*` and a prefix that ends in `*` are patterns.
+    /// The TTLs by service name. `*` and a prefix that ends in `*` are patterns.
     pub(super) service_ttl: BTreeMap<String, u32>,
     pub(super) only_passing: bool,
     pub(super) udp_answer_limit: usize,
-    /// 0: no limit.
+    /// The most address records in an answer. 0: no limit.
     pub(super) a_record_limit: usize,
     pub(super) enable_truncate: bool,
     pub(super) compress: bool,
@@ -59,7 +60,7 @@ pub(super) struct AnswerBuilder<'a> {
     pub(super) domain: &'a str,
     /// The datacenter that the query names, or the agent's.
     pub(super) datacenter: &'a str,
-    /// Its nodes and services have their WAN addresses (`translate_wan_addrs`).
+    /// Whether the nodes and services of `datacenter` are shown with their WAN addresses (`translate_wan_addrs`).
     pub(super) is_translated: bool,
     /// Unix time in seconds: the serial of the SOA record.
     pub(super) now: u32,
@@ -68,7 +69,8 @@ pub(super) struct AnswerBuilder<'a> {
 }
 
 impl AnswerConfig {
-    /// Consul: an exact name wins over patterns, and the longest pattern over others.
+    /// Returns the TTL of a service's records. Consul: an exact name wins over patterns, and the longest pattern over
+    /// others.
     pub(super) fn service_ttl(&self, service: &str) -> u32 {
         if let Some(ttl) = self.service_ttl.get(service) {
             return *ttl;
@@ -79,7 +81,7 @@ impl AnswerConfig {
     }
 }
 
-/// The instances that have a port of this name, each with that as its only port.
+/// Returns the instances that have a port with this name, each with that port as its only one.
 pub(super) fn at_port(instances: &[InstanceHealth], name: &str) -> Vec<InstanceHealth> {
     let narrowed = |instance: &InstanceHealth| {
         let port = instance.service.fields.options.ports.iter().find(|it| it.name.eq_ignore_ascii_case(name))?.port;
@@ -108,7 +110,8 @@ impl AnswerBuilder<'_> {
         response
     }
 
-    /// Consul: queries of other types for a node get an empty answer, whether the node exists or not.
+    /// Whether a query of this type for a node gets records. Consul answers the other types with an empty response,
+    /// whether the node exists or not.
     pub(super) fn answers_node(record_type: RecordType) -> bool {
         matches!(record_type, RecordType::ANY | RecordType::A | RecordType::AAAA | RecordType::TXT)
     }
@@ -173,7 +176,8 @@ impl AnswerBuilder<'_> {
         response
     }
 
-    /// Consul: the record has its name in lower case, and is an additional one if the query is for another type.
+    /// Answers a query for a name that contains its address. Consul: the record has its name in lower case, and is an
+    /// additional record if the query is for another type.
     pub(super) fn address(&self, ip: IpAddr) -> Response {
         let record =
             Record { owner: self.request.name.to_lowercase(), ttl: self.config.node_ttl, data: Data::address(ip) };
@@ -188,7 +192,8 @@ impl AnswerBuilder<'_> {
         Response { authorities: vec![self.soa_record()], ..authoritative(ResponseCode::NameError) }
     }
 
-    /// `found` is the node with the address, or a node with the one service that has the address.
+    /// Answers a reverse lookup. `found` is the node with the address, or a node with the one service that has the
+    /// address.
     pub(super) fn pointer(&self, found: Option<&NodeServices>) -> Option<Response> {
         let found = found?;
         let target = match found.services.first() {
@@ -396,7 +401,7 @@ impl AnswerBuilder<'_> {
         self.is_translated && tags.clone().any(|tag| tag.starts_with("wan")) && tags.all(|tag| tag != "lan")
     }
 
-    /// Consul: this comparison is case-sensitive.
+    /// Whether `name` is the name that the query asks for. Consul: this comparison is case-sensitive.
     fn is_query_name(&self, name: &str) -> bool {
         Name::from_parts(&[name]).is_some_and(|name| name == self.request.name)
     }
@@ -462,7 +467,7 @@ impl AnswerBuilder<'_> {
         }
     }
 
-    /// The address of a dual-stack node in the family that `ip` is not of.
+    /// Returns the IPv6 address of a dual-stack node if `ip` is IPv4, and the other way round.
     fn second_address(&self, node: &Node, ip: IpAddr) -> Option<Data> {
         Family::other_than(ip).node_address(node, self.is_translated).map(Data::address)
     }
@@ -504,7 +509,8 @@ pub(super) fn authoritative(code: ResponseCode) -> Response {
     Response { code, authoritative: true, with_edns: true, ..Response::default() }
 }
 
-/// Consul: queries of these types are answered with address records, A and AAAA with those of their family.
+/// Whether a query of this type is answered with a record for `ip`. Consul: A and AAAA queries get only the addresses
+/// of their family.
 fn accepts_address(record_type: RecordType, ip: IpAddr) -> bool {
     match record_type {
         RecordType::SRV | RecordType::ANY | RecordType::NS | RecordType::TXT => true,
@@ -514,13 +520,13 @@ fn accepts_address(record_type: RecordType, ip: IpAddr) -> bool {
     }
 }
 
-/// The address of a node that is a name and has to be resolved.
+/// Returns the address of a node if that is a host name, which has to be resolved.
 pub(super) fn node_alias(node: &Node) -> Option<&str> {
     let address = node.fields.address.as_str();
     node.ip().is_none().then_some(address).filter(|address| !address.is_empty())
 }
 
-/// The address of an instance that is a name and has to be resolved.
+/// Returns the address of an instance if that is a host name, which has to be resolved.
 pub(super) fn instance_alias(instance: &InstanceHealth) -> Option<&str> {
     match instance.service.fields.address.as_str() {
         "" => node_alias(&instance.node),
@@ -530,9 +536,9 @@ pub(super) fn instance_alias(instance: &InstanceHealth) -> Option<&str> {
 
 /// The effective address of a service instance.
 enum InstanceAddress<'a> {
-    /// Its node's address.
+    /// The IP address of the instance's node.
     Node(IpAddr),
-    /// An address of its own.
+    /// The IP address of the service itself.
     Service(IpAddr),
     Name(&'a str),
 }

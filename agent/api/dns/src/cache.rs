@@ -1,14 +1,14 @@
 //! Caches the instances of services, so that the cost of a query depends on the size of its response, not on that of
 //! the service.
 //!
-//! The caller revalidates an entry by its index before use. Only a server can do so without a read, so client
-//! agents cache nothing.
+//! The caller revalidates an entry by its tag before each use: a server in its own state, a client by a conditional read.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::ETag;
 use agent_backend::calls::health::ServiceHealth;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::query::InstanceHealth;
@@ -16,9 +16,11 @@ use agent_store::query::InstanceHealth;
 use super::answer::instance_alias;
 
 /// Limits of the cache: entries, and instances in all of them. Beyond either, the least recently used entry goes.
-const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("not 0");
+const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not 0");
 const INSTANCES_MAX: usize = 100_000;
-/// An entry keeps the records of instances that the catalog may have removed.
+/// A client has its own copy of each record, while the entries of a server share those of its state.
+const INSTANCES_ON_CLIENT_MAX: usize = 20_000;
+/// Unused entries are dropped after this time, since they keep records in memory that the catalog may have removed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The instances of a service, with what resolving them needs.
@@ -37,33 +39,37 @@ impl ServiceInstances {
 }
 
 #[derive(Debug)]
-pub(super) struct ServiceCache(SharedCache<ServiceHealth, (u64, Arc<ServiceInstances>)>);
-
-impl Default for ServiceCache {
-    fn default() -> Self {
-        Self(WeightedCache::shared(Limits {
-            entries: ENTRIES_MAX,
-            weight: INSTANCES_MAX,
-            idle_time: IDLE_TIME_MAX,
-            eviction_counter: "quorate.cache.dns.evicted",
-        }))
-    }
+pub(super) struct ServiceCache {
+    entries: SharedCache<ServiceHealth, (ETag, Arc<ServiceInstances>)>,
+    instances_max: usize,
 }
 
 impl ServiceCache {
-    /// Returns the cached answer to `query` and its index.
-    pub(super) fn get(&self, query: &ServiceHealth) -> Option<(u64, Arc<ServiceInstances>)> {
-        self.0.lock().get(query).cloned()
+    pub(super) fn new(is_server: bool) -> Self {
+        let instances_max = if is_server { INSTANCES_MAX } else { INSTANCES_ON_CLIENT_MAX };
+        let entries = WeightedCache::shared(Limits {
+            entries: ENTRIES_MAX,
+            weight: instances_max,
+            idle_time: IDLE_TIME_MAX,
+            eviction_counter: "quorate.cache.dns.evicted",
+        });
+        Self { entries, instances_max }
+    }
+
+    /// Returns the cached answer to `query` and its tag.
+    pub(super) fn get(&self, query: &ServiceHealth) -> Option<(ETag, Arc<ServiceInstances>)> {
+        self.entries.lock().get(query).cloned()
     }
 
     /// Replaces the cached answer to `query`. Services without instances are not cached, since clients can ask for
     /// any name, nor are services that would evict all others.
-    pub(super) fn put(&self, query: ServiceHealth, index: u64, found: &Arc<ServiceInstances>) {
+    pub(super) fn put(&self, query: ServiceHealth, etag: ETag, found: &Arc<ServiceInstances>) {
         let count = found.instances.len();
-        let mut entries = self.0.lock();
-        match count {
-            1..=INSTANCES_MAX => entries.insert(query, (index, Arc::clone(found)), count),
-            _ => entries.remove(&query),
+        let mut entries = self.entries.lock();
+        if (1..=self.instances_max).contains(&count) {
+            entries.insert(query, (etag, Arc::clone(found)), count);
+        } else {
+            entries.remove(&query);
         }
     }
 }
@@ -79,37 +85,39 @@ mod tests {
         ServiceHealth::of(service.to_string())
     }
 
-    fn indexes(cache: &ServiceCache, services: &[usize]) -> Vec<Option<u64>> {
-        services.iter().map(|service| cache.get(&query(*service)).map(|(index, _)| index)).collect()
+    fn etags(cache: &ServiceCache, services: &[usize]) -> Vec<Option<ETag>> {
+        services.iter().map(|service| cache.get(&query(*service)).map(|(etag, _)| etag)).collect()
     }
 
     #[test]
     fn the_last_answer_is_cached_unless_it_has_no_instances() {
-        let cache = ServiceCache::default();
+        let cache = ServiceCache::new(true);
         let some = Arc::new(ServiceInstances::new(many(3)));
-        assert_eq!(indexes(&cache, &[1]), [None]);
-        cache.put(query(1), 5, &some);
-        cache.put(query(2), 6, &some);
-        assert_eq!(indexes(&cache, &[1, 2]), [Some(5), Some(6)]);
-        cache.put(query(1), 7, &some);
-        cache.put(query(2), 8, &Arc::default());
-        assert_eq!(indexes(&cache, &[1, 2]), [Some(7), None]);
+        let [first, second, third] = std::array::from_fn(|_| ETag::unique());
+        assert_eq!(etags(&cache, &[1]), [None]);
+        cache.put(query(1), first, &some);
+        cache.put(query(2), second, &some);
+        assert_eq!(etags(&cache, &[1, 2]), [Some(first), Some(second)]);
+        cache.put(query(1), third, &some);
+        cache.put(query(2), third, &Arc::default());
+        assert_eq!(etags(&cache, &[1, 2]), [Some(third), None]);
     }
 
     #[test]
     fn the_least_recently_used_entry_is_evicted() {
-        let cache = ServiceCache::default();
+        let cache = ServiceCache::new(false);
         let one = Arc::new(ServiceInstances::new(many(1)));
+        let etag = ETag::unique();
         for service in 0..ENTRIES_MAX.get() {
-            cache.put(query(service), 1, &one);
+            cache.put(query(service), etag, &one);
             cache.get(&query(service));
         }
         cache.get(&query(0));
-        cache.put(query(ENTRIES_MAX.get()), 1, &one);
-        assert_eq!(indexes(&cache, &[0, 1, ENTRIES_MAX.get()]), [Some(1), None, Some(1)]);
-        let large = Arc::new(ServiceInstances::new(many(1).into_iter().cycle().take(INSTANCES_MAX + 1).collect()));
-        cache.put(query(1), 2, &large);
-        assert_eq!(indexes(&cache, &[0, 1, ENTRIES_MAX.get()]), [Some(1), None, Some(1)], "too large to be cached");
+        cache.put(query(ENTRIES_MAX.get()), etag, &one);
+        assert_eq!(etags(&cache, &[0, 1, ENTRIES_MAX.get()]), [Some(etag), None, Some(etag)]);
+        let large = many(1).into_iter().cycle().take(INSTANCES_ON_CLIENT_MAX + 1).collect();
+        cache.put(query(1), etag, &Arc::new(ServiceInstances::new(large)));
+        assert_eq!(etags(&cache, &[0, 1, ENTRIES_MAX.get()]), [Some(etag), None, Some(etag)], "too large to be cached");
     }
 
     #[test]

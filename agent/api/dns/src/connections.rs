@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::responder::Responder;
 
-/// Open connections of one listener. Others are closed at once.
+/// The most open connections of one listener. Further ones are closed at once.
 const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may wait for the next message, or for the rest of one.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(8);

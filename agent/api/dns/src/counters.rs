@@ -33,7 +33,7 @@ impl Counters {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Queries dropped because too many were in flight.
+    /// UDP queries that were dropped because too many were in flight.
     pub fn udp_dropped(&self) -> u64 {
         self.udp_dropped.load(Ordering::Relaxed)
     }

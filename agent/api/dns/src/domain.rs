@@ -84,7 +84,7 @@ impl Name {
 }
 
 impl Clone for Name {
-    /// `SmallVec::clone` copies byte by byte.
+    /// Copies the bytes in one piece. The derived `SmallVec::clone` would copy them one by one.
     fn clone(&self) -> Self {
         Self(SmallVec::from_slice(&self.0))
     }

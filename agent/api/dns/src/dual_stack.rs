@@ -25,13 +25,15 @@ impl Family {
         if ip.is_ipv4() { Self::Ipv6 } else { Self::Ipv4 }
     }
 
-    /// The tagged address that replaces the node's own. `is_translated`: that one is its WAN address.
+    /// Returns the tagged address that replaces the node's own address for this family. `is_translated`: the backend
+    /// has already replaced the node's address by its WAN address.
     pub(super) fn node_address(self, node: &Node, is_translated: bool) -> Option<IpAddr> {
         let fields = &node.fields;
         self.choose(&fields.address, is_translated, |tag| fields.tagged_addresses.get(tag))
     }
 
-    /// The same for an instance. A service without an address has those of its node.
+    /// Returns the tagged address that replaces an instance's address for this family. A service without an address has
+    /// the addresses of its node.
     pub(super) fn instance_address(self, instance: &InstanceHealth, is_translated: bool) -> Option<IpAddr> {
         let fields = &instance.service.fields;
         let tagged = |tag: &str| fields.tagged_addresses.get(tag).map(|(address, _)| address);
@@ -55,7 +57,7 @@ impl Family {
             // An agent copies a service's address into both tags. Such a copy does not replace the `wan` address.
             let wan = tagged(wan_tag).filter(|wan| Some(*wan) != chosen);
             let lacks_family = own.is_empty() || own.parse::<IpAddr>().is_ok();
-            chosen = wan.or(chosen.filter(|_| lacks_family));
+            chosen = if lacks_family { wan.or(chosen) } else { wan };
         }
         chosen?.parse().ok().filter(|ip| self.has(*ip))
     }

@@ -2,12 +2,12 @@
 
 use std::io;
 
-/// Consul: the texts, which include their causes.
+/// An unusable DNS configuration. The texts are Consul's, and so include their causes.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("Invalid recursor address: {0}")]
     Recursor(RecursorError),
-    /// Only in a build without the feature `encrypted-dns`.
+    /// An encrypted port is configured in a build without the feature `encrypted-dns`.
     #[error("{key}: this build lacks encrypted DNS; remove the key, or run the program agent")]
     EncryptionDisabled { key: &'static str },
 }

@@ -32,7 +32,7 @@ pub(super) enum Lookup {
     Service {
         service: String,
         tag: Option<String>,
-        /// The name of one of its ports.
+        /// The name of one of the service's ports, if the query selects one.
         port: Option<String>,
         datacenter: String,
     },
@@ -73,7 +73,8 @@ impl Zone {
         }
     }
 
-    /// The domain of the answer to a query for `name`, with its final dot: the alternative one for names in that.
+    /// Returns the domain for the names in the answer to `name`, with its final dot. That is `alt_domain` for a query
+    /// in it, and otherwise the main domain.
     pub(super) fn domain_of(&self, name: &Name) -> &str {
         let Some(alt_domain) = &self.alt_domain else { return &self.text };
         let name = name.to_lowercase();
@@ -128,7 +129,8 @@ impl Zone {
         match *rest {
             [] | ["service" | "node" | "addr" | "query" | "dc" | "ap" | "ns" | "port"] => true,
             [_, "port"] | ["service", _, "port"] => true,
-            // RFC 2782. Without a keyword, only SRV queries find the whole name.
+            // Names in the form of RFC 2782. Without the keyword `service` or `query`, only SRV queries find the whole
+            // name.
             [tag] | [tag, "service" | "query"] if tag.starts_with('_') => true,
             [service, tag] => service.starts_with('_') && tag.starts_with('_'),
             _ => false,
@@ -176,7 +178,7 @@ impl Zone {
             "node" => Some(Lookup::Node { node: parts.join("."), datacenter: self.datacenter(suffixes)? }),
             "addr" => address(parts),
             "query" => Some(Lookup::PreparedQuery { name: query_name(parts), datacenter: self.datacenter(suffixes)? }),
-            // `connect` and `ingress`.
+            // The remaining keywords, `connect` and `ingress`, name services of the mesh.
             _ => Some(Lookup::Unsupported { datacenter: self.datacenter(suffixes)? }),
         }
     }
@@ -233,7 +235,8 @@ fn labels(text: &str) -> Vec<String> {
     name.labels_as_text().into_iter().map(Label::into_owned).collect()
 }
 
-/// Consul: the labels after `addr` are ignored, since nothing is looked up.
+/// Parses a name below `addr`, which has its IP address in hexadecimal. Consul ignores the labels after `addr`, since
+/// nothing is looked up.
 fn address(parts: &[Label<'_>]) -> Option<Lookup> {
     let [digits] = parts else { return None };
     let ip = match digits.len() / 2 {
@@ -292,7 +295,7 @@ fn reverse_address(labels: &[Label<'_>]) -> Option<IpAddr> {
             let digits: String = digits.iter().rev().map(|label| &**label).collect();
             let ip = Ipv6Addr::from(u128::from_be_bytes(parse_hex(&digits)?));
             // A mapped IPv4 address has its name in `in-addr.arpa`.
-            Some(IpAddr::V6(ip)).filter(|_| ip.to_ipv4_mapped().is_none())
+            ip.to_ipv4_mapped().is_none().then_some(IpAddr::V6(ip))
         }
         _ => None,
     }

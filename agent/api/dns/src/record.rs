@@ -27,7 +27,7 @@ pub(super) enum Data {
         port: u16,
         target: Name,
     },
-    /// Split into strings of 255 bytes on the wire.
+    /// The text of a TXT record, which is split into strings of 255 bytes on the wire.
     Txt(String),
 }
 

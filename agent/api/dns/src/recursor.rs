@@ -29,14 +29,15 @@ use super::request::Request;
 use super::upstream::{self, Verdict};
 use super::wire::{TCP_SIZE_MAX, Transport};
 
-/// Queries in flight to recursors. Half of the queries that one UDP socket holds, so that recursors that hang leave
-/// room for queries within the domain.
+/// The most queries in flight to recursors. This is half of the queries that one UDP socket holds, so that recursors
+/// that hang leave room for queries within the domain.
 const IN_FLIGHT_MAX: usize = 512;
-/// Equal queries in flight. More of them are a loop through another server, or a flood.
+/// The most identical queries in flight to recursors. More of them are a loop through another server, or a flood.
 const EQUAL_QUERIES_MAX: usize = 64;
 /// The time-out that Consul's DNS library uses for 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
-/// For the name of a recursor. The host's resolver waits 5 s for each silent name server before it asks the next.
+/// The time limit for resolving the host name of a recursor. The host's resolver waits 5 s for each silent name server
+/// before it asks the next.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The configured recursors.
@@ -48,7 +49,7 @@ pub(super) struct Recursors {
 }
 
 impl Recursors {
-    /// In the order in which they are asked for one query.
+    /// Returns the recursors in the order in which they are asked for one query.
     fn in_order(&self) -> Vec<SocketAddr> {
         let mut addrs = self.addrs.clone();
         if self.is_random {
@@ -127,7 +128,7 @@ impl InFlight {
             }
             is_allowed
         });
-        // Created only after counting, since its drop decrements the counters.
+        // The permit is created only if the query was counted, since dropping it decrements the counters.
         is_allowed.then(|| Permit { in_flight: self, key })
     }
 
@@ -202,9 +203,10 @@ impl RecursorClient<'_> {
 
     /// The records of an alias outside the domain. Consul: the first response counts, even a failure.
     pub(super) async fn resolve_alias(&self, name: &str) -> Vec<Record> {
-        let Some(owner) = Name::from_parts(&[name]).filter(|_| !self.recursors.addrs.is_empty()) else {
+        if self.recursors.addrs.is_empty() {
             return Vec::new();
-        };
+        }
+        let Some(owner) = Name::from_parts(&[name]) else { return Vec::new() };
         let request = Request { recursion_desired: true, ..Request::internal(owner, RecordType::A) };
         let Some(_permit) = self.acquire(&request) else { return Vec::new() };
         let name = request.name.to_string();
@@ -249,7 +251,7 @@ impl RecursorClient<'_> {
             Duration::ZERO => TIMEOUT_DEFAULT,
             limit => limit,
         };
-        // Unpredictable, so that a forged response has to guess it.
+        // The ID is unpredictable, so that a forged response has to guess it.
         let id = SmallRng::from_os_rng().random::<u16>();
         let exchanged = match transport {
             Transport::Udp => timeout(limit, self.over_udp(recursor, request, id)).await,
@@ -271,7 +273,7 @@ impl RecursorClient<'_> {
         loop {
             let length = socket.recv(&mut packet).await?;
             match upstream::classify(request, id, &packet[..length]) {
-                // The real response may still arrive.
+                // Waits on after an unrelated packet, since the real response may still arrive.
                 Verdict::Unrelated => {
                     self.counters.count(&self.counters.recursor_unrelated, "quorate.dns.recursor_noise")
                 }

@@ -26,12 +26,12 @@ pub(super) struct Request {
     pub(super) opcode: u8,
     pub(super) recursion_desired: bool,
     pub(super) checking_disabled: bool,
-    /// Not used here; passed on to recursors.
+    /// The AD flag, which is only passed on to recursors.
     pub(super) authentic_data: bool,
     pub(super) name: Name,
     pub(super) record_type: RecordType,
     pub(super) class: DNSClass,
-    /// None when the client does not support EDNS.
+    /// The client's EDNS record. None if the client does not support EDNS.
     pub(super) edns: Option<Edns>,
 }
 
@@ -99,7 +99,7 @@ impl Request {
         let class = read_u16(packet, at + 2)?;
         let opcode = header[2] >> 3 & 0x0f;
         let bit = |at: usize, mask: u8| header[at] & mask != 0;
-        // Consul: these flags are repeated for the opcode QUERY alone.
+        // Consul repeats these flags in its response only for the opcode QUERY.
         let is_query = opcode == OPCODE_QUERY;
         Some(Self {
             id: u16::from_be_bytes([header[0], header[1]]),
@@ -163,7 +163,7 @@ fn client_subnet(mut rest: &[u8]) -> Option<Option<Vec<u8>>> {
         let length = usize::from(read_u16(rest, 2)?);
         let (option, after) = rest.get(4..)?.split_at_checked(length)?;
         match (code, length) {
-            // The minimum lengths in Consul's DNS library.
+            // Consul's DNS library rejects these two options if they are shorter.
             (OPTION_LLQ, ..18) | (OPTION_UPDATE_LEASE, ..4) => return None,
             (OPTION_SUBNET, _) => {
                 let subnet = normalize_subnet(option)?;

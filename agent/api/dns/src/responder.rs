@@ -7,13 +7,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use agent_backend::calls::Call;
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
-use agent_backend::calls::health::ServiceHealth;
-use agent_backend::{Backend, Consistency, ReadOptions, Reply};
-use agent_cache::{AgentCache, CacheControl, Cached};
+use agent_backend::{Backend, Consistency, ReadOptions};
+use agent_cache::CacheControl;
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
@@ -29,25 +26,23 @@ use rand::{RngCore, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_time::Moment;
 
-use super::answer::{AnswerBuilder, AnswerConfig, at_port, authoritative, instance_alias, node_alias};
-use super::cache::{ServiceCache, ServiceInstances};
+use super::answer::{AnswerBuilder, at_port, authoritative, instance_alias, node_alias};
+use super::cache::ServiceInstances;
+use super::catalog::{Catalog, DENIAL_TIME, read, read_cacheable};
 use super::counters::Counters;
 use super::domain::Name;
 use super::lookup::{Lookup, Zone};
 use super::record::Record;
-use super::recursor::{InFlight, RecursorClient, Recursors, question_text};
+use super::recursor::{InFlight, RecursorClient, question_text};
 use super::request::{Edns, HEADER_LENGTH, Rejection, Request};
+use super::settings::{LiveSettings, seconds};
 use super::tally::Exchange;
 use super::upstream;
 use super::wire::{self, Response, ResponseCode, Transport};
 
-/// A denial is a condition for this long after the last query, unless a query succeeds or the token is replaced.
-const DENIAL_TIME: Duration = Duration::from_secs(120);
 /// Consul: the longest chain of aliases within the domain.
 const ALIAS_DEPTH_MAX: u8 = 3;
-/// Consul: older answers count as stale in the metrics.
-const STALE_AGE: Duration = Duration::from_secs(5);
-/// Aliases resolved for one response.
+/// The most aliases that are resolved for one response.
 const ALIASES_MAX: usize = 16;
 
 /// The dependencies and settings of the DNS interface.
@@ -67,88 +62,13 @@ pub(super) struct Responder {
     live: ArcSwap<LiveSettings>,
     datacenter: String,
     in_flight: InFlight,
-    cache: ServiceCache,
-    agent_cache: AgentCache,
+    catalog: Catalog,
     pub(super) counters: Counters,
     seed: u64,
-    denial_log: LogThrottle,
     alias_loop_log: LogThrottle,
     /// Response times, under Consul's names.
     domain_query: Histogram,
     ptr_query: Histogram,
-}
-
-/// Settings that a reload replaces. Each query uses one version of them throughout.
-#[derive(Clone)]
-struct LiveSettings {
-    answers: AnswerConfig,
-    allow_stale: bool,
-    use_cache: bool,
-    cache_max_age: Duration,
-    max_stale: Duration,
-    recursors: Recursors,
-    /// False for the self-test, whose queries are neither logged nor counted.
-    is_for_client: bool,
-}
-
-impl LiveSettings {
-    fn new(settings: &agent_config::Dns, recursors: Vec<SocketAddr>) -> Self {
-        Self {
-            answers: answer_config(settings),
-            allow_stale: settings.allow_stale || settings.use_cache,
-            use_cache: settings.use_cache,
-            cache_max_age: settings.cache_max_age,
-            max_stale: settings.max_stale,
-            recursors: Recursors {
-                addrs: recursors,
-                timeout: settings.recursor_timeout,
-                is_random: settings.has_random_recursors,
-            },
-            is_for_client: true,
-        }
-    }
-
-    /// Whether a stale answer is allowed from a state of this age. Counts an old one, and logs one that is too old.
-    fn allows_age(&self, last_contact_ms: u64) -> bool {
-        let age = Duration::from_millis(last_contact_ms);
-        let is_allowed = age <= self.max_stale;
-        static THROTTLE: LogThrottle = LogThrottle::new();
-        if self.is_for_client && !is_allowed && THROTTLE.admits() {
-            tracing::warn!(target: "agent.dns", "Query results too stale, re-requesting");
-        }
-        if self.is_for_client && is_allowed && age > STALE_AGE {
-            metrics::counter!("consul.dns.stale_queries").increment(1);
-        }
-        is_allowed
-    }
-
-    /// Whether the agent cache answers. A server has the state of its own datacenter.
-    fn uses_cache(&self, backend: &Backend) -> bool {
-        self.use_cache && (!backend.is_server() || backend.is_remote())
-    }
-
-    fn log_failure(&self, error: &Error) {
-        if !self.is_for_client {
-            return;
-        }
-        let is_explained = match error {
-            Error::Backend(error) if error.is_denied() => {
-                conditions::hold(Kind::DnsDenied, "", DENIAL_TIME, || format!("DNS answers SERVFAIL: {error}"));
-                true
-            }
-            Error::Backend(error) => error.report_rate_limit(|| "a DNS query".to_owned()) || error.is_outage(),
-            Error::PreparedQuery(_) | Error::NoServiceName => false,
-        };
-        if is_explained {
-            tracing::error!(name: EXPLAINED, target: "agent.dns", %error, "rpc error");
-        } else {
-            tracing::error!(target: "agent.dns", %error, "rpc error");
-        }
-    }
-
-    fn has_recursors(&self) -> bool {
-        !self.recursors.addrs.is_empty()
-    }
 }
 
 /// Where a query came from.
@@ -176,17 +96,15 @@ impl Responder {
             tracing::debug!(target: "agent.dns", "recursor enabled");
         }
         Self {
+            catalog: Catalog::new(backend.is_server()),
             backend,
             prepared_queries,
             zone: Zone::new(&settings.domain, settings.alt_domain.as_deref(), &datacenter),
             live: ArcSwap::from_pointee(live),
             datacenter,
             in_flight: InFlight::default(),
-            cache: ServiceCache::default(),
-            agent_cache: AgentCache::default(),
             counters: Counters::default(),
             seed: SmallRng::from_os_rng().next_u64(),
-            denial_log: LogThrottle::new(),
             alias_loop_log: LogThrottle::new(),
             domain_query: metrics::histogram!("consul.dns.domain_query"),
             ptr_query: metrics::histogram!("consul.dns.ptr_query"),
@@ -254,7 +172,8 @@ impl Responder {
         let latencies = if request.record_type == RecordType::PTR { &self.ptr_query } else { &self.domain_query };
         latencies.record(latency.as_secs_f64() * 1000.0);
         match (is_local, response.code) {
-            // Consul has no handler for such names, and so logs nothing.
+            // Consul has no handler for names outside its domains unless it has recursors, and so logs nothing for a
+            // refused query.
             (false, ResponseCode::Refused) => {}
             (false, _) => log_recursion(request, start, client, transport),
             (true, _) => tracing::debug!(
@@ -326,7 +245,7 @@ impl Responder {
         Box::pin(async move {
             let lookup = self.zone.parse(&request.name, request.record_type);
             let mut response = self.look_up(live, request, origin, depth, lookup).await.unwrap_or_else(|error| {
-                live.log_failure(&error);
+                error.log(live);
                 Some(authoritative(ResponseCode::ServerFailure))
             })?;
             if response.code == ResponseCode::NameError && self.zone.has_names_below(&request.name) {
@@ -371,7 +290,7 @@ impl Responder {
         };
         match self.look_up_in(backend, live, builder, origin, depth, lookup).await {
             Err(error) if error.is_no_path() => {
-                live.log_failure(&error);
+                error.log(live);
                 Ok(Some(builder.no_such_name()))
             }
             response => response,
@@ -391,7 +310,7 @@ impl Responder {
         Ok(Some(match lookup {
             Lookup::Service { service, .. } if service.is_empty() => return Err(Error::NoServiceName),
             Lookup::Service { service, tag, port, .. } => {
-                let found = self.service(backend, live, &service, tag).await?;
+                let found = self.catalog.service(backend, live, &service, tag).await?;
                 let aliases = self.resolve_aliases(live, found.aliases.iter().map(String::as_str), depth).await;
                 let named = port.map(|name| at_port(&found.instances, &name));
                 let instances = named.as_deref().unwrap_or(&found.instances);
@@ -401,11 +320,15 @@ impl Responder {
                 authoritative(ResponseCode::NoError)
             }
             Lookup::Node { node, .. } => {
-                let found = read_cacheable(&self.agent_cache, backend, live, CatalogNode { node }).await?.answer;
+                let reply =
+                    read_cacheable(&self.catalog.agent_cache, backend, live, &CatalogNode { node }, &[]).await?;
+                let found = reply.evaluate().await?.answer;
                 // A TXT query returns metadata alone, so the address is not resolved.
-                let nodes = found.iter().filter(|_| request.record_type != RecordType::TXT);
-                let names = nodes.filter_map(|found| node_alias(&found.node));
-                let aliases = self.resolve_aliases(live, names, depth).await;
+                let alias = match &found {
+                    Some(found) if request.record_type != RecordType::TXT => node_alias(&found.node),
+                    _ => None,
+                };
+                let aliases = self.resolve_aliases(live, alias.into_iter(), depth).await;
                 AnswerBuilder { aliases: &aliases, ..builder }.node(found.as_ref())
             }
             Lookup::PreparedQuery { name, .. } => {
@@ -415,8 +338,8 @@ impl Responder {
             Lookup::StartOfAuthority => builder.soa(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::NameServers => builder.name_servers(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::Unsupported { .. } => {
-                // Consul reads the catalog here, and fails where it cannot.
-                read(backend, live, CatalogNode::default()).await?;
+                // Consul reads the catalog for a name of the mesh too, and answers SERVFAIL if that read fails.
+                read(backend, live, &CatalogNode::default(), &[]).await?;
                 builder.no_such_name()
             }
             Lookup::Address(ip) => builder.address(ip),
@@ -473,7 +396,7 @@ impl Responder {
         ip: Option<IpAddr>,
     ) -> Result<Option<Response>, Error> {
         let Some(address) = ip else { return Ok(None) };
-        let found = read(&self.backend, live, AtAddress { address }).await?.answer;
+        let found = read(&self.backend, live, &AtAddress { address }, &[]).await?.evaluate().await?.answer;
         Ok(builder.pointer(found.as_ref()))
     }
 
@@ -517,56 +440,10 @@ impl Responder {
     }
 
     async fn name_servers(&self, live: &LiveSettings) -> Arc<ServiceInstances> {
-        self.service(&self.backend, live, SERVER_SERVICE, None).await.unwrap_or_else(|error| {
+        self.catalog.service(&self.backend, live, SERVER_SERVICE, None).await.unwrap_or_else(|error| {
             tracing::warn!(target: "agent.dns", %error, "Unable to get list of servers");
             Arc::default()
         })
-    }
-
-    async fn service(
-        &self,
-        backend: &Backend,
-        live: &LiveSettings,
-        service: &str,
-        tag: Option<String>,
-    ) -> Result<Arc<ServiceInstances>, Error> {
-        let query = ServiceHealth { tag, ..ServiceHealth::of(service) };
-        if live.allow_stale
-            && let Some((index, cached)) = self.cache.get(&query)
-            && backend.revalidate(&query, index).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
-        {
-            return Ok(cached);
-        }
-        // Asked before and after the read, in case the permissions change meanwhile.
-        let is_whole = backend.reads_whole(&query);
-        let Reply { index, answer: instances, is_filtered, .. } =
-            read_cacheable(&self.agent_cache, backend, live, query.clone()).await?;
-        if live.is_for_client && is_filtered && instances.is_empty() {
-            self.log_denial(service);
-        }
-        if live.is_for_client && !super::tally::is_of_search_domain(service, query.tag.as_deref()) {
-            let denial = if instances.is_empty() { backend.lookup_denial(service).boxed().await } else { None };
-            match denial {
-                Some(denial) => report_denial(service, denial.cause(), is_filtered),
-                None if is_filtered && instances.is_empty() => {
-                    report_denial(service, "the token of DNS may read none of its nodes", is_filtered);
-                }
-                None => conditions::retain(Kind::DnsDenied, |denied| !denied.is_empty() && denied != service),
-            }
-        }
-        let instances = Arc::new(ServiceInstances::new(instances));
-        if live.is_for_client && is_whole && backend.revalidate(&query, index).is_some() {
-            self.cache.put(query, index, &instances);
-        }
-        Ok(instances)
-    }
-
-    /// The client gets NXDOMAIN, as for a service that does not exist, so only this agent can tell the difference.
-    fn log_denial(&self, service: &str) {
-        metrics::counter!("quorate.dns.denied").increment(1);
-        if self.denial_log.admits() {
-            tracing::warn!(name: EXPLAINED, target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
-        }
     }
 
     /// Executes a prepared query. None if there is none with this name.
@@ -585,7 +462,11 @@ impl Responder {
         let first = execution(if live.allow_stale { Consistency::Stale } else { Consistency::Default });
         let mut executed = if live.uses_cache(backend) {
             let control = CacheControl { max_age: live.cache_max_age, stale_if_error: live.max_stale };
-            queries.execute_cached(&self.agent_cache, first, control).boxed().await.map(|cached| cached.reply.answer)
+            queries
+                .execute_cached(&self.catalog.agent_cache, first, control)
+                .boxed()
+                .await
+                .map(|cached| cached.reply.answer)
         } else {
             queries.execute(first).await
         };
@@ -598,46 +479,6 @@ impl Responder {
             Err(error) => Err(error.into()),
         }
     }
-}
-
-/// The denial explains the empty answer, which is therefore no condition of its own. Unless the service is known to
-/// exist, one query may be a slip.
-fn report_denial(service: &str, cause: &str, exists: bool) {
-    let evidence = || format!("DNS answers NXDOMAIN: {cause}");
-    if exists {
-        conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, evidence);
-    } else {
-        conditions::recur(Kind::DnsDenied, service, evidence);
-    }
-    conditions::clear(Kind::DnsEmpty, service);
-}
-
-/// Like [`read`], from the agent cache with `use_cache`.
-async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
-    cache: &AgentCache,
-    backend: &Backend,
-    live: &LiveSettings,
-    call: C,
-) -> Result<Reply<C::Reply>, Error> {
-    if live.uses_cache(backend) {
-        let Cached { reply, age, .. } = cache.call(backend, &call, ReadOptions::STALE).boxed().await?;
-        let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
-        if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
-            return Ok(reply);
-        }
-    }
-    read(backend, live, call).await
-}
-
-async fn read<C: Call>(backend: &Backend, live: &LiveSettings, call: C) -> Result<Reply<C::Reply>, Error> {
-    if live.allow_stale {
-        let reply = backend.call(call.clone(), ReadOptions::STALE).await?;
-        if live.allows_age(reply.last_contact_ms) {
-            return Ok(reply);
-        }
-        // Consul: an answer older than `max_stale` is read again from the leader.
-    }
-    Ok(backend.call(call, ReadOptions::default()).await?)
 }
 
 fn network(transport: Transport) -> &'static str {
@@ -657,11 +498,26 @@ fn log_recursion(request: &Request, start: Moment, client: SocketAddr, transport
     );
 }
 
-fn seconds(ttl: Duration) -> u32 {
-    u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX)
-}
-
 impl Error {
+    fn log(&self, live: &LiveSettings) {
+        if !live.is_for_client {
+            return;
+        }
+        let is_explained = match self {
+            Self::Backend(error) if error.is_denied() => {
+                conditions::hold(Kind::DnsDenied, "", DENIAL_TIME, || format!("DNS answers SERVFAIL: {error}"));
+                true
+            }
+            Self::Backend(error) => error.report_rate_limit(|| "a DNS query".to_owned()) || error.is_outage(),
+            Self::PreparedQuery(_) | Self::NoServiceName => false,
+        };
+        if is_explained {
+            tracing::error!(name: EXPLAINED, target: "agent.dns", error = %self, "rpc error");
+        } else {
+            tracing::error!(target: "agent.dns", error = %self, "rpc error");
+        }
+    }
+
     fn is_no_path(&self) -> bool {
         let (Self::Backend(error) | Self::PreparedQuery(agent_prepared_query::Error::Backend(error))) = self else {
             return false;
@@ -678,21 +534,4 @@ enum Error {
     PreparedQuery(#[from] agent_prepared_query::Error),
     #[error("Must provide service name")]
     NoServiceName,
-}
-
-fn answer_config(settings: &agent_config::Dns) -> AnswerConfig {
-    AnswerConfig {
-        node_ttl: seconds(settings.node_ttl),
-        service_ttl: settings.service_ttl.iter().map(|(name, ttl)| (name.clone(), seconds(*ttl))).collect(),
-        only_passing: settings.only_passing,
-        udp_answer_limit: settings.udp_answer_limit,
-        a_record_limit: settings.a_record_limit,
-        enable_truncate: settings.enable_truncate,
-        compress: !settings.disable_compression,
-        node_meta_txt: settings.enable_additional_node_meta_txt,
-        soa_refresh: settings.soa.refresh,
-        soa_retry: settings.soa.retry,
-        soa_expire: settings.soa.expire,
-        soa_min_ttl: settings.soa.min_ttl,
-    }
 }

@@ -15,12 +15,12 @@ use super::record::Data;
 use super::request::Request;
 use super::wire::{Response, ResponseCode};
 
-/// A later answer counts as SERVFAIL, as it does at a forwarding resolver.
+/// An answer that takes longer than this counts as SERVFAIL, as it does at a forwarding resolver.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Handle {
-    /// Answers a query for the addresses of a service. DNS takes a name with dots for a tag of another service, which
-    /// stays hidden unless the caller `may_read` it.
+    /// Answers a query for the addresses of a service. DNS reads a name with dots as a tag and another service; that
+    /// service counts as missing unless the caller `may_read` it.
     pub fn test_service<'a>(&'a self, service: &'a str, may_read: &dyn Fn(&str) -> bool) -> BoxFuture<'a, DnsAnswer> {
         let zone = &self.responder.zone;
         let name = zone.service_name(service).filter(|name| match zone.parse(name, RecordType::ANY) {

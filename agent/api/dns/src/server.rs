@@ -23,9 +23,10 @@ use super::responder::{Context, Responder};
 use super::tcp::serve_tcp;
 use super::wire::{self, Transport};
 
-/// Queries of one UDP socket that wait for a read. Beyond them queries are dropped, as by a full socket buffer.
+/// The most queries of one UDP socket that wait for a read of the catalog. Further ones are dropped, as by a full
+/// socket buffer.
 const UDP_IN_FLIGHT_MAX: usize = 1024;
-/// Each socket holds a buffer of 64 KiB; more sockets than these are not worth the memory.
+/// The most UDP sockets on one address. Each holds a buffer of 64 KiB, and more are not worth the memory.
 const UDP_SOCKETS_MAX: usize = 8;
 
 /// Bound sockets, all of them on one address.
@@ -78,7 +79,7 @@ async fn serve_udp(responder: Arc<Responder>, socket: Datagrams, token: Cancella
             () = token.cancelled() => return,
             Some(()) = in_flight.next() => {}
             received = socket.receive(&mut buffer) => {
-                // The error belongs to an earlier response (port unreachable) and is no reason to stop.
+                // An error of `recv` concerns an earlier response (port unreachable), and is no reason to stop.
                 let Ok((length, ends)) = received else { continue };
                 let request = match responder.parse(&buffer[..length]) {
                     Ok(request) => request,

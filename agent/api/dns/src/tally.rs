@@ -1,4 +1,4 @@
-//! Counts queries for the list of the heaviest callers, and notes those that get nothing.
+//! Counts queries for the list of the heaviest callers, and records those that fail or get no records.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) struct Exchange<'a> {
     pub(super) request: &'a Request,
     pub(super) client: IpAddr,
     pub(super) packet: &'a [u8],
-    /// None for the packet of a recursor.
+    /// The response that this agent has built. None if it relays the packet of a recursor.
     pub(super) own: Option<&'a Response>,
     pub(super) took: Duration,
 }
@@ -53,7 +53,8 @@ impl Exchange<'_> {
                 (Kind::EmptyLookup, service)
             }
             Lookup::Service { service, .. } => (Kind::DnsEmpty, service),
-            // A dot is the sign of a search domain here, and the ID of a query is a secret.
+            // These names set no condition: a dot in them shows that a resolver has appended its search domain, and the
+            // ID of a prepared query is a secret.
             Lookup::Node { node, .. } if node.contains('.') => return,
             Lookup::PreparedQuery { name, .. } if name.contains('.') || id::parse(&name, "query").is_ok() => return,
             Lookup::Node { node, .. } => (Kind::DnsEmpty, format!("{node}.node")),
@@ -81,10 +82,11 @@ impl Exchange<'_> {
 
     fn outcome(&self, header: &Header) -> Option<Outcome> {
         match header.metadata.response_code {
-            // The client asks again over TCP.
+            // A truncated response is no failure, because the client asks again over TCP.
             _ if header.metadata.truncation => None,
             ResponseCode::NoError if header.counts.answers > 0 => self.own.and_then(flaw),
-            // Resolvers ask for both kinds of addresses, and most services have one.
+            // An empty AAAA answer is usual: resolvers ask for both IPv4 and IPv6, and most services have only one of
+            // them.
             ResponseCode::NoError if self.request.record_type == RecordType::AAAA => None,
             ResponseCode::NoError | ResponseCode::NXDomain => Some(Outcome::Empty),
             _ => Some(Outcome::Failed),
@@ -108,7 +110,8 @@ fn subject_of(lookup: &Lookup) -> Option<Subject> {
     }
 }
 
-/// The outcome of an answer whose records are unusable or incomplete.
+/// Returns `Empty` for an answer without usable records (SRV records with port 0 are unusable), and `Partial` for one
+/// that leaves instances out.
 fn flaw(response: &Response) -> Option<Outcome> {
     let has_no_port = |record: &Record| matches!(record.data, Data::Srv { port: 0, .. });
     if response.answers.iter().all(has_no_port) {

@@ -20,7 +20,7 @@ use super::wire::Transport;
 const QUERIES_PER_CONNECTION_MAX: usize = 128;
 
 pub(super) async fn serve_tcp(responder: Arc<Responder>, listener: TcpListener, token: CancellationToken) {
-    // An error (silence, an incomplete message) concerns one client alone.
+    // An error of a connection, such as a time-out or an incomplete message, concerns only its client.
     let responder = &*responder;
     let serve = |stream, client| async move { drop(serve_connection(responder, stream, client).await) };
     serve_connections(responder, listener, token, serve).await;
@@ -36,7 +36,7 @@ async fn serve_connection(responder: &Responder, mut stream: TcpStream, client: 
             Err(Some(rejection)) => rejection.to_vec(),
             Err(None) => continue,
         };
-        // Cannot fail: the encoder keeps to the limit of a TCP message.
+        // The conversion cannot fail, since the encoder keeps to the size limit of a TCP message.
         let length = u16::try_from(response.len()).map_err(io::Error::other)?;
         let message = [&length.to_be_bytes()[..], &response].concat();
         timeout(WRITE_TIMEOUT, stream.write_all(&message)).await??;

@@ -21,14 +21,14 @@ const TRUNCATED: u8 = 0x02;
 /// The most records that a recursor's response adds to an answer from the catalog.
 const ALIAS_RECORDS_MAX: usize = 64;
 
-/// The class of a packet that arrives from a recursor.
+/// The kind of a packet that arrives from a recursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The name exists, or does not: NOERROR or NXDOMAIN.
     Answer { is_truncated: bool },
     /// The recursor failed, with this response code.
     Failure(u16),
-    /// No response to this query.
+    /// The packet is no response to this query.
     Unrelated,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn parse_address(text: &str) -> Result<(String, u16), RecursorError> 
         return Err(RecursorError::TooManyColons(text.to_owned()));
     }
     let port = match port {
-        // Consul looks up the name of a service, and this one is that of DNS.
+        // Consul also accepts the name of a service as the port, and `domain` is the name of port 53.
         None | Some("domain") => PORT,
         Some(port) if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) => {
             return Err(RecursorError::UnknownPort(port.to_owned()));

@@ -150,7 +150,9 @@ fn write(request: &Request, response: &Response, compress: bool) -> Vec<u8> {
     for section in [&response.answers, &response.authorities, &response.additionals] {
         section.iter().for_each(|record| writer.record(record));
     }
-    if let Some(edns) = request.edns.as_ref().filter(|_| response.with_edns) {
+    if response.with_edns
+        && let Some(edns) = &request.edns
+    {
         writer.edns(edns, response.depends_on_subnet);
     }
     writer.bytes
@@ -233,7 +235,7 @@ impl Writer {
             }
             Data::Srv { priority, weight, port, target } => {
                 [*priority, *weight, *port].into_iter().for_each(|number| self.u16(number));
-                // RFC 2782: the target is not compressed, but later names may point to it.
+                // RFC 2782 forbids compressing the target of an SRV record, but later names may point to it.
                 self.name(target, false);
             }
             Data::Txt(text) => self.text(text),
@@ -279,7 +281,7 @@ impl Writer {
         if !self.compress {
             return self.bytes.extend(wire);
         }
-        // Most owners are the name of the question.
+        // Most records belong to the name of the question, so that name is tried before the table of suffixes.
         if is_compressible && wire.len() > 1 && self.bytes.get(HEADER_LENGTH..HEADER_LENGTH + wire.len()) == Some(wire)
         {
             return self.u16(QUESTION);

@@ -1,12 +1,12 @@
-//! Reads pages of lists, and keeps them for as long as the state has the same index: many readers of one page cost one
-//! query. The state counts and filters; only the rows of the page leave it.
+//! Reads pages of lists, and caches each for as long as the state has the same index, so that many users of one page
+//! cost one query. The store counts and filters, and returns only the rows of the page.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Call;
-use agent_backend::{Consistency, LazyAnswer, ReadOptions, Reply};
+use agent_backend::{Consistency, LazyAnswer, ReadOptions, Reply, Reuse};
 use agent_runtime::bulk;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::Store;
@@ -20,9 +20,10 @@ use super::reader::Reader;
 
 /// Pages kept, each of up to [`ROWS`] rows that share the records of the state.
 const PAGES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("not 0");
-/// A page keeps records that the state may have removed.
+/// How long an unused page stays cached. The limit exists because a page holds on to records that the state may have
+/// removed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
-/// How long a page waits for the state. A server without any would answer only when there is a leader.
+/// How long a page waits for the state. A server that has no state yet would answer only once there is a leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A page and its index. Locked while the page is made, so that others who ask for it wait instead of making it too.
@@ -42,23 +43,24 @@ impl Default for Cache {
 }
 
 impl Cache {
-    fn page(&self, query: ListQuery, reply: Reply<LazyAnswer<ListQuery>>) -> Arc<ListPage> {
+    fn page(&self, query: ListQuery, reply: Reply<LazyAnswer<ListQuery>>) -> Result<Arc<ListPage>, Failure> {
         let pending = match reply.answer {
-            LazyAnswer::Ready { answer, .. } => return Arc::new(answer),
-            pending @ LazyAnswer::Pending { .. } => pending,
+            whole @ LazyAnswer::Pending { token: None, .. } => whole,
+            other => return Ok(Arc::new(other.evaluate()?)),
         };
         let slot = self.0.lock().get_or_default(&query, 0);
         let mut kept = slot.lock();
         if let Some((_, page)) = kept.as_ref().filter(|(index, _)| *index == reply.index) {
-            return Arc::clone(page);
+            return Ok(Arc::clone(page));
         }
-        let page = Arc::new(pending.evaluate());
+        let page = Arc::new(pending.evaluate()?);
         *kept = Some((reply.index, Arc::clone(&page)));
-        page
+        Ok(page)
     }
 }
 
-/// As [`Reader::list`] on a state without data: the list has what the query itself brings.
+/// Like [`Reader::list`] on an empty state: the list has only the rows that the query itself supplies, such as gossip
+/// members.
 pub(super) fn list_of_no_state(of: ListOf, address: &ListAddress) -> Arc<ListPage> {
     let ListAddress { filter, sort, .. } = address.clone();
     let query = ListQuery { of, filter, order: sort, skip: address.skip(), rows_max: ROWS };
@@ -74,7 +76,7 @@ impl Reader {
 
     pub(super) async fn rows(&self, query: ListQuery) -> Result<Arc<ListPage>, Failure> {
         let reply = self.read_lazy(&query).await?;
-        Ok(bulk::run(reply.answer.weight(), || self.web.lists.page(query, reply)).await)
+        bulk::run(reply.answer.weight(), || self.web.lists.page(query, reply)).await
     }
 
     /// The number of all checks by status. None if the state does not answer.
@@ -91,21 +93,21 @@ impl Reader {
 
     /// Reads from the leader. A dialog that calls a change harmless must not rely on a server that is cut off.
     pub(super) async fn read_current<C: Call>(&self, call: C) -> Result<C::Reply, Failure> {
-        let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(&call, ReadOptions::default(), None)).await;
+        let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(&call, ReadOptions::default(), Reuse::NOTHING)).await;
         Ok(reply.map_err(|_| Failure::TimedOut)??.evaluate().await?.answer)
     }
 
-    /// Waits until this server has what the leader has for a query, but not for long. After a change, the next page
-    /// then shows it.
+    /// Waits briefly until this server has caught up with the leader for a query, so that the page after a change shows
+    /// that change.
     pub(super) async fn settle(&self, call: impl Call) {
         let backend = &self.backend;
         let settled = async {
-            let index = backend.call_lazy(&call, ReadOptions::default(), None).await?.index;
+            let index = backend.call_lazy(&call, ReadOptions::default(), Reuse::NOTHING).await?.index;
             let options =
                 ReadOptions { consistency: Consistency::Stale, min_index: index.saturating_sub(1), wait: READ_TIMEOUT };
-            backend.call_lazy(&call, options, None).await
+            backend.call_lazy(&call, options, Reuse::NOTHING).await
         };
-        // Otherwise the live stream brings it.
+        // A timeout is harmless: the live stream refreshes the page when the change arrives.
         let _ = timeout(READ_TIMEOUT, settled).await;
     }
 
@@ -114,7 +116,7 @@ impl Reader {
         if is_new || !self.backend.knows_servers() {
             return Err(Failure::NoState);
         }
-        let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(call, ReadOptions::STALE, None)).await;
+        let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(call, ReadOptions::STALE, Reuse::NOTHING)).await;
         Ok(reply.map_err(|_| Failure::TimedOut)??)
     }
 }

@@ -1,13 +1,13 @@
 //! The live stream of the pages: names what changed, at most once a second. The script then fetches its page again.
 //!
-//! One task watches the state for all readers. It runs while a stream is open, and for a minute after each request for a
-//! page: a client agent learns about elections only while somebody watches its event bus.
+//! One task watches the state for all users. It runs while a stream is open, and for a minute after each request for a
+//! page, because a client agent learns about elections only while somebody watches its event bus.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::{Backend, Consistency, ReadOptions};
+use agent_backend::{Backend, Consistency, ReadOptions, Reuse};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::list::{ListOf, ListQuery};
@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Context;
 
-/// The names of what can change. A page lists those that it shows.
+/// The topics that can change. Each page lists the topics that it shows.
 const TOPICS: [&str; 8] = ["members", "raft", "replication", "catalog", "kv", "sessions", "events", "conditions"];
 
 /// The least time between two reports.
@@ -36,7 +36,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const BURST: Duration = Duration::from_millis(50);
 /// How long the watcher outlives the last request for a page.
 const LEASE: Duration = Duration::from_secs(60);
-/// The servers poll the agents as often.
+/// How often the agents' conditions are read. The servers poll the agents at the same interval.
 const CONDITIONS_PERIOD: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often an idle stream proves that the agent answers.
@@ -52,11 +52,11 @@ pub(super) struct Live {
     backend: Backend,
     tasks: Tasks,
     versions: watch::Sender<Versions>,
-    /// The versions when a page was last drawn. Its stream begins with what has changed since.
+    /// The versions at the time when a page was last drawn. A new stream first reports what has changed since then.
     drawn: Arc<Mutex<Versions>>,
-    /// Never changes.
+    /// Versions that never change, for the streams of users who may see nothing.
     silent: watch::Sender<Versions>,
-    /// The time until which the watcher runs without streams. None: there is no watcher.
+    /// The time until which the watcher task runs even without open streams; `None` if it is not running.
     lease: Arc<Mutex<Option<Moment>>>,
 }
 
@@ -70,7 +70,7 @@ impl Live {
         Self { bus, backend, tasks, versions, drawn: Arc::default(), silent, lease: Arc::default() }
     }
 
-    /// To be called before a page is drawn.
+    /// Keeps the watcher running and records the current versions. Call this before drawing a page.
     pub(super) fn begin_page(&self) {
         self.touch();
         *self.drawn.lock() = *self.versions.borrow();
@@ -87,7 +87,8 @@ impl Live {
         }
     }
 
-    /// Whether the watcher has nobody left to work for. Then the next request starts another one.
+    /// Whether the watcher should stop because no stream is open and its lease has expired. The next request starts a
+    /// new one.
     fn is_over(&self) -> bool {
         let mut lease = self.lease.lock();
         let is_over = self.versions.receiver_count() == 0 && lease.is_none_or(|until| until <= clock::now());
@@ -134,8 +135,8 @@ impl Live {
         }
     }
 
-    /// Opens a stream, which ends when the client is gone or `stop` is cancelled. Those who may see nothing hear only
-    /// that the agent is alive.
+    /// Opens a stream, which ends when the client is gone or `stop` is cancelled. Without `may_follow`, the stream
+    /// reports only that the agent is alive.
     pub(super) fn open(&self, stop: CancellationToken, may_follow: bool) -> Response {
         let mut versions = if may_follow { self.versions.subscribe() } else { self.silent.subscribe() };
         if may_follow {
@@ -183,7 +184,8 @@ fn events(bus: Bus) -> BoxStream<'static, &'static [&'static str]> {
     stream::unfold((bus, None), next).boxed()
 }
 
-/// Reports when a condition begins or ends, or another number of agents has been heard. They have no events.
+/// Polls the conditions, which have no events. Reports when one begins or ends, or when the number of agents that have
+/// reported changes.
 fn conditions(backend: Backend) -> BoxStream<'static, &'static [&'static str]> {
     let next = |(backend, known): (Backend, Option<(usize, Vec<_>)>)| async move {
         loop {
@@ -209,7 +211,7 @@ async fn subscribe(bus: &Bus) -> Reader {
     }
 }
 
-/// The topics of one event. Its second line names its kind.
+/// Returns the topics that an event affects. The second line of the event's frame names its kind.
 fn topics(frame: &[u8]) -> &'static [&'static str] {
     let kind = frame.split(|byte| *byte == b'\n').nth(1).and_then(|line| line.strip_prefix(b"event: "));
     match kind {
@@ -229,7 +231,7 @@ fn reads(backend: Backend, of: ListOf, topic: &'static str) -> BoxStream<'static
         loop {
             let min_index = known.unwrap_or(0);
             let options = ReadOptions { consistency: Consistency::Stale, min_index, ..ReadOptions::default() };
-            match backend.call_lazy(&query, options, None).await {
+            match backend.call_lazy(&query, options, Reuse::NOTHING).await {
                 Ok(reply) if known.replace(reply.index).is_some_and(|known| known != reply.index) => {
                     return Some((topics, (backend, query, known)));
                 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shared_acl::Denial;
 use shared_api::conditions::Kind;
 
-/// Levels of [`Error::Remote`] that are sent. A request passes two agents at most.
+/// The most levels of [`Error::Remote`] that are sent to another agent. A request passes two agents at most.
 pub(crate) const HOPS_MAX: u8 = 3;
 
 pub const ACL_DISABLED: &str = "ACL support disabled";
@@ -16,10 +16,10 @@ pub const QUERY_NOT_FOUND: &str = "Query not found";
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing changed. Safe to retry.
+    /// The cluster has no leader. Nothing changed, and a retry is safe.
     #[error("No cluster leader")]
     NoLeader,
-    /// Nothing changed. Safe to retry.
+    /// This agent knows no server. Nothing changed, and a retry is safe.
     #[error("No known Consul servers")]
     NoServers,
     /// The request names an unknown datacenter. Nothing changed.
@@ -50,7 +50,7 @@ pub enum Error {
     /// A server has taken as many requests as it may (`limits.request_limits`). Nothing changed.
     #[error(transparent)]
     Throttled(#[from] Throttled),
-    /// A server did not answer. Never the error of a write that it may have received.
+    /// A server did not answer. A write that the server may have received gets [`Error::OutcomeUnknown`] instead.
     #[error("{0}")]
     Unreachable(String),
     /// The error of another agent. Consul: the text names each agent that the error passed.
@@ -85,7 +85,7 @@ impl Error {
         matches!(self.origin(), Self::TooManyWaiting(_) | Self::RateExceeded)
     }
 
-    /// Whether there was no leader or no server to ask, which the servers and the path to them report themselves.
+    /// Whether there was no leader or no server to ask. Such outages have conditions of their own.
     pub fn is_outage(&self) -> bool {
         matches!(
             self.origin(),
@@ -93,7 +93,7 @@ impl Error {
         )
     }
 
-    /// Sets the condition of `limits.rpc_rate` if that has refused the `request` of a program, and returns whether it has.
+    /// If `limits.rpc_rate` has refused the `request` of a program, sets the condition of that limit and returns true.
     pub fn report_rate_limit(&self, request: impl Fn() -> String) -> bool {
         let is_limited = matches!(self, Self::RateExceeded);
         if is_limited {
@@ -121,25 +121,26 @@ impl Error {
     }
 }
 
-/// Servers of both programs send this refusal only as a text.
+/// Whether a text refuses the deregistration of an unknown service or check. Quorate and Consul servers both send this
+/// refusal only as a text.
 pub(crate) fn names_unknown_entry(text: &str) -> bool {
     text.starts_with("Unknown service") || text.starts_with("Unknown check")
 }
 
-/// Clients compare these texts.
+/// The refusals by a rate limit. Clients compare their texts, so these must stay Consul's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Throttled {
     #[error("rate limit exceeded, try again later or against a different server")]
     Elsewhere,
     #[error("rate limit exceeded for operation that can only be performed by the leader, try again later")]
     Later,
-    /// `CSRMaxPerSecond` of the CA.
+    /// The CA has reached its limit `CSRMaxPerSecond`.
     #[error("Rate limit reached, try again later")]
     Signing,
 }
 
 impl Throttled {
-    /// For HashiCorp's servers and those of earlier releases, which send only the text.
+    /// Recognises a refusal by its text, which is all that HashiCorp's servers and those of earlier releases send.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
     }

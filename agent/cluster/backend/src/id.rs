@@ -24,11 +24,13 @@ pub enum IdFault {
     OddLength,
 }
 
-/// `what` names the object with the ID.
+/// Parses an ID. `what` names the kind of its object in the error.
 ///
 /// Consul: up to four hyphens may stand anywhere. With fewer, the ID is valid and too long for any object to have it.
 pub fn parse(text: &str, what: &str) -> Result<Uuid, InvalidId> {
-    if let Some(id) = Uuid::try_parse(text).ok().filter(|_| text.len() == LENGTH) {
+    if text.len() == LENGTH
+        && let Ok(id) = Uuid::try_parse(text)
+    {
         return Ok(id);
     }
     let digits = text.replace('-', "");

@@ -40,12 +40,13 @@ use crate::server::LocalServer;
 pub use self::acl::permission_watch::PermissionWatch;
 pub use self::acl::resolver::{ANONYMOUS_SECRET, AccessControl, AccessSettings, READER_TOKENS_MAX};
 pub use self::acl::token_expansion::synthetic_policy;
+pub use self::calls::reading::Reuse;
 pub use self::consul::ArchiveStream;
 pub use self::error::{ACL_DISABLED, Error, QUERY_NOT_FOUND, Throttled};
 pub use self::operations::prepared_query::{EXECUTE_REMOTE, ExecutedQuery, QueryExecution};
 pub use self::operations::raft::{Peer, PeerSelector, RaftPeers, Status};
 pub use self::options::{CallLimits, Options};
-pub use self::reply::{Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+pub use self::reply::{Consistency, ETag, LazyAnswer, ReadOptions, Reply, SharedWatch};
 pub use self::routing::rate_limit::{RateLimit, TokenBucket};
 pub use self::routing::route::{AttemptError, RETRY_PAUSE, RequestKind};
 pub use self::routing::secondary::{PRIMARY_TAG, Primary};
@@ -59,13 +60,14 @@ pub use self::writes::observer::{note_change, observe_changes};
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
 const JITTER_FRACTION: u32 = 16;
-/// Enough for a healthy follower to apply what the caller has seen at another server.
+/// How long a blocking query waits after the loss of a server, if its index is above that of the next server's state.
+/// That is enough for a healthy follower to apply what the caller has already seen.
 const OLDER_STATE_WAIT: Duration = Duration::from_secs(1);
 
 /// Reads and writes the replicated state. Clones are cheap. Acts as the agent unless [`Self::with_token`] sets a caller.
 #[derive(Clone)]
 pub struct Backend {
-    /// None on a client agent.
+    /// This agent's own server. None on a client agent.
     local: Option<Arc<LocalServer>>,
     servers: ServerPool,
     options: Options,
@@ -73,20 +75,20 @@ pub struct Backend {
     identity: Identity,
     /// The datacenter that requests are for, if it is another than this agent's.
     other_datacenter: Option<Arc<str>>,
-    /// `translate_wan_addrs`, for the edges.
+    /// Whether addresses of other datacenters are translated (`translate_wan_addrs`). HTTP and DNS set this.
     is_translating: bool,
     /// The requests come from another agent, which can ask another server.
     serves_other_agent: bool,
-    /// The requests are the console's, which the servers do not count either.
+    /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
     serves_console: bool,
     /// Selects the limit on blocking queries, here and at the servers.
     waiter: Waiter,
-    /// The writes of other agents that this one executes. Closed: it stops.
+    /// Tracks the writes of other agents that this server executes. It is closed when the server stops.
     sent_writes: TaskTracker,
 }
 
 impl Backend {
-    /// Raft must have been opened with [`Watches::on_applied`] of these `watches`.
+    /// Creates the backend of a server. Raft must have been opened with [`Watches::on_applied`] of these `watches`.
     pub fn server(raft: Raft, watches: Watches, servers: ServerPool, options: Options, access: AccessControl) -> Self {
         let server = Arc::new(LocalServer::new(raft, watches, servers.clone(), options));
         server.collector.set_own_name(access.node_name());
@@ -111,7 +113,7 @@ impl Backend {
         }
     }
 
-    /// None on a client.
+    /// This agent's own server. None on a client.
     pub fn local_server(&self) -> Option<&LocalServer> {
         self.local.as_deref()
     }
@@ -121,26 +123,26 @@ impl Backend {
         self.access.tasks()
     }
 
-    /// The same backend with one attempt for each request.
+    /// Returns a backend that makes only one attempt for each request.
     pub fn without_retries(&self) -> Self {
         Self { options: Options { rpc_hold_timeout: Duration::ZERO, ..self.options }, ..self.clone() }
     }
 
-    /// The same backend for the requests of another agent.
+    /// Returns a backend for the requests of another agent.
     #[must_use]
     pub fn for_other_agent(mut self) -> Self {
         self.serves_other_agent = true;
         self
     }
 
-    /// The same backend for the requests of the console.
+    /// Returns a backend for the requests of the console.
     #[must_use]
     pub fn for_console(mut self) -> Self {
         self.serves_console = true;
         self
     }
 
-    /// The same backend for the blocking queries of this waiter.
+    /// Returns a backend whose blocking queries count against the limit of this waiter.
     #[must_use]
     pub fn for_waiter(mut self, waiter: Waiter) -> Self {
         self.waiter = waiter;
@@ -169,7 +171,7 @@ impl Backend {
         }
     }
 
-    /// Adapts the time limit of a call, as it suits a quick network, to the latency of this agent's calls.
+    /// Extends a time limit that was chosen for a quick network, according to the latency of this agent's calls.
     pub fn widen(&self, limit: Duration) -> Duration {
         self.servers.widen(limit)
     }

@@ -1,15 +1,19 @@
 //! The options and the reply of a read.
 
 use std::fmt::Debug;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::task::Context;
 use std::task::Poll;
 use std::time::Duration;
 
+use agent_rpc::payload;
 use agent_runtime::{bulk, clock};
 use agent_store::Store;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use shared_acl::{Authorizer, ReadFilter};
 
 use crate::calls::Read;
 use crate::{Error, STATE_AGE_MAX};
@@ -27,9 +31,9 @@ pub enum Consistency {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadOptions {
     pub consistency: Consistency,
-    /// 0: do not block.
+    /// The index that a blocking query has seen. 0: do not block.
     pub min_index: u64,
-    /// 0: [`Options::default_query_time`].
+    /// How long a blocking query waits. 0 stands for [`Options::default_query_time`].
     pub wait: Duration,
 }
 
@@ -38,10 +42,24 @@ impl ReadOptions {
     pub const STALE: Self = Self { consistency: Consistency::Stale, min_index: 0, wait: Duration::ZERO };
 }
 
+/// Identifies one among the answers to a call, as an entity tag does in HTTP: equal tags mean equal rows.
+///
+/// The server tags an answer after it has applied the token. A cache may therefore serve its copy to any token whose
+/// reply has the same tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ETag(pub(crate) u64);
+
+impl ETag {
+    /// Returns a random tag, for an answer that this agent keeps and no server has tagged.
+    pub fn unique() -> Self {
+        Self(RandomState::new().hash_one(()))
+    }
+}
+
 /// The result of a read.
 #[derive(Clone, Debug)]
 pub struct Reply<T> {
-    /// At least 1.
+    /// The index of the answer, which is at least 1.
     pub index: u64,
     pub answer: T,
     pub known_leader: bool,
@@ -49,43 +67,48 @@ pub struct Reply<T> {
     pub last_contact_ms: u64,
     /// Rows that the token may not read were left out.
     pub is_filtered: bool,
+    /// The tag of the answer. Only Quorate servers of this datacenter tag answers, and only those with rows of the
+    /// catalog or sessions.
+    pub etag: Option<ETag>,
 }
 
 impl<T> Reply<T> {
-    /// Whether the other servers may have gone on without the one that answered.
+    /// Whether the answering server's state is so old that the other servers may have gone on without it.
     pub fn is_outdated(&self) -> bool {
         Duration::from_millis(self.last_contact_ms) > STATE_AGE_MAX
     }
 
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
-        let Self { index, answer, known_leader, last_contact_ms, is_filtered } = self;
-        Reply { index, answer: convert(answer), known_leader, last_contact_ms, is_filtered }
+        let Self { index, answer, known_leader, last_contact_ms, is_filtered, etag } = self;
+        Reply { index, answer: convert(answer), known_leader, last_contact_ms, is_filtered, etag }
     }
 
     pub fn try_map<U, E>(self, convert: impl FnOnce(T) -> Result<U, E>) -> Result<Reply<U>, E> {
-        let Self { index, answer, known_leader, last_contact_ms, is_filtered } = self;
-        Ok(Reply { index, answer: convert(answer)?, known_leader, last_contact_ms, is_filtered })
+        let Self { index, answer, known_leader, last_contact_ms, is_filtered, etag } = self;
+        Ok(Reply { index, answer: convert(answer)?, known_leader, last_contact_ms, is_filtered, etag })
     }
 
     /// A reply without Consul's `QueryMeta`.
     pub fn without_index(answer: T) -> Self {
-        Self { index: 1, answer, known_leader: true, last_contact_ms: 0, is_filtered: false }
+        Self { index: 1, answer, known_leader: true, last_contact_ms: 0, is_filtered: false, etag: None }
     }
 }
 
-/// An answer whose call runs on demand, so that a response cached at the same index costs no read.
+/// An answer that is computed or decoded on demand, so that a caller who has a copy with its [`ETag`] does neither.
 pub enum LazyAnswer<R: Read> {
-    /// This server's own store has the whole answer, and the reply's index identifies it.
-    Pending { view: Arc<Store>, call: R },
-    /// Evaluated already: by another server, or for a token that may read only a part.
+    /// This server's own store has the answer. `token` is set if the request's token may read only a part of it.
+    Pending { view: Arc<Store>, call: R, token: Option<Arc<Authorizer>> },
+    /// The answer as another server has sent it. Empty if the request has named its tag as known.
+    Encoded(Bytes),
+    /// Evaluated already: for a limited token, or from the reply of a server in another format.
     Ready { answer: R::Reply, weight: usize },
 }
 
 impl<R: Read> Reply<LazyAnswer<R>> {
-    /// Runs the call. A heavy one waits for its turn.
+    /// Computes or decodes the answer. A heavy one waits for its turn.
     pub async fn evaluate(self) -> Result<Reply<R::Reply>, Error> {
-        let weight = if matches!(self.answer, LazyAnswer::Pending { .. }) { self.answer.weight() } else { 0 };
-        Ok(bulk::try_run(weight, || self.map(LazyAnswer::evaluate)).await?)
+        let weight = if matches!(self.answer, LazyAnswer::Ready { .. }) { 0 } else { self.answer.weight() };
+        bulk::try_run(weight, || self.try_map(LazyAnswer::evaluate)).await?
     }
 }
 
@@ -93,19 +116,33 @@ impl<R: Read> LazyAnswer<R> {
     /// The work of evaluating and rendering the answer, for `agent_runtime::bulk`.
     pub fn weight(&self) -> usize {
         match self {
-            Self::Pending { view, call } => call.weight(view),
+            Self::Pending { view, call, .. } => call.weight(view),
+            Self::Encoded(bytes) => bytes.len(),
             Self::Ready { weight, .. } => *weight,
         }
     }
 
-    pub fn evaluate(self) -> R::Reply {
+    pub fn evaluate(self) -> Result<R::Reply, Error> {
         match self {
-            Self::Pending { view, call } => {
-                let mut answer = call.run(&view);
+            Self::Pending { view, call, token } => {
+                let mut answer = match token {
+                    Some(token) => call.filter(&view, &ReadFilter::new(&token))?,
+                    None => call.run(&view),
+                };
                 call.drop_expired(&mut answer, clock::wall());
-                answer
+                Ok(answer)
             }
-            Self::Ready { answer, .. } => answer,
+            Self::Encoded(bytes) => payload::decode(&bytes)
+                .map_err(|error| Error::Unreachable(format!("decode the reply to {}: {error}", R::METHOD))),
+            Self::Ready { answer, .. } => Ok(answer),
+        }
+    }
+
+    /// Encodes the answer for another agent. The answer of another server passes through as it is.
+    pub(crate) async fn encode(self) -> Result<Bytes, Error> {
+        match self {
+            Self::Encoded(bytes) => Ok(bytes),
+            answer => bulk::try_run(answer.weight(), || Ok(payload::encode(&answer.evaluate()?))).await?,
         }
     }
 }
@@ -120,10 +157,11 @@ pub trait SharedWatch: Send + Sync {
     /// Ready once no other request watches for this one.
     fn poll_released(&self, cx: &mut Context<'_>) -> Poll<()>;
 
-    /// This request saw a change and reads the state now. Requests that join later need a newer answer.
+    /// Called when this request has seen a change and is about to read the state. Requests that join later need a newer
+    /// answer.
     fn on_change(&self);
 
-    /// This request stops watching without an answer. Another one takes its place.
+    /// Called when this request stops watching without an answer, so that another request takes its place.
     fn leave(&self);
 
     /// The size of this request's response, or of the one that it has received from another request.

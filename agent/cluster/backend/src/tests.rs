@@ -8,14 +8,15 @@ use agent_store::command::{CheckFields, Command, Deregistration, NodeFields, Out
 use agent_store::query::KvEntry;
 use shared_api::operator::OperatorHealth;
 
-use crate::calls::Call;
-use crate::calls::catalog::CatalogNode;
+use crate::calls::catalog::{CatalogNode, ListNodes};
 use crate::calls::kv::{KvGet, KvList};
+use crate::calls::{Call, Read};
 use crate::operations::acl::ReplicationStatus;
 use crate::operations::snapshot::DownloadSnapshot;
+use crate::routing::route::Origin;
 use crate::testing::{Server, set, soon};
-use crate::wire::Envelope;
-use crate::{AccessControl, Backend, Consistency, Error, Options, PeerSelector, ReadOptions, Reply, ServerPool};
+use crate::wire::{Envelope, Request, Response};
+use crate::{AccessControl, Backend, Consistency, ETag, Error, Options, PeerSelector, ReadOptions, Reply, ServerPool};
 
 fn get(key: &str) -> KvGet {
     KvGet { key: key.to_owned() }
@@ -158,16 +159,44 @@ async fn a_blocking_query_for_an_absent_node_returns_when_it_is_registered() {
     server.end().await;
 }
 
+fn register(node: &str) -> Command {
+    Registration { node: NodeFields { name: node.to_owned(), ..NodeFields::default() }, ..Default::default() }.into()
+}
+
 #[tokio::test]
 async fn an_answer_revalidates_until_its_index_changes() {
     let server = Server::alone().await;
-    let (index, _) = server.backend.write(set("k", "1")).await.expect("written");
-    assert_eq!(server.backend.revalidate(&get("k"), index), Some(0));
-    assert_eq!(server.backend.revalidate(&get("k"), index - 1), None);
+    let nodes = ListNodes::default();
+    server.backend.write(register("one")).await.expect("written");
+    let etag = server.backend.call(nodes.clone(), ReadOptions::STALE).await.expect("read").etag.expect("a tag");
+    assert_eq!(server.backend.revalidate(&nodes, etag), Some(0));
+    assert_eq!(server.backend.revalidate(&nodes, ETag::unique()), None);
     server.backend.write(set("other", "1")).await.expect("written");
-    assert_eq!(server.backend.revalidate(&get("k"), index), Some(0));
-    server.backend.write(set("k", "2")).await.expect("written");
-    assert_eq!(server.backend.revalidate(&get("k"), index), None);
+    assert_eq!(server.backend.revalidate(&nodes, etag), Some(0));
+    server.backend.write(register("two")).await.expect("written");
+    assert_eq!(server.backend.revalidate(&nodes, etag), None);
+    server.end().await;
+}
+
+#[tokio::test]
+async fn another_agent_gets_no_rows_while_it_knows_their_tag() {
+    let server = Server::alone().await;
+    let read = async |known: &[ETag]| {
+        let arguments = payload::encode(&ListNodes::default());
+        let request = Request::conditional_call(ListNodes::METHOD, arguments, ReadOptions::default(), known);
+        match server.backend.clone().dispatch(Origin::Client, request).1.await.expect("a response") {
+            Response::Reply { answer, etag, .. } => (!answer.is_empty(), etag.expect("a tag")),
+            other => panic!("{other:?}"),
+        }
+    };
+    server.backend.write(register("one")).await.expect("written");
+    let (has_rows, first) = read(&[]).await;
+    assert!(has_rows);
+    assert_eq!(read(&[ETag::unique(), first]).await, (false, first));
+    assert_eq!(read(&[ETag::unique()]).await, (true, first));
+    server.backend.write(register("two")).await.expect("written");
+    let (has_rows, second) = read(&[first]).await;
+    assert!(has_rows && second != first);
     server.end().await;
 }
 
@@ -191,11 +220,11 @@ async fn health_waits_for_the_first_report_of_the_current_term() {
     let term = server.raft.state().borrow().term;
     let health = |tolerance| OperatorHealth { healthy: true, failure_tolerance: tolerance, servers: Vec::new() };
     server.backend.publish_health(term - 1, health(7));
-    let looks = async {
+    let publishes = async {
         tokio::task::yield_now().await;
         server.backend.publish_health(term, health(1));
     };
-    let (told, ()) = soon(async { tokio::join!(server.backend.health(), looks) }).await;
+    let (told, ()) = soon(async { tokio::join!(server.backend.health(), publishes) }).await;
     assert_eq!(told.expect("told"), health(1));
     server.end().await;
 }

@@ -16,7 +16,8 @@ use shared_acl::{Access, Resource};
 use shared_api::ca::{IssuedCert, Roots};
 use shared_time::WallTime;
 
-/// Beyond it, the least recently used one is dropped, and signed again when it is next asked for.
+/// The most cached certificates. Beyond this number the least recently used is dropped, and signed again when it is
+/// next requested.
 const LEAVES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not 0");
 /// Consul: its cache keeps a certificate for three days after the last request.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(72 * 3_600);
@@ -24,18 +25,19 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(72 * 3_600);
 const RETRY_MICROS: i64 = 2_000_000;
 
 pub struct LeafCertificates {
-    /// By the name of the service.
+    /// The cached certificates, by service name.
     slots: SharedCache<String, Slot>,
     roots: AgentCache,
 }
 
-/// Locked during a signature, so that many requests cause one.
+/// The cached certificate of one service. It is locked during signing, so that concurrent requests cause only one
+/// signature.
 type Slot = Arc<tokio::sync::Mutex<Option<Leaf>>>;
 
 #[derive(Clone)]
 struct Leaf {
     certificate: IssuedCert,
-    /// The root that was active when it was last signed, or that was tried.
+    /// The CA root that was active when the certificate was last signed, or when signing was last tried.
     root: String,
     renew_at: WallTime,
 }
@@ -57,7 +59,7 @@ impl LeafCertificates {
     pub async fn roots(&self, backend: &Backend, options: ReadOptions) -> Result<Cached<Roots>, Error> {
         let anybody = backend.with_sent_token("");
         let Cached { reply, age, .. } = self.roots.call(&anybody, &RootList, options).await?;
-        match reply.try_map(|roots| roots.map(Roots::public).ok_or(())) {
+        match reply.try_map(|roots| Arc::unwrap_or_clone(roots).map(Roots::public).ok_or(())) {
             Ok(reply) => Ok(Cached::new(reply, age)),
             Err(()) => Ok(Cached::new(crate::roots(&anybody, ReadOptions::default()).await?, None)),
         }
@@ -82,7 +84,8 @@ impl LeafCertificates {
             let (Leaf { certificate, renew_at, .. }, is_new) =
                 Self::current_leaf(backend, &slot, service, &roots.answer).await?;
             let left = deadline.since(clock::now());
-            // Servers with an older state sign the next one with a lower index.
+            // Detect a new certificate by its serial number too: servers with an older state sign it with a lower
+            // index.
             let is_replaced =
                 *first_serial.get_or_insert_with(|| certificate.serial_number.clone()) != certificate.serial_number;
             if certificate.modify_index > options.min_index || is_replaced || left.is_zero() {
@@ -97,7 +100,8 @@ impl LeafCertificates {
         }
     }
 
-    /// Renews the certificate if it is due, and says whether it did. While that fails, a valid one is kept.
+    /// Renews the certificate if it is due, and returns it with whether it was renewed. While renewal fails, a
+    /// certificate that is still valid is kept.
     async fn current_leaf(backend: &Backend, slot: &Slot, service: &str, roots: &Roots) -> Result<(Leaf, bool), Error> {
         let mut slot = slot.lock().await;
         let now = clock::wall();

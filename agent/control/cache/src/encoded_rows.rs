@@ -8,8 +8,6 @@ use std::sync::Arc;
 use agent_store::query::InstanceHealth;
 use bytes::Bytes;
 
-use crate::Rendering;
-
 /// The memory for a row beside its bytes, roughly.
 const ROW_BYTES: usize = 100;
 
@@ -45,16 +43,16 @@ impl SharedRow for InstanceHealth {
 #[derive(Clone, Default)]
 pub struct Encoded {
     pub bytes: Bytes,
-    /// The rows in it, if it is a list.
+    /// The number of rows in the body, if it is a list.
     pub count: usize,
     kept: Option<Arc<dyn Any + Send + Sync>>,
     weight: usize,
 }
 
-/// Holds the rows, so that no other record gets their addresses.
+/// The rows of an encoded list. Holding them keeps other records from getting their memory addresses.
 struct Kept<T> {
     rows: Vec<T>,
-    /// The place of each in `bytes`; empty for one that was left out.
+    /// The place of each row in `bytes`; empty for a row that was left out.
     places: Vec<Range<usize>>,
     bytes: Bytes,
 }
@@ -65,13 +63,18 @@ impl From<Vec<u8>> for Encoded {
     }
 }
 
-impl Rendering for Encoded {
-    fn weight(&self) -> usize {
+impl Encoded {
+    /// The approximate size in bytes.
+    pub(crate) fn weight(&self) -> usize {
         self.weight
     }
-}
 
-impl Encoded {
+    /// Forgets the rows. Rows that were decoded from a message share no record with the next list, and take more memory
+    /// than the body.
+    pub(crate) fn without_rows(self) -> Self {
+        Self { weight: self.bytes.len(), kept: None, ..self }
+    }
+
     /// Encodes the list that follows this one. `encode` leaves a row out by returning no bytes.
     pub fn next<T: SharedRow, E>(
         &self,
@@ -118,7 +121,7 @@ impl Encoded {
 struct Finder<'a, T> {
     last: &'a Kept<T>,
     next: usize,
-    /// Made for the first row that is not the next one.
+    /// The positions of the rows by their address. Built only when a row is not the next one in order.
     by_address: Option<HashMap<usize, usize>>,
 }
 

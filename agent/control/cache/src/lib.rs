@@ -7,4 +7,4 @@ mod reply_cache;
 
 pub use self::agent_cache::{AgentCache, CacheControl, Cached};
 pub use self::encoded_rows::{Encoded, SharedRow};
-pub use self::reply_cache::{Rendering, ReplyCache};
+pub use self::reply_cache::{Renderings, ReplyCache};

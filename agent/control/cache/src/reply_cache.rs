@@ -1,168 +1,263 @@
-//! Rendered replies, shared by all requests that ask the same of the same state.
+//! Rendered replies, shared by all requests whose answers have the same [`ETag`].
 //!
-//! An entry is valid as long as its query has the same index, which changes whenever the answer may have changed. Only
-//! answers of this server's own store, or of a client's view, are cached: only they are known without running the query.
+//! The cache never decides that a rendering is current, or that a token may see it. Each request is read from a server
+//! with its own token and consistency mode, and the tag of that reply selects the rendering. A hit saves running the
+//! call, sending and decoding its rows, and rendering them.
 
-use std::any::Any;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Read;
-use agent_backend::{Error, LazyAnswer, Reply, Throttled};
+use agent_backend::{ETag, Error, LazyAnswer, Reply, Throttled};
 use agent_runtime::bulk;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-/// Beyond either limit, the least recently used entry goes.
-const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("not 0");
+use crate::Encoded;
+
+/// The limits of the cache: its keys, and the bytes of all renderings. Beyond either, the least recently used key is
+/// evicted.
+const KEYS_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("not 0");
 const BYTES_MAX: usize = 64 << 20;
-/// Longer than a blocking query waits, so that the next rendering finds the last one.
+/// The most renderings of one key, for tokens that see different rows and for different servers. The oldest is evicted.
+const RENDERINGS_MAX: usize = 32;
+const EVICTIONS: &str = "quorate.cache.replies.evicted";
+/// An unused key is dropped after this time. That is longer than a blocking query waits, so that the next rendering can
+/// copy rows from the last one.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The longest wait for a rendering; far above that of 10,000 clients which reconnect at once.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// A reply in the form that HTTP, RPC or gRPC sends.
-pub trait Rendering: Any + Send + Sync {
-    /// The approximate size in bytes.
-    fn weight(&self) -> usize;
-}
-
+/// The cache of rendered replies. A key must name the call and everything else that its rendering depends on, except
+/// the token.
 pub struct ReplyCache {
-    entries: SharedCache<String, Slot>,
-    /// Requests wait here, not in the queue of the runtime, where thousands would keep Raft from its heartbeats.
+    entries: SharedCache<String, Arc<Entry>>,
+    /// Limits concurrent renderings. Requests wait here, not in the queue of the runtime, where thousands would delay
+    /// Raft's heartbeats.
     permits: Semaphore,
 }
 
-/// A rendering and its index. Locked while it is rendered, so that concurrent requests wait instead of rendering too.
-type Slot = Arc<AsyncMutex<Option<(u64, Arc<dyn Any + Send + Sync>)>>>;
+#[derive(Default)]
+struct Entry {
+    renderings: Mutex<Renderings>,
+    /// Held during a rendering, so that concurrent requests wait for it instead of rendering too.
+    turn: AsyncMutex<()>,
+}
+
+/// The renderings that a key had at one moment, the newest first. They stay usable after their eviction.
+#[derive(Clone, Default)]
+pub struct Renderings(Arc<[Rendering]>);
+
+#[derive(Clone)]
+struct Rendering {
+    index: u64,
+    etag: ETag,
+    body: Encoded,
+}
+
+impl Renderings {
+    /// The tags for a conditional read.
+    pub fn etags(&self) -> Vec<ETag> {
+        self.0.iter().map(|rendering| rendering.etag).collect()
+    }
+
+    fn find(&self, etag: ETag) -> Option<Encoded> {
+        self.0.iter().find(|rendering| rendering.etag == etag).map(|rendering| rendering.body.clone())
+    }
+
+    fn newest(&self) -> Option<&Encoded> {
+        self.0.first().map(|rendering| &rendering.body)
+    }
+
+    /// Adds a rendering, and drops those of older states. Those of newer states stay: `new` may be from a slow request,
+    /// or from a server that trails.
+    fn with(&self, new: &Rendering) -> Self {
+        let current = self.0.iter().filter(|kept| kept.index >= new.index);
+        if current.clone().count() >= RENDERINGS_MAX {
+            metrics::counter!(EVICTIONS).increment(1);
+        }
+        Self(std::iter::once(new).chain(current).take(RENDERINGS_MAX).cloned().collect())
+    }
+
+    fn weight(&self) -> usize {
+        self.0.iter().map(|rendering| rendering.body.weight()).sum()
+    }
+}
 
 impl Default for ReplyCache {
     fn default() -> Self {
         // One thread stays free for other work.
         let permits = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
         let entries = WeightedCache::shared(Limits {
-            entries: ENTRIES_MAX,
+            entries: KEYS_MAX,
             weight: BYTES_MAX,
             idle_time: IDLE_TIME_MAX,
-            eviction_counter: "quorate.cache.replies.evicted",
+            eviction_counter: EVICTIONS,
         });
         Self { entries, permits: Semaphore::new(permits) }
     }
 }
 
 impl ReplyCache {
-    /// The rendered answer. `key` must name the query and everything that `render` depends on. `render` also gets the
-    /// last rendering with that key, if it is still there.
-    pub async fn render<R: Read, T: Rendering, E: From<Error>>(
-        &self,
-        key: &str,
-        reply: Reply<LazyAnswer<R>>,
-        render: impl FnOnce(R::Reply, Option<&T>) -> Result<T, E> + Send,
-    ) -> Result<Arc<T>, E> {
-        match reply.answer {
-            pending @ LazyAnswer::Pending { .. } => {
-                // Boxed, so that a query that waits takes no memory for this.
-                let render = |last: Option<&T>| bulk::run_now(pending.weight(), || render(pending.evaluate(), last));
-                self.cached_or(key, reply.index, render).boxed().await
-            }
-            answer => bulk::run_now(answer.weight(), || render(answer.evaluate(), None)).map(Arc::new),
-        }
+    /// Returns the renderings of a key. Adds no entry, because the request is not authorized yet.
+    pub fn known(&self, key: &str) -> Renderings {
+        self.entries.lock().get(key).map(|entry| entry.renderings.lock().clone()).unwrap_or_default()
     }
 
-    /// Like [`Self::render`], for an answer that `key` and `index` identify.
-    pub async fn cached_or<T: Rendering, E: From<Error>>(
+    /// Returns the rendered answer of a read that was conditional on the tags of `known`. `render` also gets the last
+    /// rendering of the key, if that is still there.
+    pub async fn render<R: Read, E: From<Error>>(
+        &self,
+        key: &str,
+        known: &Renderings,
+        reply: Reply<LazyAnswer<R>>,
+        render: impl FnOnce(R::Reply, Option<&Encoded>) -> Result<Encoded, E> + Send,
+    ) -> Result<Encoded, E> {
+        let Reply { index, etag, answer, .. } = reply;
+        if let Some(body) = etag.and_then(|etag| known.find(etag)) {
+            return Ok(body);
+        }
+        let is_decoded = matches!(answer, LazyAnswer::Encoded(_));
+        let render = move |last: Option<&Encoded>| {
+            bulk::run_now(answer.weight(), || {
+                let body = render(answer.evaluate()?, last)?;
+                Ok(if is_decoded { body.without_rows() } else { body })
+            })
+        };
+        // The future is boxed, so that a query that waits takes no memory for it.
+        self.cached_or(key, index, etag, render).boxed().await
+    }
+
+    /// Like [`Self::render`], for an answer that the caller has. One without a tag is rendered for each request.
+    pub async fn cached_or<E: From<Error>>(
         &self,
         key: &str,
         index: u64,
-        render: impl FnOnce(Option<&T>) -> Result<T, E>,
-    ) -> Result<Arc<T>, E> {
-        let slot = self.entries.lock().get_or_default(key, key.len());
+        etag: Option<ETag>,
+        render: impl FnOnce(Option<&Encoded>) -> Result<Encoded, E>,
+    ) -> Result<Encoded, E> {
+        let Some(etag) = etag else { return render(None) };
+        let entry = self.entries.lock().get_or_default(key, key.len());
+        if let Some(body) = entry.renderings.lock().find(etag) {
+            return Ok(body);
+        }
         let deadline = Instant::now() + WAIT_MAX;
         let overloaded = |_| {
             metrics::counter!("quorate.rpc.reads_refused").increment(1);
             Error::from(Throttled::Elsewhere)
         };
-        let mut cached = timeout_at(deadline, slot.lock()).await.map_err(overloaded)?;
-        let last = cached.clone().and_then(|(at, last)| Some((at, last.downcast::<T>().ok()?)));
-        if let Some((_, current)) = last.as_ref().filter(|(at, _)| *at == index) {
-            return Ok(Arc::clone(current));
+        let _turn = timeout_at(deadline, entry.turn.lock()).await.map_err(overloaded)?;
+        let before = entry.renderings.lock().clone();
+        if let Some(body) = before.find(etag) {
+            return Ok(body);
         }
         let _permit = timeout_at(deadline, self.permits.acquire()).await.map_err(overloaded)?;
         // The next holder of the permit would otherwise run on this thread at once, ahead of all other tasks.
         tokio::task::yield_now().await;
-        let rendered = Arc::new(render(last.as_ref().map(|(_, last)| &**last))?);
-        // A slow request may hold an older view, whose rendering must not replace a newer one.
-        if last.is_none_or(|(at, _)| at < index) {
-            *cached = Some((index, Arc::<T>::clone(&rendered)));
-            self.entries.lock().set_weight(key, key.len() + rendered.weight());
-        }
-        Ok(rendered)
+        let new = Rendering { index, etag, body: render(before.newest())? };
+        let after = before.with(&new);
+        self.entries.lock().set_weight(key, key.len() + after.weight());
+        *entry.renderings.lock() = after;
+        Ok(new.body)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use agent_backend::calls::kv::KvKeys;
+    use bytes::Bytes;
+
     use super::*;
 
-    impl Rendering for String {
-        fn weight(&self) -> usize {
-            self.len()
-        }
+    /// An index and a tag.
+    type Version = (u64, Option<ETag>);
+
+    fn at(index: u64) -> Version {
+        (index, Some(ETag::unique()))
     }
 
     /// Renders `text`, followed by the first letter of the last rendering.
-    async fn get(cache: &ReplyCache, key: &str, index: u64, text: &str) -> String {
-        let render = |last: Option<&String>| Ok::<_, Error>(format!("{text}{}", last.map_or("", |last| &last[..1])));
-        cache.cached_or(key, index, render).await.expect("rendered").to_string()
+    async fn get(cache: &ReplyCache, key: &str, (index, etag): Version, text: &str) -> Bytes {
+        let render = |last: Option<&Encoded>| {
+            Ok::<_, Error>([text.as_bytes(), last.map_or(&[], |last| &last.bytes[..1])].concat().into())
+        };
+        cache.cached_or(key, index, etag, render).await.expect("rendered").bytes
     }
 
     #[tokio::test]
-    async fn a_reply_is_rendered_once_for_each_index_and_sees_the_last_one() {
+    async fn a_reply_is_rendered_once_for_each_tag_and_sees_the_last_one() {
         let cache = ReplyCache::default();
-        assert_eq!(tokio::join!(get(&cache, "k", 5, "a"), get(&cache, "k", 5, "b")), ("a".into(), "a".into()));
-        assert_eq!(get(&cache, "k", 6, "c").await, "ca");
-        assert_eq!(get(&cache, "k", 5, "d").await, "dc", "an older view is rendered for itself");
-        assert_eq!(get(&cache, "k", 6, "e").await, "ca");
-        assert_eq!(get(&cache, "other", 6, "f").await, "f");
-        assert!(matches!(
-            cache.cached_or::<String, _>("none", 6, |_| Err(Error::NoLeader)).await,
-            Err(Error::NoLeader)
-        ));
-        assert_eq!(get(&cache, "none", 6, "g").await, "g");
+        let [older, newer, for_other_token] = [5, 6, 6].map(at);
+        assert_eq!(tokio::join!(get(&cache, "k", older, "a"), get(&cache, "k", older, "b")), ("a".into(), "a".into()));
+        assert_eq!(get(&cache, "k", newer, "c").await, "ca");
+        assert_eq!(get(&cache, "k", for_other_token, "d").await, "dc");
+        assert_eq!(get(&cache, "k", older, "e").await, "ed", "a newer state has dropped the older rendering");
+        assert_eq!(get(&cache, "k", newer, "f").await, "ca");
+        assert_eq!(get(&cache, "other", newer, "g").await, "g");
+        let failed = cache.cached_or("none", 6, newer.1, |_| Err(Error::NoLeader)).await;
+        assert!(matches!(failed, Err(Error::NoLeader)));
+        assert_eq!(get(&cache, "none", newer, "h").await, "h");
+    }
+
+    #[tokio::test]
+    async fn an_answer_without_a_tag_is_not_cached() {
+        let cache = ReplyCache::default();
+        assert_eq!([get(&cache, "k", (1, None), "a").await, get(&cache, "k", (1, None), "b").await], ["a", "b"]);
+        assert_eq!(cache.known("k").etags(), []);
+    }
+
+    #[tokio::test]
+    async fn a_known_rendering_answers_a_conditional_read_after_its_eviction() {
+        let cache = ReplyCache::default();
+        let first = at(1);
+        get(&cache, "k", first, "a").await;
+        let known = cache.known("k");
+        for _ in 0..RENDERINGS_MAX {
+            get(&cache, "k", at(1), "b").await;
+        }
+        let kept = cache.known("k").etags();
+        assert_eq!((kept.len(), kept.contains(&known.etags()[0])), (RENDERINGS_MAX, false));
+        let not_modified = Reply { etag: first.1, ..Reply::without_index(LazyAnswer::<KvKeys>::Encoded(Bytes::new())) };
+        let body = cache.render("k", &known, not_modified, |_, _| Err(Error::NoLeader)).await;
+        assert_eq!(body.expect("known").bytes, "a");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_that_gets_no_permit_is_refused_and_cached_replies_need_none() {
         let cache = ReplyCache::default();
-        get(&cache, "k", 1, "a").await;
+        let cached = at(1);
+        get(&cache, "k", cached, "a").await;
         cache.permits.forget_permits(usize::MAX);
-        assert_eq!(get(&cache, "k", 1, "b").await, "a");
-        let refused = cache.cached_or("k", 2, |_| Ok::<_, Error>(String::new())).await;
+        assert_eq!(get(&cache, "k", cached, "b").await, "a");
+        let refused = cache.cached_or("k", 2, at(2).1, |_| Ok::<_, Error>(Encoded::default())).await;
         assert!(refused.is_err_and(|error| error.is_throttled_by_one()));
     }
 
     #[tokio::test]
-    async fn the_least_recently_used_entry_is_evicted() {
+    async fn the_least_recently_used_key_is_evicted() {
         let cache = ReplyCache::default();
-        for at in 0..ENTRIES_MAX.get() {
-            get(&cache, &at.to_string(), 1, "old").await;
+        let version = at(1);
+        for key in 0..KEYS_MAX.get() {
+            get(&cache, &key.to_string(), version, "old").await;
         }
-        assert_eq!(get(&cache, "0", 1, "new").await, "old");
-        get(&cache, "one more", 1, "x").await;
-        assert_eq!([get(&cache, "0", 1, "new").await, get(&cache, "1", 1, "new").await], ["old", "new"]);
+        assert_eq!(get(&cache, "0", version, "new").await, "old");
+        get(&cache, "one more", version, "x").await;
+        assert_eq!([get(&cache, "0", version, "new").await, get(&cache, "1", version, "new").await], ["old", "new"]);
     }
 
     #[tokio::test]
     async fn cached_bytes_are_limited_and_one_huge_reply_evicts_no_other() {
         let cache = ReplyCache::default();
+        let version = at(1);
         for (key, size) in [("a", BYTES_MAX / 2), ("b", BYTES_MAX / 2), ("huge", BYTES_MAX)] {
-            get(&cache, key, 1, &"x".repeat(size)).await;
+            get(&cache, key, version, &"x".repeat(size)).await;
         }
-        assert_eq!(get(&cache, "b", 1, "new").await.len(), BYTES_MAX / 2);
-        assert_eq!([get(&cache, "a", 1, "new").await, get(&cache, "huge", 1, "new").await], ["new", "new"]);
+        assert_eq!(get(&cache, "b", version, "new").await.len(), BYTES_MAX / 2);
+        assert_eq!([get(&cache, "a", version, "new").await, get(&cache, "huge", version, "new").await], ["new", "new"]);
     }
 }

@@ -26,16 +26,16 @@ use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-/// Large enough for a fast transfer, small enough for the memory of many readers.
+/// The size of a chunk: large enough for a fast transfer, and small enough that many readers use little memory.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks written ahead of the reader.
 const CHUNKS_AHEAD: usize = 2;
-/// After this time without a request for a chunk the reader is gone.
+/// A reader that has requested no chunk for this long counts as gone.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Snapshots that are read at the same time. Each keeps its view of the state in memory.
+/// The most snapshots that are read at the same time. Each keeps its view of the state in memory.
 const EXPORTS_MAX: usize = 8;
 
-/// A chunk of an archive; none at its end.
+/// A chunk of an archive, or `None` at the end of the archive.
 type Chunk = Result<Option<Bytes>, ExportError>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,7 +57,7 @@ struct Exports(Arc<Mutex<BTreeMap<Uuid, Arc<Reading>>>>);
 
 struct Reading {
     last_read: Mutex<Moment>,
-    /// Everything was read. The last chunk stays for a reader that did not get the response.
+    /// Whether the whole archive was read. The last chunk is kept for a reader that did not get the response.
     is_finished: AtomicBool,
     position: AsyncMutex<Position>,
 }
@@ -66,7 +66,7 @@ struct Position {
     chunks: mpsc::Receiver<Chunk>,
     /// The number of the next chunk.
     next: u32,
-    /// The chunk before it, for a reader that did not get the response.
+    /// The previous chunk, kept for a reader that did not get the response and asks again.
     last: Chunk,
 }
 
@@ -86,7 +86,7 @@ impl Handler<OpenSnapshot> for Exports {
         let exports = self.clone();
         let answer = OpenedSnapshot { server: server.id(), id, close: Some(Box::new(move || exports.close(id))) };
         let (known_leader, last_contact_ms) = server.contact();
-        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered: false })
+        Ok(Reply { index, known_leader, last_contact_ms, ..Reply::without_index(answer) })
     }
 }
 
@@ -125,7 +125,7 @@ impl Exports {
         tokio::task::spawn_blocking(move || {
             let mut out = ChunkWriter { sender, handle, buffer: BytesMut::new() };
             let written = shared_snapshot::write(&mut out, metadata, at, |out| export.write(out));
-            // The reader may be gone, to whom the error would be of no use.
+            // A failure to send is ignored: it means that the reader is gone.
             let _ = out.send(written.map(|()| None).map_err(|error| ExportError::Write(error.to_string())));
         });
         Ok((id, index))
@@ -142,7 +142,7 @@ impl Exports {
         if number != position.next {
             return Err(ExportError::OutOfOrder { requested: number, next: position.next });
         }
-        // Without a last chunk the writer has waited too long for the reader.
+        // The channel closes without a final chunk if the writer has waited too long for the reader.
         let chunk = position.chunks.recv().await.unwrap_or(Err(ExportError::TooSlow));
         (position.next, position.last) = (number + 1, chunk.clone());
         reading.is_finished.store(!matches!(chunk, Ok(Some(_))), Ordering::Relaxed);

@@ -18,17 +18,19 @@ use tokio::time::{sleep, timeout};
 
 use crate::subscriber::Error;
 
-/// Only a ping tells a paused or unreachable server from one whose services do not change.
+/// How often a server is pinged. Only a ping tells a paused or unreachable server from one whose services do not
+/// change.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
-/// Most snapshots arrive without a wait for more window.
+/// The HTTP/2 flow-control window. Most snapshots fit into it, and so arrive without waiting for a window update.
 const WINDOW_BYTES: u32 = 1 << 20;
 
-/// By server, and by whether TLS was required: after a reload switches it on, no token travels in plain text.
+/// The open connections by server, and by whether TLS was required. After a reload switches TLS on, no token thus
+/// travels on an older plain connection.
 #[derive(Default)]
 pub(crate) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
 
-/// Has no value during the handshake, and closes with the connection.
+/// A gRPC connection to one server. The channel has no value during the handshake, and closes with the connection.
 pub(crate) struct Connection(watch::Receiver<Option<SendRequest<Bytes>>>);
 
 impl Connections {
@@ -43,7 +45,8 @@ impl Connections {
         let connection = Arc::new(Connection(requests));
         connections.insert(key, Arc::downgrade(&connection));
         let pool = pool.clone();
-        // It ends with the views, which end with the group.
+        // The task needs no cancellation token: it ends when the last view drops the connection, and the views end with
+        // the task group.
         tasks.spawn("grpc connection", async move {
             tokio::select! {
                 result = drive(server, &pool, &opened) => if let Err(error) = result {
@@ -60,7 +63,7 @@ impl Connection {
     pub(crate) async fn subscribe(&self, request: Bytes) -> Result<RecvStream, Error> {
         let requests = self.0.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         let head = hyper::Request::post(format!("http://server{SUBSCRIBE_VIEW}"));
-        // All its parts are constants.
+        // Building the request cannot fail, since its headers and its path are constants.
         let head = head.header("content-type", "application/grpc+msgpack").body(()).expect("a valid request");
         let (response, mut body) = requests.ok_or(Error::Closed)?.ready().await?.send_request(head, false)?;
         body.send_data(request, true)?;
@@ -76,7 +79,7 @@ async fn drive(
     let mut builder = h2::client::Builder::new();
     builder.enable_push(false).initial_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
     let (requests, mut connection) = builder.handshake(pool.open_grpc(server).await?).await?;
-    // Only a second call returns none.
+    // `ping_pong` returns `None` only at a second call.
     let pings = connection.ping_pong().expect("the first call");
     opened.send_replace(Some(requests));
     tokio::select! {

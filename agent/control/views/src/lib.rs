@@ -7,7 +7,6 @@ mod subscriber;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use agent_backend::Backend;
@@ -21,7 +20,8 @@ use tokio::time::sleep;
 use self::connection::Connections;
 use self::subscriber::Subscriber;
 
-/// Twice the entries that the caches of HTTP and DNS can hold. Beyond it, queries go to the servers.
+/// The most views of a client: twice the entries that the agent caches of HTTP and DNS can hold. Beyond it, queries go
+/// to the servers.
 const VIEWS_MAX: usize = 4_096;
 /// A view expires after one whole period without a reader.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
@@ -30,10 +30,10 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 type States = watch::Sender<Option<Arc<ViewState>>>;
 
-/// The digest of a request, which has a secret.
+/// The key of a view. It is a digest, because the request has the secret of a token.
 type Key = [u8; 32];
 
-/// Clones share the views.
+/// The views of a client agent. Clones share them.
 #[derive(Clone, Default)]
 pub struct Views(Arc<Shared>);
 
@@ -41,13 +41,12 @@ pub struct Views(Arc<Shared>);
 struct Shared {
     entries: Mutex<HashMap<Key, Entry>>,
     connections: Connections,
-    last_version: AtomicU64,
 }
 
 struct Entry {
-    /// Closed during [`FAILURE_PAUSE`].
+    /// The states of the view. The channel is closed during [`FAILURE_PAUSE`].
     states: watch::Receiver<Option<Arc<ViewState>>>,
-    /// In this [`IDLE_PERIOD`].
+    /// Whether the view was read in the current [`IDLE_PERIOD`].
     was_read: bool,
 }
 
@@ -109,7 +108,7 @@ impl Views {
         loop {
             sleep(IDLE_PERIOD).await;
             let mut entries = self.0.entries.lock();
-            // One receiver is the entry's.
+            // One receiver belongs to the entry itself, and any further one to a reader.
             let has_readers = states.receiver_count() > 1;
             let was_read = entries.get_mut(key).is_some_and(|it| std::mem::replace(&mut it.was_read, has_readers));
             if !was_read {

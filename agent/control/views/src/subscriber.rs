@@ -4,11 +4,10 @@
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_backend::Backend;
-use agent_backend::views::{MessageError, ViewState, ViewUpdate};
+use agent_backend::views::{MessageError, ViewUpdate};
 use agent_rpc::DialError;
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
@@ -21,9 +20,10 @@ use crate::connection::Connection;
 use crate::{Shared, States};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Then a subscription moves to the first server of the rotation, so that a restarted server gets its share again.
+/// The random lifetime of a subscription. It then moves to the first server of the rotation, so that a restarted server
+/// gets its share again.
 const LIFETIME_MS: Range<u64> = 600_000..1_200_000;
-/// Between two subscriptions. Random, since all clients of a server lose it together.
+/// The pause between two subscriptions. It is random, since all clients of a server lose that server together.
 const PAUSE_MS: Range<u64> = 20..200;
 
 /// Why a subscription has ended.
@@ -40,10 +40,11 @@ pub(crate) enum Error {
     /// The server's state is not current.
     #[error("{0}")]
     Unavailable(String),
-    /// Another server may take it, or this one again.
+    /// The server has declined the subscription. Another server may take it, or this one later.
     #[error("{0}")]
     Declined(String),
-    /// No other server is asked: one that lags would still accept a deleted token.
+    /// The server has refused the token. No other server is asked, since one that lags would still accept a deleted
+    /// token.
     #[error("{0}")]
     Denied(String),
     #[error(transparent)]
@@ -69,7 +70,7 @@ pub(crate) struct Subscriber<'a> {
     backend: Backend,
     request: Bytes,
     states: &'a States,
-    /// Stays open between two subscriptions.
+    /// The connection of the last subscription, which is kept open for the next one.
     connection: Option<Arc<Connection>>,
 }
 
@@ -78,7 +79,7 @@ impl<'a> Subscriber<'a> {
         Self { shared, backend, request, states, connection: None }
     }
 
-    /// Returns when no server takes the subscription.
+    /// Subscribes again and again, and returns when no server takes the subscription.
     pub(crate) async fn run(mut self) {
         let mut rng = SmallRng::from_os_rng();
         let mut tried = Vec::new();
@@ -129,9 +130,8 @@ impl<'a> Subscriber<'a> {
             body.flow_control().release_capacity(data.len())?;
             received.extend_from_slice(&data);
         };
-        let reply = update.apply(self.states.borrow().as_ref().map_or(&[], |state| &state.reply.answer))?;
-        let version = self.shared.last_version.fetch_add(1, Ordering::Relaxed) + 1;
-        self.states.send_replace(Some(Arc::new(ViewState { version, reply })));
+        let reply = update.apply(self.states.borrow().as_ref().map_or(&[], |state| &state.answer))?;
+        self.states.send_replace(Some(Arc::new(reply)));
         Ok(())
     }
 }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use agent_backend::Reuse;
 use agent_backend::calls::Read;
 use agent_backend::calls::catalog::{CatalogNode, has_tags};
 use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
-use agent_cache::Encoded;
+use agent_cache::{Encoded, Renderings};
 use agent_filter::{CHECK, INSTANCE};
 use agent_rpc::msgpack;
 use agent_store::command::CheckStatus;
@@ -21,7 +22,8 @@ pub(crate) async fn node_checks(_: &Context, mut incoming: Incoming) -> Answered
     let call: NodeChecks = incoming.take_arguments()?;
     let filter = incoming.filter(&CHECK)?;
     let (meta, checks) = incoming.read(call.clone()).await?;
-    // Clients register a check again if it differs. Only its service knows whether its tags are absent or empty.
+    // A client registers a check again if it reads back a difference, even between absent and empty tags. Only the
+    // check's service records that distinction, so the node's services are read too.
     let is_untagged = |check: &Arc<Check>| check.service_tags.is_empty() && !check.fields.service_id.is_empty();
     let node = if checks.iter().any(is_untagged) {
         incoming.read_as_agent(CatalogNode { node: call.node }).await?
@@ -76,9 +78,10 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
     let is_wanted =
         |found: &InstanceHealth| !args.ingress && is_healthy(found) && has_tags(&tags, &found.service.fields.tags);
     let call = ServiceHealth { service, tag: tags.first().cloned(), passing_only: false, node_meta };
-    // Distances change without a change of the index.
+    // The encoded reply is reused until the index changes. A reply sorted by distance cannot be, since distances change
+    // without a change of the index.
     if !args.connect && incoming.args.source.node.is_empty() {
-        let reply = incoming.backend.call_lazy(&call, incoming.args.options(), None).await?;
+        let reply = incoming.backend.call_lazy(&call, incoming.args.options(), Reuse::NOTHING).await?;
         let meta = Meta::new(&reply);
         let variant = (&tags, args.ingress, args.health_filter_type, &incoming.args.filter);
         let render = |mut found: Vec<InstanceHealth>, last: Option<&Encoded>| {
@@ -88,8 +91,8 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
                 Ok::<_, MethodError>(selected.first().map(msgpack::encode).unwrap_or_default())
             })
         };
-        let rows =
-            context.replies.render(&format!("{} {call:?} {variant:?}", ServiceHealth::METHOD), reply, render).await?;
+        let key = format!("{} {call:?} {variant:?}", ServiceHealth::METHOD);
+        let rows = context.replies.render(&key, &Renderings::default(), reply, render).await?;
         return Ok(meta.write().encoded_list("Nodes", rows.count, &rows.bytes).finish());
     }
     let (meta, mut found) = if args.connect {

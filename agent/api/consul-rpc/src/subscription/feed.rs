@@ -1,4 +1,5 @@
-//! One blocking query for all subscribers of a service. It reads as the agent; each subscriber applies its own token.
+//! One blocking query for all subscribers of a service. The query runs with the agent's permissions; each subscriber
+//! applies its own token.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::views::HealthQuery;
-use agent_backend::{Backend, Error, LazyAnswer, ReadOptions, WAITING_MAX, Waiter};
+use agent_backend::{Backend, Error, LazyAnswer, ReadOptions, Reuse, WAITING_MAX, Waiter};
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -17,12 +18,13 @@ use tokio::time::sleep;
 
 use super::state::{Encoding, State};
 
-/// A feed looks at the age of the state this often.
+/// The wait of a feed's blocking query, and so how often the feed checks whether this server's state has become
+/// outdated.
 const WAIT: Duration = Duration::from_secs(1);
-/// After a change, so that a burst of them becomes few messages.
+/// The pause after each published change, so that a burst of changes becomes few messages.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// None before the first read.
+/// The latest result of a feed; `None` before the first read.
 type Published = Option<Result<Arc<State>, Error>>;
 
 /// The feeds of a server. Clones share them.
@@ -30,11 +32,12 @@ type Published = Option<Result<Arc<State>, Error>>;
 pub struct Feeds {
     by_query: Arc<Mutex<HashMap<HealthQuery, watch::Sender<Published>>>>,
     views: Arc<Semaphore>,
-    /// Apart from views, since a Consul client cannot fall back on a blocking query.
+    /// Limits the subscribers that are Consul clients. They are counted apart from views, since a Consul client cannot
+    /// fall back on a blocking query.
     consul_subscribers: Arc<Semaphore>,
 }
 
-/// A subscriber's end of a feed. A slow one skips states.
+/// A subscriber's end of a feed. A slow subscriber skips intermediate states.
 pub(super) struct Feed {
     states: watch::Receiver<Published>,
     _permit: OwnedSemaphorePermit,
@@ -68,7 +71,7 @@ impl Feeds {
         Ok(Feed { states, _permit })
     }
 
-    /// Ends after the last subscriber.
+    /// Publishes the states of the query until its last subscriber has gone.
     async fn run(self, backend: Backend, query: HealthQuery, states: watch::Sender<Published>) {
         let end = backend.tasks().token();
         let mut publishing = pin!(end.run_until_cancelled(publish(&backend, &query, &states)));
@@ -78,7 +81,7 @@ impl Feeds {
                 () = states.closed() => false,
             };
             let mut by_query = self.by_query.lock();
-            // Another subscriber may have joined before the lock.
+            // Check again under the lock, because another subscriber may have joined in the meantime.
             if has_ended || states.is_closed() {
                 by_query.remove(&query);
                 return;
@@ -103,7 +106,8 @@ async fn publish(backend: &Backend, query: &HealthQuery, states: &watch::Sender<
     loop {
         let min_index = last.as_deref().map_or(0, State::index);
         let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
-        // Subscribers notice only at a publication that they have to leave this server's state.
+        // While this server defers to the leader, publish even an unchanged state: subscribers notice only at a
+        // publication that they must stop using this server's state.
         let known = if backend.defers_to_leader() { None } else { last.as_deref() };
         let Some(result) = read_changed(backend, query, options, known).await.transpose() else { continue };
         states.send_replace(Some(result.clone()));
@@ -113,7 +117,7 @@ async fn publish(backend: &Backend, query: &HealthQuery, states: &watch::Sender<
     }
 }
 
-/// Reads the state. None: `last` is still current.
+/// Reads the state of the query. Returns `None` if `last` is still current.
 pub(super) fn read_changed<'a>(
     backend: &'a Backend,
     query: &'a HealthQuery,
@@ -133,7 +137,9 @@ async fn read(
     options: ReadOptions,
     last: Option<&State>,
 ) -> Result<Option<Arc<State>>, Error> {
-    let reply = backend.call_lazy(call, options, None).await?;
-    let has_changed = last.is_none_or(|last| last.differs_from(&reply));
-    Ok(has_changed.then(|| Arc::new(State::new(service, reply.map(LazyAnswer::evaluate)))))
+    let reply = backend.call_lazy(call, options, Reuse::NOTHING).await?;
+    if last.is_some_and(|last| !last.differs_from(&reply)) {
+        return Ok(None);
+    }
+    Ok(Some(Arc::new(State::new(service, reply.try_map(LazyAnswer::evaluate)?))))
 }

@@ -1,4 +1,4 @@
-//! The instances of a service at one index, and the frames that take a subscriber there.
+//! The instances of a service at one index, and the frames that bring a subscriber from an earlier state to this one.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -16,14 +16,14 @@ use shared_api::health::ServiceEntry;
 use crate::grpc::{Status, frame};
 use crate::protobuf::{Batch, Event, Instance, Payload, Update};
 
-/// Below the 4 MiB that gRPC's clients take by default.
+/// The size limit of a batch of events, below the 4 MiB that gRPC clients accept by default.
 const BATCH_BYTES_MAX: usize = 3 << 20;
-/// During a burst of changes, subscribers come from several earlier states.
+/// How many encoded transitions a state keeps. During a burst of changes, subscribers come from several earlier states.
 const TRANSITIONS_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
-    /// Consul's events.
+    /// The protobuf events of Consul's subscriptions.
     Consul,
     /// A [`ViewUpdate`].
     View,
@@ -31,17 +31,18 @@ pub(super) enum Encoding {
 
 pub(super) struct State {
     reply: Reply<Vec<InstanceHealth>>,
-    /// The name that was asked for, and those of the instances: ACLs regard case, and proxies have names of their own.
+    /// The service names that a token must be able to read: the requested one and those of the instances. They can
+    /// differ, since ACLs are case-sensitive and proxies have names of their own.
     service_names: Vec<String>,
-    /// The latest first.
+    /// The encoded transitions from earlier states to this one, latest first.
     transitions: Mutex<VecDeque<Transition>>,
 }
 
 struct Transition {
-    /// Dangling for a snapshot.
+    /// The state from which this transition starts; dangling if the transition is a snapshot.
     from: Weak<State>,
     encoding: Encoding,
-    /// None: the subscriber needs a new snapshot.
+    /// The encoded change; `None` if the subscriber needs a new snapshot instead.
     frames: Option<Bytes>,
 }
 
@@ -75,7 +76,8 @@ impl State {
         reads_services && (token.reads_all(Resource::Node) || self.reply.answer.iter().all(reads_node))
     }
 
-    /// The frames for a subscriber that has `before`, or else a snapshot. They are encoded once.
+    /// Returns the frames for a subscriber that has the state `before`, or a snapshot if it has none. Each transition
+    /// is encoded only once.
     pub(super) fn frames_after(&self, before: Option<&Arc<Self>>, encoding: Encoding) -> Result<Bytes, Status> {
         let from = before.map(Arc::downgrade).unwrap_or_default();
         let mut transitions = self.transitions.lock();
@@ -97,7 +99,7 @@ impl State {
     }
 
     fn view_update(&self, before: &[InstanceHealth]) -> ViewUpdate {
-        let Reply { index, known_leader, last_contact_ms, is_filtered, ref answer } = self.reply;
+        let Reply { index, known_leader, last_contact_ms, is_filtered, ref answer, .. } = self.reply;
         ViewUpdate { index, known_leader, last_contact_ms, is_filtered, edits: diff(before, answer).edits }
     }
 
@@ -115,7 +117,8 @@ impl State {
         Ok(frames.into())
     }
 
-    /// A client wakes its readers once for each index, so a change is one batch with a higher one. None: it cannot be.
+    /// Encodes the change since `before` as one batch with a higher index, because a Consul client wakes its readers
+    /// once for each index. Returns `None` if no such batch is possible.
     fn batch(&self, before: &Self) -> Result<Option<Bytes>, Status> {
         let Diff { edits, gone } = diff(&before.reply.answer, &self.reply.answer);
         let mut events = Vec::new();
@@ -168,7 +171,7 @@ mod tests {
 
     use super::*;
 
-    /// Has an instance for each ID and port.
+    /// Creates a state with one instance for each pair of ID and port.
     fn state(instances: impl Iterator<Item = (u16, u16)>) -> Arc<State> {
         let instance = |(id, port): (u16, u16)| {
             let mut service = Service::default();
@@ -179,7 +182,7 @@ mod tests {
         Arc::new(State::new("", Reply::without_index(instances.map(instance).collect())))
     }
 
-    /// Returns the size of the update.
+    /// Asserts that the update from `before` decodes and yields `after`. Returns the update's size.
     #[track_caller]
     fn check(before: Option<&Arc<State>>, after: &State) -> usize {
         let frame = after.frames_after(before, Encoding::View).unwrap();

@@ -19,7 +19,8 @@ impl RequestHandler for Handle {
             Err(Some(rejection)) => rejection.to_vec(),
             Err(None) => return unanswered,
         };
-        // hickory takes records and encodes them itself. A recursor's response may have some that it cannot read.
+        // The response is decoded again, because hickory takes records and encodes them itself. A recursor's response
+        // may have records that hickory cannot read.
         let sent = match Message::from_vec(&response) {
             Ok(Message { metadata, answers, authorities, additionals, edns, .. }) => {
                 let mut builder = MessageResponseBuilder::from_message_request(request);
@@ -33,7 +34,7 @@ impl RequestHandler for Handle {
                 replies.send_response(builder.error_msg(&request.metadata, ResponseCode::ServFail)).await
             }
         };
-        // An error means that the client has gone.
+        // Sending fails only if the client has gone.
         sent.unwrap_or(unanswered)
     }
 }

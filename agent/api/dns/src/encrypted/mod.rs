@@ -54,9 +54,9 @@ pub fn serve_encrypted(
         let certificates = &certificates;
         let serve = |stream: TcpStream, client| async move {
             let counters = &own.responder.counters;
-            // Otherwise the end of the handshake would wait for the client's delayed acknowledgement.
+            // Without `TCP_NODELAY`, the end of the handshake would wait for the client's delayed acknowledgement.
             let _ = stream.set_nodelay(true);
-            // Taken for each connection, so that a reload applies to the next one.
+            // The TLS settings are read for each connection, so that a reload applies to the next one.
             let accept = certificates.server(purpose).map(|config| TlsAcceptor::from(config).accept(stream));
             let accepted = match accept {
                 Some(accept) => timeout(IDLE_TIMEOUT, accept).await.ok().and_then(Result::ok),

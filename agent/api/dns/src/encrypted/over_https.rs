@@ -28,7 +28,7 @@ use tokio_rustls::server::TlsStream;
 use crate::connections::{IDLE_TIMEOUT, WRITE_TIMEOUT};
 use crate::handle::Handle;
 
-/// Requests of one connection at a time. HTTP/2 tells the client, which waits with others.
+/// The most concurrent requests on one connection. HTTP/2 announces the limit, so the client queues further ones.
 const REQUESTS_MAX: u32 = 64;
 const HEAD_BYTES_MAX: u32 = 16 << 10;
 
@@ -42,7 +42,7 @@ pub(super) async fn serve_connection(handle: &Handle, stream: TlsStream<TcpStrea
     };
     let mut in_progress = FuturesUnordered::new();
     loop {
-        // Accepting also writes the responses.
+        // Polling `accept` also drives the connection, which writes the responses.
         tokio::select! {
             accepted = timeout(IDLE_TIMEOUT, connection.accept()) => match accepted {
                 Ok(Some(Ok((request, reply)))) => in_progress.push(respond(handle, request, reply, client)),

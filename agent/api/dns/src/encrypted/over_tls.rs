@@ -47,8 +47,8 @@ pub(super) async fn serve_connection(handle: &Handle, stream: TlsStream<TcpStrea
     }
 }
 
-/// A stream that knows whether a message has begun to arrive, or waits for the client to read it. hickory reports
-/// these and an idle connection by the same error.
+/// A stream that knows whether a message has begun to arrive, or waits for the client to read it. hickory reports a
+/// time-out in these two states by the same error as an idle connection.
 struct Observed {
     stream: TlsStream<TcpStream>,
     is_transferring: Arc<AtomicBool>,

@@ -13,7 +13,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
-/// Far above a key with a chain of certificates.
+/// The size limit of a CA configuration, far above a key with a chain of certificates.
 const CONFIGURATION_BYTES_MAX: usize = 256 << 10;
 
 static CONFIGURATION: Struct = Struct {

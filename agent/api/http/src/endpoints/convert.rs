@@ -9,7 +9,7 @@ use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_events::consul_server::ADDED_TAGS;
 use shared_events::{MemberState, MemberStatus};
 
-/// Go's `omitempty` applies to JSON only.
+/// Clears empty tagged addresses for the JSON of a service, as Go's `omitempty` does.
 pub(super) fn omit_empty_addresses(service: &mut NodeService) {
     service.tagged_addresses.take_if(|addresses| addresses.is_empty());
 }
@@ -47,7 +47,8 @@ pub(super) fn member(state: &MemberState) -> AgentMember {
         name: state.name.clone(),
         addr: state.address.clone(),
         port: state.port,
-        // Clients compare Consul's tags. Ours are only for the pool and the event stream.
+        // Only Consul's tags are shown, since clients compare them. Quorate's own tags are for the gossip pool and the
+        // event stream.
         tags: state
             .tags
             .iter()

@@ -18,9 +18,10 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
 
-/// A client asks a server for the leader. The coordinates are its own, and do not wait for a server that hangs.
+/// How long a client waits for a server to say whether there is a leader. The coordinates come from the client's own
+/// gossip, so a server that hangs must not delay them for long.
 const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
-/// Far above the size of an update.
+/// The size limit of a request body, far above the size of a coordinate update.
 const UPDATE_BYTES_MAX: usize = 64 << 10;
 
 fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
@@ -55,7 +56,8 @@ fn is_other_segment(request: &ApiRequest) -> bool {
     request.params.non_empty("segment").is_some()
 }
 
-/// Refuses a request as the server would that has the coordinates in Consul.
+/// Refuses a token without this access to a node, with the error that a Consul server would send. In Consul the servers
+/// keep the coordinates.
 async fn require_node(request: &ApiRequest, name: &str, access: Access) -> Result<(), Error> {
     request.require(Resource::Node, name, access).await.map_err(|error| request.as_leader_error(error))
 }
@@ -153,7 +155,8 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
 /// Distances from the node that `?near=` names. None without the parameter, or if the node has no coordinate.
 pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
     // Consul: nodes of two datacenters have no distance.
-    let name = match request.params.non_empty("near").filter(|_| !request.backend.is_remote())? {
+    let name = match request.params.non_empty("near")? {
+        _ if request.backend.is_remote() => return None,
         "_agent" => &request.context.node.name,
         name => name,
     };

@@ -18,7 +18,7 @@ use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
 use crate::handler::uuid_param;
 
-/// Far above the size of a query.
+/// The size limit of a request body, far above the size of a prepared query.
 const BODY_BYTES_MAX: usize = 512 << 10;
 
 static QUERY: Struct = Struct {
@@ -159,7 +159,7 @@ fn not_found(request: &ApiRequest) -> Error {
     Error::QueryNotFound(request.as_leader_error(Error::RejectedByServer(text)).to_string())
 }
 
-/// The error for an invalid query, for a token that may write queries with its name.
+/// Returns `error` for an invalid prepared query, or a denial if the token may not write queries with its name.
 async fn invalid(request: &ApiRequest, fields: &Fields, error: Error) -> Error {
     request.invalid_contents(error, |token| may_write(token, fields.str("Name"))).await
 }
@@ -228,7 +228,8 @@ impl From<agent_prepared_query::Error> for Error {
     }
 }
 
-/// The response to a failed execution. Consul 1.8.7: all errors but this one have the query headers.
+/// The response to a failed execution. Consul 1.8.7: all errors have the query headers, except that the query was not
+/// found.
 fn failure(request: &ApiRequest, error: agent_prepared_query::Error) -> ErrorResponse {
     match Error::from(error) {
         Error::QueryNotFound(_) => not_found(request).into(),
@@ -237,7 +238,7 @@ fn failure(request: &ApiRequest, error: agent_prepared_query::Error) -> ErrorRes
     }
 }
 
-/// Consul: an execution cannot be waited on, so that its index is 1.
+/// The query headers of an execution. Consul: an execution is no blocking query, so its index is always 1.
 fn meta(executed: &Executed, params: ReadParams) -> QueryMeta {
     QueryMeta::of_execution(executed.known_leader, executed.last_contact_ms, params.consistency)
         .filtered_if(executed.is_filtered)

@@ -19,10 +19,10 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
-/// Far above the size of a session.
+/// The size limit of a request body, far above the size of a session.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const LOCK_DELAY: Duration = Duration::from_secs(15);
-/// Consul: smaller numbers for the lock delay are seconds, others are nanoseconds.
+/// Consul reads a lock delay below this number as seconds, and any other as nanoseconds.
 const NANOSECONDS_MIN: i64 = 1000;
 
 static SESSION: Struct = Struct {

@@ -21,14 +21,15 @@ use crate::handler::request::{ApiRequest, BODY_IDLE_TIMEOUT};
 use crate::handler::response::{self, QueryMeta};
 
 const ARCHIVE: HeaderValue = HeaderValue::from_static("application/x-gzip");
-/// The size of an archive, which is compressed.
+/// The size limit of an uploaded archive, in its compressed form.
 const ARCHIVE_BYTES_MAX: usize = 4 << 30;
 
 pub(super) async fn snapshot(request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method == Method::GET { save(request).await } else { restore(request).await }
 }
 
-/// Consul: snapshots have a protocol of their own, whose errors name no agent that they passed.
+/// Removes the `rpc error` prefixes of the agents that an error has passed. Consul transfers snapshots by a protocol of
+/// their own, whose errors have none.
 fn without_agents(error: agent_backend::Error) -> agent_backend::Error {
     error.origin().clone()
 }
@@ -38,7 +39,7 @@ async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let reply = agent_snapshots::save(&request.backend, params.to_options().consistency).await;
     let reply = reply.map_err(without_agents)?;
     let meta = QueryMeta::new(&reply);
-    // An error ends the connection, so that the client does not take a part for the whole.
+    // An error ends the connection, so that the client does not take a partial archive for a complete one.
     let chunks = stream::try_unfold(reply.answer, |mut reader: SnapshotReader| async move {
         Ok::<_, agent_backend::Error>(reader.next_chunk().await?.map(|chunk| (chunk, reader)))
     });
@@ -49,11 +50,11 @@ async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
 }
 
 async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    // Before the archive is received.
+    // An unknown datacenter and a missing permission are reported before the archive is received.
     request.backend.check_path().map_err(without_agents)?;
     request.require_scope(Scope::Acl, Access::Write).await?;
-    // Without a leader, the client learns of it before it sends the archive. HashiCorp's servers answer this question
-    // only to operators.
+    // Reads the Raft peers, so that the caller learns of a missing leader before it sends the archive. HashiCorp's
+    // servers allow that read only to operators.
     if !request.backend.asks_consul().await {
         request.backend.raft_peers(Consistency::Default).await?;
     }

@@ -19,12 +19,13 @@ pub(super) async fn peers(request: ApiRequest) -> Result<Response, ErrorResponse
     response::json(&request, &peers)
 }
 
-/// Needs no token, since a server cannot resolve any before its cluster has formed.
+/// Reports the snapshot that the cluster starts from. Needs no token, since a server cannot resolve any before its
+/// cluster has formed.
 pub(super) async fn bootstrap(request: ApiRequest) -> Result<Response, ErrorResponse> {
     response::json(&request, &BootstrapStatus { snapshot_index: request.context.info.bootstrap_snapshot_index })
 }
 
-/// The state that this server knows. A client agent asks one of the servers.
+/// Returns the leader and the peers as this server knows them. A client agent asks one of the servers.
 async fn raft_peers(request: &ApiRequest) -> Result<RaftPeers, ErrorResponse> {
     request.read_params()?;
     Ok(request.backend.raft_peers(Consistency::Stale).await?)

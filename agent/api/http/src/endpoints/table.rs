@@ -15,7 +15,7 @@ use crate::handler::request::ApiRequest;
 pub(crate) struct Endpoint {
     pub(crate) path: &'static str,
     pub(crate) methods: &'static [Method],
-    /// The permissions that its requests need.
+    /// The permissions that all requests to this endpoint need.
     pub(crate) needs: Needs,
     pub(crate) handler: fn(ApiRequest) -> BoxFuture<'static, Result<Response, ErrorResponse>>,
     pub(crate) flags: &'static [Flag],
@@ -24,7 +24,7 @@ pub(crate) struct Endpoint {
 /// Properties of an endpoint beyond path, methods and handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flag {
-    /// `fast_path` may serve its requests. Not for streams: the response body must be complete.
+    /// `fast_path` may serve the endpoint's requests. Not for streams: the response body must be complete.
     FastPath,
     /// Consul: the endpoint rejects `?ns=`, since namespaces are an Enterprise feature. Other endpoints ignore it.
     RejectsNs,
@@ -34,11 +34,12 @@ pub(crate) enum Flag {
     AnyMethod,
     /// The answer is right whichever datacenter `?dc=` names.
     AnyDc,
-    /// Refuses another datacenter than the agent's.
+    /// The endpoint refuses a `?dc=` that names another datacenter than the agent's.
     OwnDc,
-    /// Obeys `?dc=` although its path names this agent.
+    /// The endpoint obeys `?dc=`, although its path names this agent.
     ForwardsDc,
-    /// A server also serves its GET to other agents, which relay `/v1/node/NAME/…`. Only for reads without side effects.
+    /// A server also serves the endpoint's GET to other agents, which relay `/v1/node/NAME/…`. Only for reads without
+    /// side effects.
     Relayed,
 }
 

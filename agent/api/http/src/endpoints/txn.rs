@@ -20,16 +20,16 @@ use crate::handler::response::QueryMeta;
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TxnResponse {
-    /// Null when there are errors.
+    /// The results of the operations. Null when there are errors.
     results: Option<Vec<api::TxnResult>>,
     errors: Option<Vec<TxnError>>,
-    /// Only for transactions that change nothing.
+    /// The values of the query headers, which only a read-only transaction has.
     #[serde(flatten)]
     meta: Option<BodyMeta>,
 }
 
 pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    // Consul: the larger limit counts, since that of values once was the only one.
+    // Consul limits the body by the larger of the two settings, since `kv_max_value_size` once was the only one.
     let limit = request.context.kv.txn_max_request_len.max(request.context.kv.max_value_size);
     let length = request.content_length();
     let body = request.take_json(limit).await.map_err(|error| match (error, length) {
@@ -45,7 +45,8 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
     if transaction.is_query { query(&request, transaction).await } else { write(&request, transaction).await }
 }
 
-/// Reads and deletions take any key, so that a stored one can still be renamed.
+/// Validates the key of an operation that writes one. Reads and deletions take any key, so that a stored key with an
+/// invalid name can still be renamed.
 fn validate_written_key(operation: &TxnOp) -> Result<(), Error> {
     let key = match operation {
         TxnOp::Kv(KvCommand::Set { key, .. } | KvCommand::Cas { key, .. }) => key,
@@ -63,7 +64,7 @@ fn validate_written_key(operation: &TxnOp) -> Result<(), Error> {
 
 async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
     if !transaction.errors.is_empty() {
-        // Consul: a server finds these errors.
+        // In Consul a server finds these errors, so the error of an unknown datacenter comes first.
         request.backend.check_path()?;
         return respond(request, Err(transaction.errors), None).await;
     }
@@ -72,7 +73,7 @@ async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Respons
 }
 
 async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
-    // Consul: a transaction cannot be waited on.
+    // Consul ignores `?index` here: a transaction is no blocking query.
     let params = request::ReadParams { index: 0, ..request.read_params()? };
     let read = |operation| match operation {
         TxnOp::Read(read) => read,

@@ -32,7 +32,7 @@ async fn empty_table(request: &ApiRequest, body: &(impl Serialize + Sync)) -> Re
 
 fn require_own_datacenter(request: &ApiRequest) -> Result<(), ErrorResponse> {
     if request.backend.is_remote() {
-        // The table may not be empty there.
+        // The read is refused, because another datacenter may run Consul and have such entries.
         request.backend.check_path().map_err(|error| ErrorResponse::with_query_meta(error.into()))?;
         return Err(Error::NotImplemented("reads of the service mesh in other datacenters").into());
     }
@@ -131,7 +131,7 @@ async fn require_service(request: &ApiRequest, name: &str) -> Result<(), Error> 
     is_allowed.map_err(|error| request.as_leader_error(error))
 }
 
-/// There are no intentions for any of the names.
+/// Answers that none of the names has intentions, since there is no service mesh.
 pub(super) async fn intentions_match(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
     require_own_datacenter(&request)?;
@@ -153,7 +153,7 @@ pub(super) async fn intentions_match(request: ApiRequest) -> Result<Response, Er
     response::json(&request, &names)
 }
 
-/// Without intentions, the default policy of access control decides.
+/// Answers whether a source may connect to a destination. There are no intentions, so the default ACL policy decides.
 pub(super) async fn intentions_check(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
     require_own_datacenter(&request)?;
@@ -166,7 +166,7 @@ pub(super) async fn intentions_check(request: ApiRequest) -> Result<Response, Er
     response::json(&request, &json!({"Allowed": !request.backend.denies_by_default()}))
 }
 
-/// There are no gateways.
+/// Answers that a gateway has no services, since there are no gateways.
 pub(super) async fn gateway_services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let gateway = request.require_tail("gateway name")?;

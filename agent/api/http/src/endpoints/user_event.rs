@@ -16,7 +16,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Above the limit of any pool. Longer bodies are not received.
+/// The size limit of an event's payload, above what any gossip pool can carry. Longer bodies are not received.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 fn to_json(event: &ConsulEvent, ltime: u64) -> UserEvent {
@@ -53,7 +53,8 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
     agent_user_events::check_filters(&event)?;
     request.check_servers()?;
     request.require(Resource::Event, &event.name, Access::Write).await.map_err(|error| match error {
-        // Consul: status 500, and unlike a missing right it names the agents that it passed.
+        // Consul answers an unknown token with status 500 here. Unlike that of a missing permission, the text names the
+        // agents that the error passed.
         Error::Backend(error @ agent_backend::Error::AclNotFound(_)) => {
             request.as_leader_error(Error::RejectedByServer(error.to_string()))
         }
@@ -89,7 +90,7 @@ pub(super) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     let wait = request.backend.options().wait_on_agent(wait);
     let until = Instant::now() + wait;
     loop {
-        // Asked again after each wait.
+        // The token is resolved again after each wait, since its permissions may have changed.
         let token = request.authorizer().await?;
         let is_readable = name.as_deref().is_none_or(|name| token.allows(Resource::Event, name, Access::Read));
         let token = ReadFilter::new(&token);

@@ -19,8 +19,8 @@ static TOKEN: HeaderName = HeaderName::from_static(shared_api::query::TOKEN);
 pub(crate) enum Needs {
     /// Anybody may ask, even with a token that does not exist.
     Nothing,
-    /// Depends on the request: the handler, or the server that has the state, refuses it or leaves out what the token
-    /// may not read.
+    /// The permissions depend on the request. The handler, or the server that has the state, refuses it or leaves out
+    /// what the token may not read.
     ByRequest,
     /// Access to the agent that is asked, by the name of its node.
     AgentRead,
@@ -34,7 +34,7 @@ pub(crate) enum Needs {
 #[derive(Clone)]
 pub(crate) struct RelayedToken(pub(crate) Secret);
 
-/// The token that a request has; empty if there is none. Consul: in this order.
+/// Returns the token of a request, from its parameters or else from its headers, as in Consul. Empty if there is none.
 pub(crate) fn token<'a>(params: &'a Params, headers: &'a HeaderMap) -> &'a str {
     params.non_empty("token").or_else(|| header_token(headers)).unwrap_or_default()
 }
@@ -78,8 +78,8 @@ impl ApiRequest {
         Ok(self.authorizer().await?.require_scope(scope, access)?)
     }
 
-    /// The error for a request with invalid contents that a server would find. Consul: the server looks at the token
-    /// first, so one that is unknown, or that `may` not do this, is refused instead.
+    /// The error for a request whose contents a Consul server would find invalid. That server checks the token first,
+    /// so a token that is unknown, or that `may` refuses, gets a denial instead of `error`.
     pub(crate) async fn invalid_contents(
         &self,
         error: Error,
@@ -109,7 +109,7 @@ impl ApiRequest {
     }
 }
 
-/// Refuses a change of a service or of the node. Consul 1.8.7: the text begins with the missing right.
+/// Refuses a token that may not write this service or node. Consul 1.8.7: the text begins with the missing permission.
 pub(crate) fn check_write(token: &Authorizer, resource: Resource, name: &str) -> Result<(), Error> {
     let missing = |denial| Error::MissingWrite(resource.name(), name.to_owned(), denial);
     token.require(resource, name, Access::Write).map_err(missing)

@@ -28,7 +28,7 @@ pub struct Context {
     pub backend: Backend,
     pub local: Local,
     pub lan: Gossip,
-    /// Servers only.
+    /// The WAN gossip pool, which only servers have.
     pub wan: Option<Gossip>,
     pub user_events: UserEvents,
     pub control: Box<dyn Control>,
@@ -42,7 +42,7 @@ pub struct Context {
     pub monitoring: Monitoring,
 }
 
-/// This agent in its cluster.
+/// The facts about this agent's node in its cluster.
 pub struct Node {
     pub name: String,
     pub datacenter: String,
@@ -56,7 +56,8 @@ pub struct RequestOptions {
     pub always_pretty: bool,
     /// `http_config.use_cache`: whether `?cached` counts.
     pub use_cache: bool,
-    /// Makes reads of catalog and health stale, up to this age. 0: the leader answers them.
+    /// `discovery_max_stale`: reads of catalog and health are stale by default, up to this age. 0: the leader answers
+    /// them.
     pub discovery_max_stale: Duration,
     /// The time for receiving a whole body.
     pub read_timeout: Duration,
@@ -64,33 +65,33 @@ pub struct RequestOptions {
     pub block_endpoints: Vec<String>,
 }
 
-/// For keys and transactions.
+/// The settings of the endpoints for keys and transactions.
 pub struct KvOptions {
-    /// `disable_kv_key_validation` is false.
+    /// Whether the names of written keys are validated, which `disable_kv_key_validation` turns off.
     pub validates_keys: bool,
     pub max_value_size: usize,
     /// `limits.txn_max_req_len`.
     pub txn_max_request_len: usize,
 }
 
-/// For the catalog, health, prepared queries and coordinates.
+/// The dependencies of the endpoints for the catalog, health, prepared queries and coordinates.
 pub struct Discovery {
     pub cache: AgentCache,
     pub replies: Arc<ReplyCache>,
     pub prepared_queries: PreparedQueries,
-    /// None if DNS is off.
+    /// The DNS interface. None if DNS is off.
     pub dns: Option<agent_dns::Handle>,
     /// Whether network coordinates are enabled.
     pub coordinates: bool,
 }
 
-/// For the CA, and the refusals of the service mesh.
+/// The dependencies of the CA's endpoints, and of those that refuse the service mesh.
 pub struct Connect {
     pub leaf_certificates: LeafCertificates,
     pub no_mesh: NoMesh,
 }
 
-/// For the agent's reports about itself, such as `/v1/agent/self`.
+/// The data for the agent's reports about itself, such as `/v1/agent/self`.
 pub struct AgentInfo {
     /// The persisted UUID.
     pub node_id: String,
@@ -105,12 +106,12 @@ pub struct AgentInfo {
     pub revision: String,
     /// `DebugConfig` of `/v1/agent/self`. A reload replaces it.
     pub debug_config: parking_lot::Mutex<serde_json::Value>,
-    /// A reload replaces it too.
+    /// The configuration files as they were last read. A reload replaces this.
     pub last_read: parking_lot::Mutex<agent_config::LastRead>,
     pub checks: Checks,
 }
 
-/// For metrics, the audit log, and the streams of logs and events.
+/// The dependencies of the endpoints for metrics and the streams of logs and events, and the audit log.
 pub struct Monitoring {
     pub telemetry: Telemetry,
     pub session_timers: SessionTimers,

@@ -17,7 +17,7 @@ use super::relay_error::{Failure, Misdirected};
 pub(crate) enum Error {
     #[error("method {0} not allowed")]
     MethodNotAllowed(String),
-    /// The same from a handler, which knows the methods that are allowed.
+    /// A handler has refused the method itself, and names the methods that it allows.
     #[error("method {method} not allowed")]
     MethodNotAllowedHere { method: String, allowed: &'static str },
     #[error("Endpoint is blocked by agent configuration")]
@@ -48,7 +48,7 @@ pub(crate) enum Error {
     CachedAndConsistent,
     #[error("Invalid value for ?passing")]
     InvalidPassing,
-    /// All parameters of the request, sorted and encoded.
+    /// Parameters exclude each other. Has all parameters of the request, sorted and encoded.
     #[error("Conflicting flags: {0}")]
     ConflictingFlags(String),
     /// Go's error for an invalid number.
@@ -113,10 +113,11 @@ pub(crate) enum Error {
     UnknownServiceId(String),
     #[error("Unknown check ID {0:?}. Ensure that the check ID is passed, not the check name.")]
     UnknownCheckId(String),
-    /// A report for an unknown check. Libraries look for either of the two texts, and then register it again.
+    /// A status update for an unknown TTL check. Client libraries search the error for either of its two texts, and
+    /// then register the check again.
     #[error("{} CheckID {id:?} does not have associated TTL", Self::UnknownCheckId(id.clone()))]
     UnknownTtlCheck { id: String },
-    /// Not one of the tokens that an agent has.
+    /// The path names a kind of agent token that does not exist.
     #[error("Token {0:?} is unknown")]
     UnknownToken(String),
     #[error("Coordinate support disabled")]
@@ -130,14 +131,14 @@ pub(crate) enum Error {
     /// An invalid request, in Consul's words.
     #[error("{0}")]
     BadRequest(String),
-    /// The state is in the way. Nothing changed.
+    /// The request conflicts with the current state. Nothing changed.
     #[error("{0}")]
     Conflict(String),
     #[error("{path} is not forwarded to datacenter {datacenter:?}: ask an agent there, or name no datacenter")]
     NotForwarded { path: &'static str, datacenter: String },
     #[error("Failed to create boolean expression evaluator: {0}")]
     InvalidFilter(agent_filter::Error),
-    /// A parameter, and the feature that it asks for.
+    /// A parameter asks for a feature of Consul Enterprise. Has the names of the parameter and of the feature.
     #[error("Invalid query parameter: {0:?} - {1} are a Consul Enterprise feature")]
     Enterprise(&'static str, &'static str),
     /// A write to a feature of Consul that is out of scope.
@@ -151,17 +152,17 @@ pub(crate) enum Error {
     Sidecar { service: String },
     #[error("ACL support disabled")]
     AclsDisabled,
-    /// The kind and the name of what the token may not change.
+    /// The token may not write a service or node. Has the kind and the name of that resource.
     #[error("Permission denied: Missing {0}:write on {1}: {cause}", cause = .2.cause())]
     MissingWrite(&'static str, String, Denial),
-    /// There is a first token already, in the leader's words.
+    /// ACLs have been bootstrapped already. Has the leader's text.
     #[error("Permission denied: {0}")]
     AclBootstrapped(String),
     #[error(transparent)]
     Mesh(#[from] NoMesh),
     #[error("cluster peering is not supported")]
     Peering,
-    /// In the words of the agent that the client asked.
+    /// The prepared query does not exist. Has the whole text for the client.
     #[error("{0}")]
     QueryNotFound(String),
     #[error("Session id '{0}' not found")]
@@ -298,8 +299,8 @@ impl Error {
         matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_))
     }
 
-    /// Whether the error is a sign of something wrong. The doctor learns by an error that DNS is off, and a blocking
-    /// query whose client has disconnected may end as in a shutdown.
+    /// Whether the error shows a problem, and so belongs in the log. Two do not: the doctor learns by an error that DNS
+    /// is off, and a blocking query whose client has disconnected may end with the error of a shutdown.
     pub(crate) fn is_logged(&self) -> bool {
         !matches!(self, Self::DnsDisabled | Self::ShuttingDown)
     }

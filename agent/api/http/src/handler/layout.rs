@@ -8,7 +8,7 @@ use shared_go::json as encode;
 pub(crate) enum Layout {
     #[default]
     Compact,
-    /// With `-dev`. Has no final newline, since clients compare bodies with `true`.
+    /// Indented, as with `-dev`. Has no final newline, since clients compare bodies with `true`.
     Indented,
     /// With `?pretty`: indented, and with a final newline.
     Pretty,

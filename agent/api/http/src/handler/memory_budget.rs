@@ -21,11 +21,11 @@ const VALUE_COST: usize = 256;
 pub(crate) type Reservation = Option<OwnedSemaphorePermit>;
 
 pub struct MemoryBudget {
-    /// Bodies, from their first bytes to the end of their handlers.
+    /// The budget for request bodies, from their first bytes to the end of their handlers.
     pub(crate) receiving: Stage,
-    /// Decoded bodies.
+    /// The budget for the decoded forms of request bodies.
     pub(crate) decoding: Stage,
-    /// Responses with keys that are rendered as a whole, until they are sent.
+    /// The budget for responses with keys that are rendered as a whole, until they are sent.
     pub(crate) sending: Stage,
 }
 
@@ -51,7 +51,7 @@ impl Stage {
         Self { kib: Arc::new(Semaphore::new(bytes_max >> 10)), small_bytes, bytes_max }
     }
 
-    /// None if the memory is not free now.
+    /// Reserves memory without waiting. None if that much is not free now.
     pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
         if bytes <= self.small_bytes {
             return Some(None);
@@ -59,7 +59,8 @@ impl Stage {
         Arc::clone(&self.kib).try_acquire_many_owned(u32::try_from(bytes >> 10).ok()?).ok().map(Some)
     }
 
-    /// An amount above the whole budget counts as the budget, so that it gets its turn.
+    /// Waits for memory and reserves it. An amount above the whole budget counts as the budget, so that it can be
+    /// granted at all.
     pub(crate) async fn reserve(&self, bytes: usize) -> Result<Reservation, Error> {
         if bytes <= self.small_bytes {
             return Ok(None);

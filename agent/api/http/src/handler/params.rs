@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// These change how a request is answered, and not what it is about.
+/// The parameters that change how a request is answered, and not what it is about.
 pub(crate) const OPTIONS: [&str; 9] =
     ["index", "hash", "wait", "token", "stale", "max_stale", "consistent", "cached", "pretty"];
-/// Client libraries add these and the [`OPTIONS`] to requests for any endpoint.
+/// The parameters that select a datacenter, namespace or partition. Client libraries add these and the [`OPTIONS`] to
+/// requests for any endpoint.
 const SCOPES: [&str; 4] = ["dc", "datacenter", "ns", "partition"];
 
 /// Decoded query parameters in their original order.
@@ -25,7 +26,7 @@ impl Unread {
         self.0.load(Relaxed) == 0
     }
 
-    /// `query` is the one that was parsed.
+    /// Returns the names of the unread parameters. `query` must be the query string that they were parsed from.
     pub(crate) fn names<'a>(&self, query: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
         let bits = self.0.load(Relaxed);
         let positions = split(query).zip(0..u64::BITS);
@@ -53,7 +54,8 @@ impl Params {
         Some(Self { pairs, unread: (of_endpoint != 0).then(|| Unread(Arc::new(of_endpoint.into()))) })
     }
 
-    /// `None` if all parameters apply to any endpoint.
+    /// Returns the shared record of the parameters that no handler has read. `None` if the request has only parameters
+    /// that apply to any endpoint.
     pub(crate) fn unread(&self) -> Option<Unread> {
         self.unread.clone()
     }
@@ -64,12 +66,12 @@ impl Params {
         }
     }
 
-    /// Leaves the parameters unread.
+    /// Returns all parameters, without marking them as read.
     pub(crate) fn pairs(&self) -> &[(String, String)] {
         &self.pairs
     }
 
-    /// For a handler that obeys or refuses each parameter.
+    /// Returns all parameters and marks them as read, for a handler that obeys or refuses each of them.
     pub(crate) fn read_pairs(&self) -> &[(String, String)] {
         self.mark_read(|_| true);
         &self.pairs

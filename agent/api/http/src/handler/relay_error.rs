@@ -59,7 +59,8 @@ impl From<agent_rpc::Error> for Failure {
             NeverSent { reason: Unsent::Dial(DialError::TimedOut(_)) | Unsent::Deadline, .. } | TimedOut(_) => {
                 Self::Timeout
             }
-            // A request that has no positional form counts as malformed.
+            // A server of an earlier release either lacks the relay service, or the request cannot be translated to its
+            // positional format, which counts as malformed.
             Refused { refusal, .. } if matches!(refusal.code, RefusalCode::NoService | RefusalCode::Malformed) => {
                 Self::Unsupported
             }

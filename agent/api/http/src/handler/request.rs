@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Call;
-use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use agent_backend::{Backend, Consistency, ETag, LazyAnswer, ReadOptions, Reply, Reuse, SharedWatch};
 use agent_cache::CacheControl;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
@@ -33,14 +33,14 @@ const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// A request whose endpoint accepts its method.
 pub(crate) struct ApiRequest {
     pub(crate) context: Arc<Context>,
-    /// The state, with the token and in the datacenter of the request.
+    /// The backend with the token and for the datacenter of the request.
     pub(crate) backend: Backend,
     pub(crate) method: Method,
     /// The decoded rest of the path after the endpoint's prefix. Empty unless the endpoint's path ends in `/`.
     pub(crate) tail: String,
     pub(crate) params: Params,
     pub(crate) headers: HeaderMap,
-    /// In a mutex because a body is not `Sync`, and handlers hold references to the request across `.await`.
+    /// The body is in a mutex because it is not `Sync`, and handlers hold references to the request across `.await`.
     pub(crate) body: Mutex<Body>,
     /// The memory of the body, and of its decoded form.
     pub(crate) reserved: [Reservation; 2],
@@ -84,7 +84,8 @@ pub(crate) struct ReadParams {
 }
 
 impl ReadParams {
-    /// Turns to the leader if a reply is too stale. True: it has to be read again.
+    /// Switches to the default consistency mode if a reply is older than `max_stale`. Returns true if the read has to
+    /// be repeated at the leader.
     pub(crate) fn fall_back_to_leader(&mut self, last_contact_ms: u64) -> bool {
         let is_too_stale = !self.max_stale.is_zero() && Duration::from_millis(last_contact_ms) > self.max_stale;
         if is_too_stale {
@@ -129,7 +130,8 @@ impl ApiRequest {
         Ok(ReadParams { consistency, max_stale: self.max_stale()?, index, wait })
     }
 
-    /// The same for catalog and health, which `discovery_max_stale` makes stale unless the request names a mode.
+    /// Parses the read parameters of catalog and health endpoints, which `discovery_max_stale` makes stale unless the
+    /// request names a mode.
     pub(crate) fn discovery_params(&self) -> Result<ReadParams, ErrorResponse> {
         let params = self.read_params()?;
         let max_stale = self.context.requests.discovery_max_stale;
@@ -234,7 +236,7 @@ impl ApiRequest {
         }
         let is_refused_token = error.is_refused_token();
         let error = match error {
-            // Keeps its status.
+            // A refused token keeps its own error, and with that its HTTP status.
             Error::Backend(error) if is_refused_token => error,
             error => agent_backend::Error::Refused(error.to_string()),
         };
@@ -243,27 +245,34 @@ impl ApiRequest {
 
     /// Reads the state. At shutdown, a blocking query returns the current answer.
     pub(crate) async fn read<C: Call>(&self, call: C, mut params: ReadParams) -> Result<Reply<C::Reply>, Error> {
-        Ok(self.read_lazy(&call, &mut params).await?.evaluate().await?)
+        Ok(self.read_lazy(&call, &mut params, &[]).await?.evaluate().await?)
     }
 
-    /// Like [`Self::read`], without running the call yet. `params` become those of the reply.
+    /// Like [`Self::read`], without running the call yet. `params` become those of the reply. `known` are the tags
+    /// of the answers that the caller has.
     pub(crate) async fn read_lazy<C: Call>(
         &self,
         call: &C,
         params: &mut ReadParams,
+        known: &[ETag],
     ) -> Result<Reply<LazyAnswer<C>>, Error> {
         loop {
-            let reply = self.read_once(call, *params).await?;
+            let reply = self.read_once(call, *params, known).await?;
             if !params.fall_back_to_leader(reply.last_contact_ms) {
                 return Ok(reply);
             }
         }
     }
 
-    async fn read_once<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
+    async fn read_once<C: Call>(
+        &self,
+        call: &C,
+        params: ReadParams,
+        known: &[ETag],
+    ) -> Result<Reply<LazyAnswer<C>>, Error> {
         let options = params.to_options();
         let read = if params.max_stale.is_zero() { Backend::call_own_replica } else { Backend::call_lazy };
-        let mut reply = read(&self.backend, call, options, self.shared_watch.as_ref());
+        let mut reply = read(&self.backend, call, options, Reuse { known, watch: self.shared_watch.as_ref() });
         if options.min_index == 0 {
             return Ok(reply.await?);
         }
@@ -271,7 +280,7 @@ impl ApiRequest {
             reply = &mut reply => return Ok(reply?),
             () = self.stop.cancelled() => {}
         }
-        let now = read(&self.backend, call, ReadOptions { min_index: 0, ..options }, None);
+        let now = read(&self.backend, call, ReadOptions { min_index: 0, ..options }, Reuse::of_cache(known));
         match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
             Ok(reply) => Ok(reply?),
             Err(_) => Err(Error::ShuttingDown),

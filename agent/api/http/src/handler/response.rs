@@ -56,18 +56,18 @@ const SHORT_BYTES_MAX: u64 = 32;
 /// Consul's `QueryMeta`: the `X-Consul-…` headers about the state from which a read was answered.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueryMeta {
-    /// None for transactions.
+    /// The index of the answer. None for transactions.
     index: Option<u64>,
     known_leader: bool,
     last_contact_ms: u64,
-    /// Only catalog and health endpoints return it.
+    /// The effective consistency mode, which only catalog and health endpoints return.
     consistency: Option<ConsistencyMode>,
     is_filtered: bool,
     is_streamed: bool,
 }
 
 impl QueryMeta {
-    /// For catalog and health endpoints, which return the effective consistency mode.
+    /// The headers of catalog and health endpoints, which also return the effective consistency mode.
     pub(crate) fn with_consistency<T>(reply: &Reply<T>, consistency: ConsistencyMode) -> Self {
         Self { consistency: Some(consistency), ..Self::new(reply) }
     }
@@ -83,12 +83,12 @@ impl QueryMeta {
         }
     }
 
-    /// For coordinates, which are read from the gossip pool.
+    /// The headers for coordinates, which are read from the gossip pool and not from the store.
     pub(crate) fn of_gossip(index: u64, known_leader: bool) -> Self {
         Self { index: Some(index.max(1)), known_leader, ..Self::of_empty_state() }
     }
 
-    /// For executions of prepared queries, which cannot be waited on.
+    /// The headers for the execution of a prepared query, which is no blocking query.
     pub(crate) fn of_execution(known_leader: bool, last_contact_ms: u64, consistency: ConsistencyMode) -> Self {
         Self { known_leader, last_contact_ms, consistency: Some(consistency), ..Self::of_empty_state() }
     }
@@ -105,7 +105,7 @@ impl QueryMeta {
         Self { index: None, ..self }
     }
 
-    /// The same values at the end of a JSON body.
+    /// Converts the values of the headers to the fields that end a JSON body.
     pub(crate) fn in_body(self, consistency: &str) -> BodyMeta {
         BodyMeta {
             index: 0,
@@ -115,7 +115,7 @@ impl QueryMeta {
         }
     }
 
-    /// For errors that have query headers: the values of an empty state.
+    /// The values of an empty state, for errors that have query headers.
     fn of_empty_state() -> Self {
         Self {
             index: Some(1),
@@ -143,7 +143,7 @@ impl QueryMeta {
     }
 }
 
-/// An extension of a response that ACLs keep empty, also while there is nothing to remove from it.
+/// Marks a response that ACLs keep empty, even while there is no row to remove from it.
 #[derive(Clone, Copy)]
 pub(crate) struct Unreadable;
 

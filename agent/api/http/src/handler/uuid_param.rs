@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::error::Error;
 
-/// `what` names the object with the ID.
+/// Parses an ID. `what` names the kind of its object in the error.
 pub(crate) fn parse(text: &str, what: &str) -> Result<Uuid, Error> {
     agent_backend::id::parse(text, what).map_err(|error| Error::RejectedByServer(error.to_string()))
 }

@@ -23,15 +23,15 @@ pub struct Api {
     pub unprintable_paths: bool,
     /// `http_config.response_headers`.
     pub response_headers: Vec<(HeaderName, HeaderValue)>,
-    /// `http_config.allow_write_http_from`; empty: no restriction.
+    /// The networks of `http_config.allow_write_http_from`. Empty: no restriction.
     pub allow_write_from: Vec<Network>,
     pub routes: Routes,
 }
 
-/// The routes of the API and the web view.
+/// The routes of the API and the web UI.
 pub struct Routes {
     pub(super) router: Router,
-    /// The path of the web view, with a slash at both ends.
+    /// The path of the web UI, with a slash at both ends.
     pub(super) ui_path: Option<String>,
 }
 
@@ -60,7 +60,8 @@ impl Api {
 }
 
 impl Routes {
-    /// Whether a decoded path belongs to the web view. Consul: with `/` as its path, the view has everything but the API.
+    /// Whether a decoded path belongs to the web UI. Consul: with `/` as its path, the UI has every path but those of
+    /// the API.
     pub(super) fn is_ui(&self, path: &str) -> bool {
         self.ui_path.as_ref().is_some_and(|ui| path.starts_with(ui)) && !path.starts_with("/v1/")
     }

@@ -1,4 +1,5 @@
-//! Describes a request for the self-test's misses and the heaviest callers, and finds the names in it that ACLs protect.
+//! Describes a request for the list of the heaviest callers and for the self-test's list of failed, empty or slow
+//! requests. Finds the names in the request that ACLs protect.
 
 use std::net::IpAddr;
 
@@ -11,10 +12,11 @@ use crate::endpoints::table::Endpoint;
 use crate::handler::params::{self, OPTIONS, Params, Unread};
 
 const EVENT_LIST: &str = "/v1/event/list";
-/// A query with more names counts as one that may name anything.
+/// The most names that are kept for a query string. One with more counts as naming anything.
 const SUBJECTS_MAX: usize = 16;
 
-/// With `ignored`, the query has only the names of the parameters that the endpoint has not read.
+/// Describes a request that has reached an endpoint. With `ignored`, the query has only the names of the parameters
+/// that the endpoint has not read.
 pub(super) fn routed(endpoint: &Endpoint, request: &RequestLog<'_>, ignored: Option<&Unread>) -> Attempt {
     let query = request.uri.query().unwrap_or_default();
     let mut subjects = subjects_in_path(endpoint, request.path);
@@ -42,7 +44,8 @@ pub(super) fn routed(endpoint: &Endpoint, request: &RequestLog<'_>, ignored: Opt
     }
 }
 
-/// A path that reaches no endpoint may name anything.
+/// Describes a request that has reached no endpoint. Its path may name anything, so it is protected like all kinds of
+/// names.
 pub(super) fn unrouted(method: &Method, uri: &Uri, client: IpAddr) -> Attempt {
     Attempt {
         method: method_name(method),
@@ -53,12 +56,12 @@ pub(super) fn unrouted(method: &Method, uri: &Uri, client: IpAddr) -> Attempt {
     }
 }
 
-/// A caller may invent a method of any length.
+/// Returns the method for a description, with a limit on its length, since a caller may invent any method.
 fn method_name(method: &Method) -> String {
     format!("{:.16}", method.as_str())
 }
 
-/// An event is selected by `name`.
+/// Whether a parameter selects what a request is about. `name` selects user events.
 fn is_selector(name: &str) -> bool {
     SELECTORS.contains(&name) || name == "name"
 }
@@ -106,7 +109,7 @@ fn subjects_in_query(endpoint: &Endpoint, query: &str) -> Vec<Subject> {
             "tag" if is_about_service => &[],
             "filter" | "node-meta" if is_about_service => &[Node],
             "name" | "tag" | "filter" | "node-meta" => &[Service, Node],
-            // People take these switches for the place of a prefix.
+            // These parameters are switches, but people mistakenly give them a key prefix as their value.
             "keys" | "recurse" if !matches!(value.as_str(), "1" | "true") => &[Key],
             _ => &[],
         };
@@ -121,7 +124,8 @@ pub(super) fn subject_in_path(endpoint: &Endpoint, path: &str) -> Option<Subject
     Some(Subject::new(kind, if kind == SubjectKind::Query { tail.split('/').next()? } else { tail }))
 }
 
-/// The meaning of the rest of a path. That of any other endpoint may be a secret.
+/// Returns the kind of name that follows the path of an endpoint. None for the other endpoints, where the rest of the
+/// path may be a secret.
 pub(super) fn subject_kind(endpoint: &Endpoint) -> Option<SubjectKind> {
     Some(match endpoint.path.strip_prefix("/v1/")? {
         "kv/" | "kv-history/" | "kv-purge/" | "kv-restore/" => SubjectKind::Key,
@@ -154,7 +158,8 @@ fn unrouted_path(uri: &Uri) -> String {
         let word_start = lower.find(word)?;
         Some(word_start + lower[word_start..].find(['/', '='])? + 1)
     });
-    // A secret follows `/v1/acl/info/`, however that is spelt. The name of a key is none.
+    // The fourth segment is hidden, because in `/v1/acl/info/SECRET` it is a secret however the path is misspelt. Below
+    // `/kv/` it is only the name of a key.
     let fourth_segment = path.match_indices('/').nth(3).map(|(at, _)| at + 1);
     let fourth_segment = fourth_segment.filter(|at| *at < path.len() && !lower[..*at].contains("/kv/"));
     match secret_start.chain(fourth_segment).min() {

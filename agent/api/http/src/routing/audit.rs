@@ -20,13 +20,13 @@ const SHOWN: [&str; 22] = [
     "address", "at", "cas", "consistent", "datacenter", "dc", "enable", "flags", "id", "index", "keys", "max-age",
     "max-bytes", "max-versions", "node", "prune", "raw", "recurse", "service", "stale", "to-index", "wan",
 ];
-/// These are logged without their values.
+/// The parameters that are logged by name, without their values.
 const NAMED: [&str; 4] = ["acquire", "filter", "release", "token"];
-/// The web view names the keys of a history or a restore by these.
+/// The parameters by which the web UI names the keys of a history or a restore. They are logged for its pages.
 const SHOWN_FOR_PAGES: [&str; 2] = ["key", "prefix"];
 
 impl Caller {
-    /// Writes the first line of a request that `backend` has the token of. None if the audit log is off.
+    /// Writes the first audit line of a request. `backend` has the token of that request. None if the audit log is off.
     pub async fn audit(&self, backend: &Backend, head: &Parts) -> Option<Pending> {
         self.api.audit(self.peer, backend, head).await
     }
@@ -65,7 +65,7 @@ fn describe<'a>(peer: SocketAddr, backend: &'a Backend, head: &'a Parts) -> BoxF
     .boxed()
 }
 
-/// The ID in the path of a token's page in the web view.
+/// The ID in the path of a token's page in the web UI.
 fn token_in_page(path: &str) -> Option<&str> {
     let (_, rest) = path.split_once("/acls/tokens/")?;
     rest.split('/').find(|part| !part.is_empty()).filter(|id| *id != "create")

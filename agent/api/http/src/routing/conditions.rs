@@ -12,9 +12,10 @@ use super::request_log::{RequestLog, redacted_error};
 use crate::endpoints::table::Endpoint;
 use crate::handler::error::Error;
 
-/// Leaves room in the evidence for the error.
+/// The URL in the evidence of a condition is cut to this length, which leaves room for the error.
 const URL_BYTES_MAX: usize = 120;
-/// A job that asks for the mesh stays pending, and is tried again seldom.
+/// How long a request for the service mesh keeps its condition set. The time is long because a job that asks for the
+/// mesh stays pending, and is seldom tried again.
 const MESH_TIME: Duration = Duration::from_secs(300);
 const SERVICE_LOOKUPS: [&str; 2] = ["/v1/catalog/service/", "/v1/health/service/"];
 
@@ -39,7 +40,8 @@ pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &
     }
 }
 
-/// Whether the programs of a healthy cluster get this error too, or another part reports its cause.
+/// Whether an error sets no condition: programs get it in a healthy cluster too, or another part of the agent reports
+/// its cause.
 fn is_harmless(request: &RequestLog<'_>, error: &Error) -> bool {
     match error {
         Error::Backend(error) if error.is_outage() => true,
@@ -61,7 +63,7 @@ fn is_harmless(request: &RequestLog<'_>, error: &Error) -> bool {
 #[derive(Clone, Copy)]
 pub(super) struct EmptyAnswer {
     pub(super) is_filtered: bool,
-    /// Its caller waits for rows that may come later.
+    /// The read is a blocking query, whose caller waits for rows that may come later.
     pub(super) is_blocking: bool,
 }
 
@@ -70,7 +72,8 @@ impl EmptyAnswer {
         self.is_filtered || service_of(request).is_some()
     }
 
-    /// `caller` has the token of the request.
+    /// Counts the empty answer towards a condition: ACLs hide the rows, or the service has no instance. `caller` has
+    /// the token of the request.
     pub(super) async fn note(self, caller: Backend, request: &RequestLog<'_>) {
         let service = service_of(request);
         let denial = match service {

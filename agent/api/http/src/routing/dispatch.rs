@@ -70,8 +70,8 @@ pub(super) async fn serve_endpoint(
         return response::finish(response::status(StatusCode::INTERNAL_SERVER_ERROR), gzip).await;
     };
     let started = clock::now();
-    // Distances change without a change of the store.
-    let shared_watch = shared_watch.filter(|_| !params.has("near"));
+    // A query with `?near` shares no watch, because distances change without a change of the store.
+    let shared_watch = if params.has("near") { None } else { shared_watch };
     let relayed_token = parts.extensions.get();
     let is_relayed = relayed_token.is_some();
     let backend = match relayed_token {
@@ -130,7 +130,7 @@ async fn call_endpoint(api: &Api, at: usize, request: ApiRequest, log: &RequestL
     let result = if api.context.is_blocked(path) {
         Err(Error::EndpointBlocked.into())
     } else if *method == Method::OPTIONS {
-        // Consul: where the handler checks the methods itself, it answers with an empty object.
+        // Consul answers OPTIONS with an empty JSON object at the endpoints whose handlers check the method themselves.
         let object = endpoint.has(Flag::AnyMethod).then(|| response::json(&request, &serde_json::json!({})).ok());
         let mut response = object.flatten().unwrap_or_else(response::empty);
         response::insert_allow(&mut response, &endpoint.allow());
@@ -178,7 +178,8 @@ async fn call_endpoint(api: &Api, at: usize, request: ApiRequest, log: &RequestL
     }
 }
 
-/// The error for a parameter that names a namespace, partition or peer: the answer would be about other data.
+/// Returns the error for a parameter that names a namespace, partition or peer. Ignoring it would answer with other
+/// data than the caller has asked for.
 fn unsupported_scope(endpoint: &Endpoint, params: &Params) -> Option<Error> {
     params.pairs().iter().filter(|(_, value)| !value.is_empty()).find_map(|(name, value)| match name.as_str() {
         "ns" | "partition" if value.eq_ignore_ascii_case("default") => None,

@@ -1,4 +1,4 @@
-//! Takes a request to its endpoint, to the web view, or to another server.
+//! Takes a request to its endpoint, to the web UI, or to another server.
 
 pub(crate) mod api;
 mod attempt;

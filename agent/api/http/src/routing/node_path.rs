@@ -19,11 +19,11 @@ use crate::handler::response;
 
 /// A request target, split after the node.
 struct NodePath {
-    /// Decoded.
+    /// The decoded name of the node.
     node: String,
     /// `/v1/node/NAME`, as the client wrote it.
     prefix: String,
-    /// The same target without a node.
+    /// The request target without the prefix that names the node.
     plain: Uri,
 }
 

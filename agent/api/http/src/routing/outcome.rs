@@ -1,4 +1,4 @@
-//! Tells whether a response has got its caller anything, for the misses of the self-test.
+//! Classifies a response as a success, a failure or an empty answer, for the field `Misses` of the self-test.
 
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode};
@@ -8,7 +8,8 @@ use shared_api::self_test::{CONSOLE_USER_AGENT, Outcome};
 
 use crate::handler::response::{self, Unreadable};
 
-/// The paths at which a caller expects rows. At others, such as the list of critical checks, none is a usual answer.
+/// The paths at which a caller expects rows. At other paths, such as the list of critical checks, an empty answer is
+/// usual.
 const LOOKUPS: [&str; 9] = [
     "/v1/catalog/",
     "/v1/health/service/",
@@ -21,7 +22,7 @@ const LOOKUPS: [&str; 9] = [
     "/v1/status/peers",
 ];
 
-/// Marks a response whose error is in the log, and a condition if it repeats.
+/// Marks a response whose error is in the log already, and sets a condition if it repeats.
 #[derive(Clone, Copy)]
 pub(super) struct Logged;
 
@@ -35,7 +36,7 @@ pub(super) fn lacks_rows(path: &str, response: &mut Response) -> bool {
     response.status() == StatusCode::NOT_FOUND || response::is_one_of(response, &["[]", "{}", "null"]) && is_lookup()
 }
 
-/// `None` for a success. `path` is the decoded one.
+/// Classifies a response that has failed or is empty. `None` for a success. `path` is the decoded one.
 pub(super) fn of(is_read: bool, path: &str, response: &mut Response) -> Option<Outcome> {
     let status = response.status();
     if response.headers().contains_key(FILTERED_BY_ACLS) || response.extensions().get::<Unreadable>().is_some() {

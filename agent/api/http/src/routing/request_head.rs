@@ -36,7 +36,8 @@ pub(super) fn decode_path(api: &Api, request: &Request) -> ControlFlow<Response,
     if !api.unprintable_paths && !is_printable(&path) {
         return ControlFlow::Break(response::status(StatusCode::BAD_REQUEST));
     }
-    match redirect_target(&path).filter(|_| !api.routes.is_ui(&path)) {
+    match redirect_target(&path) {
+        Some(_) if api.routes.is_ui(&path) => ControlFlow::Continue(path),
         // A client that escaped a name must not be sent to another endpoint with its token.
         Some(_) if parent_segments(&path) > parent_segments(request.uri().path()) => {
             ControlFlow::Break(response::error(&Error::PathTraversal.into(), ""))

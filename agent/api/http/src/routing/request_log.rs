@@ -14,11 +14,12 @@ use crate::handler::params::Params;
 pub(super) struct RequestLog<'p> {
     pub(super) method: Method,
     pub(super) uri: Uri,
-    /// Decoded.
+    /// The decoded path.
     pub(super) path: &'p str,
     pub(super) peer: SocketAddr,
     pub(super) started: Moment,
-    /// Such a request makes no condition, no miss and no row of the heaviest callers.
+    /// Whether the console has sent the request. Its requests set no condition, and are left out of the self-test and
+    /// of the list of the heaviest callers.
     pub(super) is_from_console: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Routes a request to its endpoint or to the web view, by an axum router made from the table of endpoints.
+//! Routes a request to its endpoint or to the web UI, by an axum router made from the table of endpoints.
 
 use axum::Router;
 use axum::extract::Request;
@@ -19,11 +19,11 @@ use crate::transport::service::Origin;
 const UI_DISABLED: &str =
     "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
 
-/// The web view.
+/// The web UI.
 pub struct Ui {
-    /// With a slash at both ends.
+    /// The path of the web UI, with a slash at both ends.
     pub path: String,
-    /// Routes below that path. Their requests have a [`Caller`].
+    /// The routes below `path`. Their requests have a [`Caller`] as an extension.
     pub routes: Router,
 }
 
@@ -59,7 +59,7 @@ impl Routes {
 }
 
 async fn serve_routed(at: usize, mut request: Request) -> Response {
-    // Removed, since axum's extractor would clone them.
+    // The extensions are removed from the request by hand, since axum's extractor would clone them.
     let Caller { api, peer, stop } = request.extensions_mut().remove().expect("`route` inserts the caller");
     let DecodedPath(path) = request.extensions_mut().remove().expect("`route` inserts the path");
     serve_endpoint(&api, at, Origin { peer, stop }, request, path, None).await
@@ -69,7 +69,7 @@ async fn not_found(request: Request) -> Response {
     if let Some(Caller { api, peer, .. }) = request.extensions().get() {
         api.count_unrouted(*peer, &request, StatusCode::NOT_FOUND);
     }
-    // Consul: no text here. Its earlier clients would save any body as the profile.
+    // Consul sends no text below `/debug/pprof/`, because its earlier clients would save any body as the profile.
     if request.uri().path().starts_with("/debug/pprof/") {
         return response::status(StatusCode::NOT_FOUND);
     }
@@ -89,7 +89,8 @@ async fn compress(request: Request, next: Next) -> Response {
 impl Caller {
     /// Passes a request to the route of its decoded path.
     pub(super) fn route(self, mut request: Request, path: String) -> impl Future<Output = Response> {
-        // Go routes by the decoded path. The web view splits its own before it decodes the parts.
+        // Go routes by the decoded path. The web UI keeps the encoded one, since it splits its path before it decodes
+        // the parts.
         if path != request.uri().path() && !self.api.routes.is_ui(&path) {
             let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
             *request.uri_mut() =

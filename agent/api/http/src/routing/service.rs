@@ -21,7 +21,8 @@ use crate::transport::server;
 use crate::transport::service::{Limits, Origin, Service};
 use crate::transport::unix_socket::UnixSocket;
 
-// These two are neither generic nor inlined, so that the transport is compiled in this package, which is optimised.
+// `serve` and `serve_unix` are neither generic nor inlined, so that the transport is compiled in this package, which is
+// optimised.
 
 /// Serves the API on `listener` until the task group ends. Over TLS if `https` is given.
 #[inline(never)]
@@ -40,7 +41,8 @@ impl Service for Api {
         &self.limits
     }
 
-    /// A coalesced request never completes by itself, so the audit log would lack its result.
+    /// Requests are not coalesced while the audit log is on: a coalesced request never completes by itself, so the log
+    /// would lack its result.
     fn may_coalesce(&self) -> bool {
         self.context.monitoring.audit.is_none()
     }

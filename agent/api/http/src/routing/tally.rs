@@ -1,4 +1,4 @@
-//! Counts requests for the list of the heaviest callers, and notes those that get nothing.
+//! Counts requests for the list of the heaviest callers, and records those that fail, are slow or get an empty answer.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,43 +27,44 @@ use crate::handler::params::Unread;
 use crate::handler::request::ApiRequest;
 use crate::transport::response_body::EstimatedBytes;
 
-/// A caller can announce a body that it never sends.
+/// The most bytes that count for a request body, since a caller can announce a body that it never sends.
 const BODY_BYTES_MAX: u64 = 8 << 20;
-/// A program that starts or reloads may give up its blocking queries sooner.
+/// A blocking query counts as abandoned only if its caller hangs up after this time. A program that starts or reloads
+/// may give up its queries sooner.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5);
-/// A renewal is a PUT that changes no state.
+/// The path of session renewals, which are PUT requests that change no state.
 const RENEWAL: &str = "/v1/session/renew/";
 
 /// Counts a request when dropped, which happens for coalesced and abandoned requests too.
 pub(super) struct Tally<'a> {
     backend: &'a Backend,
     endpoint: &'static Endpoint,
-    /// None if the endpoint has no such method.
+    /// The method of the request. None if the endpoint has no such method.
     method: Option<&'static Method>,
     log: &'a RequestLog<'a>,
     requester: Requester,
-    /// None for a chunked body.
+    /// The size of the request body. None for a chunked one.
     request_bytes: Option<usize>,
     response_bytes: usize,
     kind: Kind,
     /// False for a request of the console, also a relayed one.
     is_of_program: bool,
-    /// It is for another datacenter, whose ACLs this agent does not know.
+    /// The request is for another datacenter, whose ACLs this agent does not know.
     is_remote: bool,
-    /// A blocking query has this token, which is cancelled when its caller is gone.
+    /// Set for a blocking query, and cancelled when its caller is gone.
     caller_gone: Option<CancellationToken>,
     unread: Option<Unread>,
-    /// None until the response is there.
+    /// The status of the response. None until the response is there.
     status: Option<StatusCode>,
     outcome: Option<Outcome>,
-    /// Its error is in the log.
+    /// The request has failed, and its error is in the log.
     is_logged: bool,
 }
 
 enum Kind {
     /// A read is sampled at its end, by the size of its response.
     Read(Option<Arc<dyn SharedWatch>>),
-    /// A write is sampled at its start, so that only a sample has its change described.
+    /// A write is sampled at its start, so that its change has to be described only if it is in the sample.
     Write(Option<Sample>, Option<Change>),
 }
 
@@ -136,7 +137,7 @@ impl<'a> Tally<'a> {
         self.is_logged = self.outcome.is_some() && response.extensions().get::<Logged>().is_some();
     }
 
-    /// Returns the work of setting a condition, if a completed request has got a program no rows.
+    /// If a program's request has got no rows, returns the future that counts this towards a condition.
     pub(super) fn note_empty_answer(&self, response: &mut Response) -> Option<BoxFuture<'a, ()>> {
         let is_filtered = match self.outcome? {
             Outcome::Empty if self.is_of_program && !self.is_remote => false,
@@ -148,10 +149,12 @@ impl<'a> Tally<'a> {
         answer.may_be_condition(self.log).then(note)
     }
 
-    /// `None` if the request is neither a success nor a miss.
+    /// Returns how the request has ended. `None` if there is nothing to record: its error is in the log, or its caller
+    /// hung up early.
     fn ending(&self) -> Option<Ending> {
         let took = clock::now().since(self.log.started);
-        // A coalesced query has no response of its own either.
+        // A request without a response was dropped, unless it was coalesced and so has received the response of another
+        // one.
         let is_dropped = self.status.is_none() && matches!(self.kind, Kind::Read(None));
         match &self.caller_gone {
             Some(gone) if is_dropped || gone.is_cancelled() => {
@@ -164,12 +167,15 @@ impl<'a> Tally<'a> {
     }
 
     fn note_ending(&self, sample: Option<Sample>) {
-        let Some(ending) = self.ending().filter(|_| self.is_of_program) else { return };
+        if !self.is_of_program {
+            return;
+        }
+        let Some(ending) = self.ending() else { return };
         // A request without a response is no success.
-        let sample = sample.filter(|_| self.status.is_some());
+        let sample = if self.status.is_some() { sample } else { None };
         if sample.is_some() || ending.miss().is_some() {
             let code = || self.status.map(|status| status.as_str().to_owned()).unwrap_or_default();
-            let ignored = self.unread.as_ref().filter(|_| ending.outcome == Some(Outcome::Ignored));
+            let ignored = if ending.outcome == Some(Outcome::Ignored) { self.unread.as_ref() } else { None };
             let describe = || (attempt::routed(self.endpoint, self.log, ignored), code());
             self.backend.with_requester(&self.requester).note_ending(ending, sample, &describe);
         }
@@ -217,7 +223,8 @@ impl Api {
         }
     }
 
-    /// The same for one that is answered with a status of its own, such as a redirect. Notes it as a miss.
+    /// Counts a request that reaches no endpoint and is answered with `status`, such as a redirect. Also records it for
+    /// the self-test.
     pub(super) fn count_unrouted(&self, peer: SocketAddr, request: &Request, status: StatusCode) {
         self.count_invalid(peer, request.headers());
         if !status.is_success() && !outcome::is_from_console(request.headers()) {

@@ -25,11 +25,11 @@ use crate::endpoints::table::ENDPOINTS;
 /// The answer to a token with too few permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
-    /// The same as for everybody. Even a token that does not exist is accepted.
+    /// The answer is the same for everybody. Even a token that does not exist is accepted.
     Public,
     /// An answer without any data of the cluster.
     Answered,
-    /// It lacks this text, which one with enough permissions gets.
+    /// The answer lacks this text, which a token with enough permissions gets.
     Filtered(&'static str),
     Refused,
 }
@@ -277,7 +277,7 @@ impl TestServer {
     }
 }
 
-/// A denial as Consul 1.8.7 has it.
+/// Cuts the cause off a denial, which leaves the text of Consul 1.8.7.
 pub(super) fn without_cause(answer: &str) -> &str {
     [": anonymous token lacks", ": token with AccessorID"]
         .iter()
@@ -286,7 +286,7 @@ pub(super) fn without_cause(answer: &str) -> &str {
 }
 
 fn is_refused(answer: &str) -> bool {
-    // The conditions are those of the process, and quote the refusals of other tests.
+    // Conditions are global to the process, so their list quotes the refusals of other tests.
     let lists_conditions = answer.starts_with(r#"{"Collector":"#);
     !lists_conditions && REFUSALS.iter().any(|text| answer.contains(text))
 }

@@ -56,7 +56,7 @@ async fn unhealthy_cluster_returns_429_with_the_same_body() {
 }
 
 #[tokio::test]
-async fn requests_below_its_path_go_to_the_web_view() {
+async fn requests_below_its_path_go_to_the_web_ui() {
     let mut server = TestServer::new().await;
     let page = async |Extension(caller): Extension<Caller>, uri: Uri| {
         let call = Request::builder().uri("/v1/status/leader").body(Body::empty()).expect("a request");

@@ -243,7 +243,7 @@ async fn blocking_query_returns_on_a_change_and_at_shutdown() {
     };
     let response =
         tokio::time::timeout(Duration::from_secs(5), async { tokio::join!(server.request(&line), end).0 }).await;
-    // Raft ends with the same token: the response is the unchanged state or an error.
+    // Raft stops on the same cancellation token, so the response is either the unchanged state or an error.
     assert!(response.is_ok_and(|response| response.body == "1" || response.status >= 500));
     server.shut_down().await;
 }

@@ -30,11 +30,11 @@ pub(super) struct Listener<S> {
 /// The client of a connection, and the kind of its current request.
 pub(super) struct Client {
     pub(super) peer: SocketAddr,
-    /// Cancelled at shutdown. Each connection has its own, because to poll a token takes its lock.
+    /// Cancelled at shutdown. Each connection has a child token of its own, because polling a token takes its lock.
     pub(super) stop: CancellationToken,
     /// Ends blocking queries and streams.
     pub(super) cancel_waits: CancellationToken,
-    /// A [`RequestKind`].
+    /// The [`RequestKind`] of the current request.
     request: AtomicU8,
     permit: Mutex<Permit>,
 }
@@ -64,8 +64,8 @@ impl Client {
         }
     }
 
-    /// Frees the place of this connection in its client's limit: most likely the client has closed it, and may open the
-    /// next. False: the listener has too many such connections.
+    /// Moves a half-closed connection from its client's limit to that of the listener: most likely the client has
+    /// closed it, and may open the next one. Returns false if the listener has too many half-closed connections.
     pub(super) fn count_as_half_closed(&self, listener: &Listener<impl Service>) -> bool {
         let mut permit = self.permit.lock();
         if let Ok(half_closed) = Arc::clone(&listener.half_closed).try_acquire_owned() {
@@ -78,7 +78,7 @@ impl Client {
         Origin { peer: self.peer, stop: self.cancel_waits.clone() }
     }
 
-    /// Called at the start of each request.
+    /// Records the kind of a request, at its start.
     pub(super) fn set_request(&self, kind: RequestKind) {
         self.request.store(kind as u8, Ordering::Relaxed);
     }

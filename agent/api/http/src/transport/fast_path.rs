@@ -45,7 +45,7 @@ pub(super) async fn serve(
 ) -> io::Result<Option<Vec<u8>>> {
     let mut buffer = Vec::new();
     let limits = &listener.service.limits().http;
-    // One timer for all requests: to postpone it takes no lock.
+    // All requests of the connection share one timer, because postponing a timer takes no lock.
     let mut idle = std::pin::pin!(sleep(limits.read_header_timeout));
     loop {
         let (route, request, keep_alive, coalesced) =
@@ -55,7 +55,7 @@ pub(super) async fn serve(
                 Head::End => return Ok(None),
             };
         let shared_watch = coalesced.as_ref().map(CoalescedRequest::shared_watch);
-        // Boxed, so that idle connections take no memory for it.
+        // The future is boxed, so that idle connections take no memory for it.
         let mut response = listener.service.respond_fast(route, client.origin(), *request, shared_watch).boxed();
         let outcome = outcome(response.as_mut(), coalesced.as_ref()).await;
         drop(response);
@@ -131,10 +131,10 @@ enum Head {
         request: Box<Request>,
         /// Whether the connection stays open after the response.
         keep_alive: bool,
-        /// Present for blocking queries.
+        /// The place of a blocking query among identical ones. None for other requests.
         coalesced: Option<CoalescedRequest>,
     },
-    /// For hyper.
+    /// A request that the fast path leaves to hyper.
     Other,
     /// The client has closed the connection, or is idle for too long, or the agent shuts down.
     End,

@@ -24,7 +24,7 @@ const PRIORITY_BYTES: usize = 5;
 /// The entries of HPACK's static table that are named `:path`.
 const PATH_INDEXES: [usize; 2] = [4, 5];
 
-/// Splits the bytes of a client into frames, and rewrites those with such a path.
+/// Splits the bytes of a client into HTTP/2 frames, and rewrites those whose `:path` needs escapes.
 #[derive(Default)]
 pub(super) struct PathEscaper {
     has_preface: bool,

@@ -10,13 +10,14 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-/// Connections in the handshake.
+/// The most connections that are in the TLS handshake at once.
 const HANDSHAKES_MAX: usize = 256;
-/// The limit if `limits.https_handshake_timeout` is 0.
+/// The time limit of a handshake if `limits.https_handshake_timeout` is 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
-/// Bytes of a plain request that are read before the answer. Unread ones could destroy the answer.
+/// How much of a plain HTTP request on the HTTPS port is read before the answer. Closing with unread bytes would reset
+/// the connection, and could lose the answer.
 const PLAIN_BYTES_MAX: usize = 16 << 10;
-/// Consul: the text, and HTTP/1.0.
+/// Consul's answer to a plain HTTP request on the HTTPS port, which has the version HTTP/1.0.
 const PLAIN_ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
 /// The certificates of an HTTPS listener and its connections in the handshake.

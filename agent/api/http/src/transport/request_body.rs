@@ -38,7 +38,7 @@ pub(super) async fn respond(
     (response, body.drain(expects_continue).await)
 }
 
-/// Clones share the body.
+/// The body of a request, which clones share.
 #[derive(Clone)]
 struct RequestBody(Arc<Mutex<Shared>>);
 

@@ -47,7 +47,7 @@ struct State {
     /// The request head. All requests of a group share one allocation.
     key: Arc<[u8]>,
     waker: Option<Waker>,
-    /// Taken by the task that writes another request's response to it.
+    /// The waiter's socket. The task that writes another request's response to it takes it out.
     stream: Option<Arc<TcpStream>>,
     /// Former followers, which will receive this request's response.
     detached: Vec<Arc<Waiter>>,
@@ -81,9 +81,9 @@ pub(super) enum Signal {
 
 /// The next step after a request's own task has produced a response.
 pub(super) enum Completion {
-    /// Send it to the client, and to these followers.
+    /// Send the response to the request's own client, and to these followers.
     Send(Vec<Arc<Waiter>>),
-    /// Discard it: the leader's response is on its way.
+    /// Discard the response, because that of the group's leader is on its way.
     Discard,
 }
 
@@ -91,7 +91,8 @@ pub(super) enum Completion {
 pub(super) struct CoalescedRequest(Arc<Waiter>);
 
 impl Coalescer {
-    /// Without a `stream`, the request's own task writes the group's response.
+    /// Registers a blocking query for coalescing. Without a `stream`, the request's own task writes the group's
+    /// response.
     pub(super) fn register(self: &Arc<Self>, head: &[u8], stream: Option<&Arc<TcpStream>>) -> CoalescedRequest {
         let state = Mutex::new(State {
             role: Role::Independent,
@@ -104,7 +105,7 @@ impl Coalescer {
         CoalescedRequest(Arc::new(Waiter { coalescer: Arc::clone(self), state, response_bytes: AtomicUsize::new(0) }))
     }
 
-    /// Lock order: the groups before any waiter.
+    /// Locks the groups. To avoid deadlocks, take this lock before that of any waiter.
     fn lock_groups(&self) -> MutexGuard<'_, Groups> {
         lock(&self.0)
     }
@@ -257,7 +258,7 @@ impl Waiter {
 
     /// Writes as much as the socket accepts without waiting.
     fn write(&self, response: &EncodedResponse) -> io::Result<usize> {
-        // Taken, so that the waiter's task is the only user of its connection once it is served.
+        // The socket is taken out, so that the waiter's task is the only user of its connection once it is served.
         let stream = lock(&self.state).stream.take();
         stream.map_or(Ok(0), |stream| response.write(&stream, 0))
     }

@@ -28,7 +28,7 @@ enum Position {
     Body(u64),
     /// In the size of a chunk, with the value of the digits so far.
     ChunkSize(u64),
-    /// In the rest of that line.
+    /// In the rest of the line that has the size of a chunk.
     ChunkExtension(u64),
     /// After a request that hyper refuses, which ends the connection.
     PassThrough,
@@ -43,7 +43,7 @@ struct Scanner {
     chunked: bool,
     /// A head has begun and is incomplete.
     is_in_head: bool,
-    /// Starts at the first wait for the rest of that head.
+    /// The timer of an incomplete head. It starts at the first wait for the rest of that head.
     head_timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -91,7 +91,7 @@ impl Scanner {
             (Position::Target, b' ') => {
                 self.position = Position::Head;
                 self.line.clear();
-                // The rest of the request line is not a header.
+                // A leading space keeps the rest of the request line from being taken for a header.
                 self.line.push(b' ');
             }
             // A request line without a second space is invalid: hyper will reject it.
@@ -174,7 +174,10 @@ impl<S> TargetEscaper<S> {
 
     /// Fails once an incomplete head has taken too long.
     fn poll_head_timeout(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Some(limit) = self.head_timeout.filter(|_| self.scanner.is_in_head) else { return Poll::Pending };
+        if !self.scanner.is_in_head {
+            return Poll::Pending;
+        }
+        let Some(limit) = self.head_timeout else { return Poll::Pending };
         ready!(self.scanner.head_timer.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }

@@ -7,7 +7,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
 
-/// Renders a body in pieces, as often as it is asked to. An extension of the response, for `fast_path`.
+/// Renders a body in pieces, as often as it is asked to. Attached to a response as an extension, for `fast_path`.
 #[derive(Clone)]
 pub(crate) struct Pieces(pub(crate) Arc<dyn Fn() -> PieceIterator + Send + Sync>);
 

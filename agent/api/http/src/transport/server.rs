@@ -40,16 +40,16 @@ const HEADERS_MAX: usize = 1_024;
 /// How long a blocking query or a stream continues after its client half-closed the connection. The client may still
 /// read the response, or may be gone.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of half-closed connections that get this time. Beyond it, they end immediately.
+/// The most half-closed connections whose requests continue for [`HALF_CLOSED_TIMEOUT`]. Further ones end immediately.
 const HALF_CLOSED_MAX: usize = 256;
-/// Maximum number of connections beyond a client's limit that are being told so. Further ones are only closed.
+/// The most connections beyond a client's limit that are being answered with status 429. Further ones are only closed.
 const REFUSALS_MAX: usize = 32;
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time for the last TLS alert, which a client that reads nothing holds up.
+/// The time limit for sending the closing TLS alert, which a client that reads nothing would hold up.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Shortest time between two log lines about such connections.
+/// The shortest time between two log lines about connections that were refused by a client's limit.
 const REFUSAL_LOG_PAUSE: Duration = Duration::from_secs(10);
-/// Consul: the text.
+/// Consul's text for a connection beyond the limit of its client.
 const REFUSAL: &str = "Your IP is issuing too many concurrent connections, please rate limit your calls\n";
 
 /// The address of a client on a Unix socket, for logs and `allow_write_http_from`.
@@ -123,7 +123,7 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         }
         let shared = Arc::clone(&shared);
         let https = https.clone().map(|https| (https, tasks.clone()));
-        // Boxed: a task holds its future twice.
+        // The future is boxed, because a task would otherwise hold it twice in memory.
         let connection = Box::pin(async move {
             let client = Client::new(peer, connection_permit, shared.stop.child_token());
             match https {
@@ -147,7 +147,7 @@ async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>, 
 }
 
 async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
-    // Clients discard a response that precedes their request.
+    // Waits for the first byte of the request, because clients discard a response that precedes their request.
     stream.read_u8().await?;
     let head = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close";
     stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{REFUSAL}", REFUSAL.len()).as_bytes()).await?;
@@ -226,7 +226,7 @@ async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener<impl
     if client.has_request(RequestKind::Write) {
         std::future::pending::<()>().await;
     }
-    // The request that is dropped now tells by this that nobody has received its response.
+    // The cancellation tells the request, which is dropped next, that nobody has received its response.
     client.cancel_waits.cancel();
 }
 
@@ -234,7 +234,7 @@ async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener<impl
 /// queries and streams end early: it cannot be distinguished from a client that closed the connection.
 async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener<impl Service>) {
     let _ = sockets::read_closed(stream).await;
-    // Boxed: few connections get here, and all would need the memory.
+    // The future is boxed: few connections get here, and otherwise all would need its memory.
     Box::pin(async {
         let may_wait = client.count_as_half_closed(listener);
         if !may_wait {

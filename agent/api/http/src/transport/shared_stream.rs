@@ -17,8 +17,8 @@ impl AsyncRead for SharedStream {
     }
 }
 
-/// A short read has emptied the socket, so it clears the readiness, as tokio does for a socket with one owner. That
-/// saves a system call for each request.
+/// Reads from the socket. A short read has emptied it, so the readiness is cleared, as tokio does for a socket with one
+/// owner. That saves a system call for each request.
 pub(super) fn poll_read(stream: &TcpStream, cx: &mut Cx<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
     loop {
         ready!(stream.poll_read_ready(cx))?;

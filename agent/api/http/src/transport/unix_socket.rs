@@ -26,7 +26,7 @@ pub struct Permissions {
     mode: Option<u32>,
 }
 
-/// Consul: the texts.
+/// An invalid owner or mode of a socket. The texts are Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PermissionsError {
     #[error("failed to look up user {0}: user: unknown user {0}")]
@@ -50,7 +50,7 @@ pub enum BindError {
 }
 
 impl Permissions {
-    /// Looks up the names of the configuration.
+    /// Resolves the configured user and group to their IDs, and parses the mode.
     pub fn resolve(configured: &UnixSockets) -> Result<Self, PermissionsError> {
         let UnixSockets { user, group, mode } = configured;
         let id = |text: &str, find: &dyn Fn(&str) -> Option<u32>, refused: fn(String) -> PermissionsError| match text {
@@ -86,12 +86,12 @@ impl Permissions {
 pub struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
-    /// The file's number, since another agent may have replaced the file.
+    /// The inode of the socket's file, which shows whether another agent has replaced the file.
     inode: u64,
 }
 
 impl UnixSocket {
-    /// Nobody can connect before the file has its owner and mode.
+    /// Creates the socket. Nobody can connect before the file has its owner and mode.
     pub fn bind(path: &Path, permissions: Permissions) -> Result<Self, BindError> {
         remove_unused(path)?;
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
@@ -151,7 +151,8 @@ fn remove_unused(path: &Path) -> Result<(), BindError> {
     removed.map_err(BindError::Remove)
 }
 
-/// A full backlog and a socket of another type have an owner too. A denied connection proves nothing.
+/// Whether the result of connecting proves that a process listens on a socket. A full backlog and a socket of another
+/// type prove it too; a denied connection proves nothing.
 fn proves_use(connected: io::Result<()>) -> bool {
     let Err(error) = connected else { return true };
     matches!(Errno::from_io_error(&error), Some(Errno::AGAIN | Errno::INPROGRESS | Errno::PROTOTYPE))
@@ -187,7 +188,7 @@ mod tests {
         let first = bind().expect("a free path");
         assert_eq!(std::fs::metadata(&path).expect("the socket").mode() & 0o7777, 0o640);
         assert_eq!(bind().expect_err("in use").to_string(), "bind: address already in use");
-        // The refused one had connected to find out.
+        // The refused second listener has connected once, to find out whether the socket is in use.
         drop(first.accept().await);
         let (client, mut accepted) = tokio::join!(UnixStream::connect(&path), first.accept());
         client.expect("connected").write_all(b"hello").await.expect("sent");

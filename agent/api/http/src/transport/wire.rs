@@ -34,7 +34,7 @@ impl Wire {
     /// Waits for bytes and appends them to the buffer. Returns 0 at the end of the stream.
     pub(super) async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         poll_fn(|cx| {
-            // On the stack, so that idle connections take no memory for it.
+            // The buffer is on the stack, so that idle connections take no memory for it.
             let mut bytes = [MaybeUninit::uninit(); READ_BYTES_MAX];
             let mut read = ReadBuf::uninit(&mut bytes);
             ready!(match self {
@@ -51,7 +51,7 @@ impl Wire {
     pub(super) async fn write_rest(&mut self, response: &EncodedResponse, written: usize) -> io::Result<()> {
         self.write(response, written).await?;
         let Some(pieces) = &response.pieces else { return Ok(()) };
-        // Boxed: few connections get here, and all would need the memory.
+        // The future is boxed: few connections get here, and otherwise all would need its memory.
         Box::pin(async {
             for piece in pieces.render() {
                 let chunk = EncodedResponse::chunk(&piece?);

@@ -1,6 +1,8 @@
-//! The tokens that this agent itself uses: those of the configuration, replaced by requests.
+//! The tokens that this agent itself uses. They come from the configuration, and requests to `/v1/agent/token/…`
+//! replace them.
 //!
-//! With `acl.enable_token_persistence`, those of requests are kept in `acl-tokens.json`, in Consul's form.
+//! With `acl.enable_token_persistence`, the tokens that requests have set are kept in `acl-tokens.json`, in Consul's
+//! form.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,17 +18,17 @@ use shared_api::conditions::Kind;
 use tokio::sync::watch;
 
 const FILE: &str = "acl-tokens.json";
-/// Longer files are not read. A token is far shorter.
+/// The size limit of `acl-tokens.json`, far above the size of its tokens. A longer file is not read.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
-    /// For the agent's own work.
+    /// The token for the agent's own work.
     Agent,
-    /// Known to this agent alone.
+    /// The recovery token, which only this agent knows.
     AgentMaster,
     ConfigFileServiceRegistration,
-    /// For requests without a token.
+    /// The token for requests that have none.
     Default,
     Dns,
     Replication,
@@ -64,7 +66,7 @@ impl TokenKind {
     }
 }
 
-/// Clones share the same tokens. `Debug` shows none.
+/// The tokens that this agent uses itself. Clones share them, and `Debug` shows none.
 #[derive(Clone, Debug)]
 pub struct AgentTokens(Arc<Inner>);
 
@@ -73,11 +75,11 @@ struct Inner {
     current: watch::Sender<Arc<AclTokens>>,
     /// The tokens that requests have set. Locked while the file is written.
     persisted: Mutex<Persisted>,
-    /// None: they are not kept.
+    /// The file that keeps the tokens which requests have set. None without `acl.enable_token_persistence`.
     file: Option<PathBuf>,
 }
 
-/// The contents of the file.
+/// The contents of `acl-tokens.json`.
 #[derive(Default, Serialize)]
 struct Persisted {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -125,7 +127,7 @@ fn token_of(tokens: &mut AclTokens, kind: TokenKind) -> &mut String {
 }
 
 impl AgentTokens {
-    /// Tokens that are not kept.
+    /// Creates the configured tokens, without persisting later changes.
     pub fn new(configured: &AclTokens) -> Self {
         Self::with(configured.clone(), Persisted::default(), None)
     }
@@ -168,12 +170,13 @@ impl AgentTokens {
         Arc::clone(&self.0.current.borrow())
     }
 
-    /// Sees every change from now on.
+    /// Returns a receiver that sees every change of the tokens from now on.
     pub fn subscribe(&self) -> watch::Receiver<Arc<AclTokens>> {
         self.0.current.subscribe()
     }
 
-    /// Sets a token, and unsets it with an empty text. It counts even if it cannot be kept. Blocks on the disk.
+    /// Sets a token, or unsets it with an empty text. The token takes effect even if it cannot be persisted. Blocks on
+    /// the disk.
     pub fn set(&self, kind: TokenKind, secret: &str) -> io::Result<()> {
         let mut persisted = self.0.persisted.lock();
         self.0.current.send_modify(|tokens| secret.clone_into(token_of(Arc::make_mut(tokens), kind)));
@@ -188,7 +191,7 @@ impl AgentTokens {
     }
 }
 
-/// The configured tokens, replaced by those that are kept.
+/// Returns the configured tokens, with the persisted ones in their place where there are any.
 fn combine(configured: &AclTokens, persisted: &mut Persisted) -> AclTokens {
     let mut tokens = configured.clone();
     for kind in TokenKind::ALL {
@@ -206,13 +209,14 @@ fn combine(configured: &AclTokens, persisted: &mut Persisted) -> AclTokens {
     tokens
 }
 
-/// Consul: names match in any case, and a field that is no text does not affect the others.
+/// Reads the persisted tokens. Consul: names match in any case, and a field that is no string does not affect the
+/// others.
 fn load(path: &Path) -> Option<Persisted> {
     let warn = |error: &str| {
         tracing::warn!(target: "agent", path = %path.display(), error, "unable to load persisted tokens");
     };
     let fields = read(path).inspect_err(|error| warn(&error.to_string())).ok()?;
-    // The later name wins.
+    // `agent_recovery`, the newer name, is applied last, so it wins over the older name of that token.
     let names = TokenKind::ALL.map(|kind| (kind.name(), kind)).into_iter();
     let mut persisted = Persisted::default();
     for (name, kind) in names.chain([("agent_recovery", TokenKind::AgentMaster)]) {
@@ -234,7 +238,7 @@ fn read(path: &Path) -> io::Result<Map<String, Value>> {
         _ => {}
     }
     let text = shared_text::encoding::decode(std::fs::read(path)?).map_err(io::Error::other)?;
-    // The position alone: the text of an error may have a part of a token.
+    // Only the position of a syntax error is reported, because its text may quote a part of a token.
     serde_json::from_str(&text).map(Option::unwrap_or_default).map_err(|error| {
         io::Error::other(format!("invalid JSON or type at line {}, column {}", error.line(), error.column()))
     })

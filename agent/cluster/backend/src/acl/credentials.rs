@@ -6,17 +6,18 @@ use uuid::Uuid;
 
 /// The token with whose permissions a request is sent.
 pub(crate) struct Credentials {
-    /// Empty: the anonymous token.
+    /// The secret of the token. Empty: the anonymous token.
     pub(crate) secret: Arc<str>,
     pub(crate) execution: Option<Execution>,
-    /// This agent has access control: the request must not go to a server of an earlier version, which has none.
+    /// Set if this agent has ACLs. The request then must not go to a server of an earlier version, which has none and
+    /// would ignore the token.
     pub(crate) is_required: bool,
     pub(crate) is_of_console: bool,
     pub(crate) is_of_cache: bool,
 }
 
-/// The execution of a prepared query that has a token of its own. That one reads the service, and its secret stays on
-/// the servers.
+/// The execution of a prepared query that has a token of its own. The query's token is used to read the service, and
+/// its secret stays on the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Execution {
     pub(crate) query: Uuid,

@@ -18,7 +18,7 @@ use crate::routing::secondary::Resolved;
 use crate::server::LocalServer;
 use crate::{ACL_DISABLED, AccessControl, AccessSettings, Backend, Error, ReadOptions};
 
-/// The time in which [`Backend::lookup_denial`] must know the token.
+/// How long [`Backend::lookup_denial`] waits for the token to be resolved.
 const DENIAL_TIME_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub(crate) enum Identity {
     AgentToken,
     /// A client without a token: the agent's `default` token counts, or else the anonymous one.
     NoToken,
-    /// A client of DNS: the agent's `dns` token counts, or else the same as without a token.
+    /// A DNS client: the agent's `dns` token counts, or else the token of a client without one.
     Dns,
     /// The secret of a token. Empty: the anonymous one.
     Token(Arc<str>),
@@ -58,7 +58,7 @@ impl Identity {
     }
 }
 
-/// An identity with what decides about its permissions on this server.
+/// An identity together with the access control that decides its permissions on this server.
 #[derive(Clone, Copy)]
 pub(crate) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>, Option<&'a Resolved>);
 
@@ -80,14 +80,14 @@ impl<'a> Permissions<'a> {
         Self(self.0, Some(resolved))
     }
 
-    /// None: everything is allowed.
+    /// Resolves the token against this state. None: everything is allowed.
     pub(crate) fn authorizer(self, view: &Store) -> Result<Option<Arc<Authorizer>>, Error> {
         let Some((identity, access)) = self.0 else { return Ok(None) };
         let resolved = self.1.and_then(|it| it.own.clone());
         resolved.map_or_else(|| access.resolve(view, &identity.secret(access)), |token| Ok(Some(token)))
     }
 
-    /// Decides about a read.
+    /// Decides how much of a read's reply the token gets, or refuses the read.
     pub(crate) fn grant(self, view: &Store, permission: Permission<'_>) -> Result<Grant, Error> {
         let (Some((_, access)), false) = (self.0, permission == Permission::Public) else { return Ok(Grant::Whole) };
         if let Permission::Instances(service) = permission
@@ -114,7 +114,8 @@ impl<'a> Permissions<'a> {
         if !fields.is_template() {
             return (fields.service.service == service).then(|| fields.clone());
         }
-        // Earlier versions send no name. These guesses find that of most templates.
+        // Earlier versions do not send the name that was executed. For most templates, one of the two guesses from the
+        // service's name finds it.
         let rest = fields.variable_part(service).unwrap_or(service);
         let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
         let is_its = |name: &String| view.resolve_prepared_query(name).is_some_and(|found| found.fields.id == *id);
@@ -128,7 +129,7 @@ impl<'a> Permissions<'a> {
         self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.needs_list)
     }
 
-    /// Whether the first token belongs to another datacenter.
+    /// Whether this server is in a secondary datacenter, whose ACLs are bootstrapped in the primary.
     pub(crate) fn is_secondary(self) -> bool {
         self.0.is_some_and(|(_, access)| access.primary().is_some())
     }
@@ -162,28 +163,29 @@ impl Backend {
         }
     }
 
-    /// The same backend with the permissions of a token. Empty: those of a client without one.
+    /// Returns a backend with the permissions of a token. An empty secret stands for a client without a token.
     pub fn with_token(&self, secret: &str) -> Self {
         let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };
         Self { identity, ..self.clone() }
     }
 
-    /// The same backend with the permissions of DNS queries.
+    /// Returns a backend with the permissions of DNS queries.
     pub fn for_dns(&self) -> Self {
         Self { identity: Identity::Dns, ..self.clone() }
     }
 
-    /// The same backend with the permissions of a token that another agent sent. Empty: the anonymous one.
+    /// Returns a backend with the permissions of a token that another agent has sent. An empty secret stands for the
+    /// anonymous token.
     pub fn with_sent_token(&self, secret: &str) -> Self {
         Self { identity: Identity::sent(secret, None), ..self.clone() }
     }
 
-    /// The secret that counts, be it the agent's own. Empty: that of the anonymous token.
+    /// Returns the secret of the token in effect, which may be one of the agent's own. Empty: the anonymous token.
     pub fn secret(&self) -> Arc<str> {
         self.identity.secret(&self.access)
     }
 
-    /// The same backend with the permissions to read the service of a prepared query that the token executes under `name`.
+    /// Returns a backend that may read the service of a prepared query, which its token executes under `name`.
     pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
         let execution = (!query.token.is_empty()).then(|| Execution { query: query.id, name: name.into() });
         Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
@@ -194,17 +196,18 @@ impl Backend {
         matches!(self.identity, Identity::Agent)
     }
 
-    /// The same backend for the agent itself.
+    /// Returns a backend that acts as the agent itself.
     pub fn as_agent(&self) -> Self {
         Self { identity: Identity::Agent, ..self.clone() }
     }
 
-    /// The same backend with the permissions of the agent's own token, for work that others asked for.
+    /// Returns a backend with the permissions of the agent's own token, for work that others have asked for.
     pub fn with_agent_token(&self) -> Self {
         Self { identity: Identity::AgentToken, ..self.clone() }
     }
 
-    /// The permissions of the token on this agent. A client asks the servers, unless it remembers.
+    /// Returns the permissions of the token on this agent. A client asks the servers, unless it has the token in its
+    /// cache.
     pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
         self.check_path()?;
         if self.access.settings().is_none() || self.is_agent() {
@@ -238,7 +241,10 @@ impl Backend {
         server: &'a LocalServer,
     ) -> BoxFuture<'a, Result<Option<Arc<Authorizer>>, Error>> {
         Box::pin(async move {
-            let Some(settings) = self.access.settings().filter(|_| !self.is_agent()) else { return Ok(None) };
+            if self.is_agent() {
+                return Ok(None);
+            }
+            let Some(settings) = self.access.settings() else { return Ok(None) };
             let secret = self.secret();
             if self.lacks_tokens() || server.resolves_tokens() {
                 return self.permissions_at_primary(&secret).await;
@@ -265,7 +271,8 @@ impl Backend {
         if self.is_remote() {
             return None;
         }
-        // The answer waits for this, and may have come from a cache while no server answers.
+        // The wait is limited because the caller's answer waits for this, and may have come from a cache while no
+        // server answers.
         let token = tokio::time::timeout(DENIAL_TIME_MAX, self.authorizer()).await.ok()?.ok()?;
         let reads_a_node = || token.as_prefixes(Resource::Node).values().any(|access| *access >= Access::Read);
         match token.require(Resource::Service, service, Access::Read) {
@@ -305,7 +312,7 @@ impl Backend {
         self.access.settings().is_some_and(|settings| settings.default_policy == DefaultPolicy::Deny)
     }
 
-    /// None without ACLs.
+    /// The settings of access control. None without ACLs.
     pub fn acl_settings(&self) -> Option<&AccessSettings> {
         self.access.settings()
     }

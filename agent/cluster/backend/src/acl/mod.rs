@@ -1,4 +1,4 @@
-//! Tokens: who makes a request, and what that token may do.
+//! ACL tokens: who makes a request, and what that caller may do.
 
 pub mod agent_tokens;
 pub(crate) mod credentials;

@@ -16,11 +16,11 @@ pub enum Permission<'a> {
     Key(&'a str),
     /// The keys under this prefix, filtered. With `acl.enable_key_list_policy`, the prefix needs `list`.
     KeyPrefix(&'a str),
-    /// `operator:read`.
+    /// The token needs `operator:read`.
     Operator,
-    /// `operator:write`.
+    /// The token needs `operator:write`.
     OperatorWrite,
-    /// `acl:read`. The reply is filtered without `acl:write`.
+    /// The token needs `acl:read`. The reply is filtered without `acl:write`.
     Acl,
     /// Any token may read. The reply has secrets, and is filtered without `acl:write`.
     Secrets,
@@ -29,7 +29,7 @@ pub enum Permission<'a> {
 /// How much of a reply a token gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// All such tokens may share the reply.
+    /// The token may read the whole reply, so all tokens with this extent may share one.
     Whole,
     Part,
 }
@@ -37,7 +37,14 @@ pub(crate) enum Extent {
 impl Permission<'_> {
     pub(crate) const CATALOG: Self = Self::Rows(&[Resource::Node, Resource::Service]);
 
-    /// `needs_list` is `acl.enable_key_list_policy`.
+    /// Whether answers under this permission get a tag, which requires that the index and the refused rows determine
+    /// them. The other reads depend on the time, or on more of the token.
+    pub(crate) fn has_etag(self) -> bool {
+        matches!(self, Self::Rows(_) | Self::Instances(_))
+    }
+
+    /// Decides whether a token gets the whole reply or a part, or refuses it. `needs_list` is
+    /// `acl.enable_key_list_policy`.
     pub(crate) fn extent(self, token: &Authorizer, needs_list: bool) -> Result<Extent, Denial> {
         match self {
             Self::Key(key) => token.require(Resource::Key, key, Access::Read)?,
@@ -71,7 +78,7 @@ pub(crate) fn reads_key(token: &ReadFilter<'_>, key: &str) -> bool {
     token.reads(Resource::Key, key)
 }
 
-/// A session is read by the name of its node.
+/// Whether the token may read a session. ACL rules name a session by its node.
 pub(crate) fn reads_session(token: &ReadFilter<'_>, node: &str) -> bool {
     token.reads(Resource::Session, node)
 }

@@ -9,18 +9,19 @@ use tokio::time::sleep;
 
 use crate::Backend;
 
-/// Between two resolutions of the token, so that a burst of logins costs each stream little.
+/// The pause between two resolutions of the token, so that a burst of logins costs each stream little.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The permissions that a token had in this server's datacenter.
 pub struct PermissionWatch {
     backend: Backend,
-    /// None: the token was refused.
+    /// The permissions at the start of the stream. None: the token was refused.
     initial: Option<Arc<Authorizer>>,
 }
 
 impl PermissionWatch {
-    /// Call it before the first read, so that no change is missed.
+    /// Records the current permissions of the backend's token. Call this before the first read, so that no change is
+    /// missed.
     pub async fn new(backend: &Backend) -> Self {
         let backend = backend.in_own_datacenter();
         let initial = backend.authorizer().boxed().await.ok();
@@ -33,7 +34,8 @@ impl PermissionWatch {
         let mut changes = server.acl_changes();
         while self.backend.authorizer().boxed().await.ok() == self.initial {
             sleep(PAUSE).await;
-            // A token of the primary or the leader changes here when its cache entry expires, which nothing signals.
+            // A token that the primary or the leader has resolved changes here when its cache entry expires. Nothing
+            // signals that, so such a token is polled.
             if !self.backend.lacks_tokens() && server.resolves_tokens() {
                 let _ = changes.changed().await;
             }

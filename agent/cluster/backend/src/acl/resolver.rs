@@ -1,7 +1,7 @@
 //! Resolves tokens to what they may do.
 //!
-//! A server looks into its own state, and remembers the result until access control changes; while it is behind, it asks
-//! the leader. A client asks a server, remembers the answer for a time, and goes by `acl.down_policy` when none answers.
+//! A server reads its own state, and caches the result until the ACLs change; while it is behind, it asks the leader. A
+//! client asks a server, caches the answer for a time, and goes by `acl.down_policy` when no server answers.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -36,13 +36,15 @@ use crate::{AttemptError, Backend, Error, Primary, ReadOptions};
 pub const ANONYMOUS_SECRET: &str = "anonymous";
 const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt), and cannot resolve tokens: \
     give it a token that may write its node with `acl set-agent-token agent`";
-/// Tokens that are remembered. Beyond it, the least recently used one is forgotten.
+/// The most tokens in the cache. Beyond it, the least recently used one is evicted.
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not 0");
-/// Each recorded write and each line of the audit log repeats the description of its token.
+/// The description of a token is cut to this length, because each recorded write and each line of the audit log repeats
+/// it.
 const DESCRIPTION_CHARS_MAX: usize = 256;
 /// How long a request on a client waits for the servers to resolve its token. A server may have to ask the leader.
 const ANSWER_TIME_MAX: Duration = NETWORK_TIME_MAX.saturating_mul(2);
-/// The same where `extend-cache` has an earlier answer, so that a late one refuses nobody and lets nobody new in.
+/// How long a request waits for the servers if `extend-cache` has an earlier answer for its token. The wait can be
+/// short, since the earlier answer then stands in: nobody is refused, and nobody new is let in.
 const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a server that is behind remembers the leader's answer.
 const LEADER_ANSWER_TTL: Duration = Duration::from_secs(1);
@@ -51,7 +53,8 @@ const ATTEMPTS_MAX: usize = 3;
 /// While no server answers, one request in this time asks again. The others do not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// As many as there can be event streams. Beyond it, the oldest one is forgotten.
+/// The most tokens of event readers that a client remembers: as many as there can be event streams. Beyond it, the
+/// oldest one is forgotten.
 pub const READER_TOKENS_MAX: usize = 256;
 
 /// The settings of access control that the backend needs.
@@ -65,12 +68,12 @@ pub struct AccessSettings {
     pub needs_list: bool,
 }
 
-/// Clones share what they remember.
+/// Resolves tokens and caches the results. Clones share the cache.
 #[derive(Clone)]
 pub struct AccessControl(Arc<Inner>);
 
 struct Inner {
-    /// None: access control is off.
+    /// The ACL settings. None: access control is off.
     settings: Option<AccessSettings>,
     node_name: String,
     datacenter: String,
@@ -82,22 +85,24 @@ struct Inner {
     latency: Histogram,
     /// The tokens of those who read events on this client.
     reader_tokens: watch::Sender<VecDeque<Secret>>,
-    /// Open while this client asks for its certificate.
+    /// The queue of tokens that are offered for fetching this client's certificate. Open only while the client asks for
+    /// one.
     token_offers: Mutex<Option<mpsc::Sender<TokenOffer>>>,
-    /// Set on the servers of a secondary datacenter.
+    /// The primary datacenter. Set only on the servers of a secondary datacenter.
     primary: OnceLock<Primary>,
     tasks: Tasks,
 }
 
 struct Remembered {
-    /// By the digest of the secret: neither memory nor the time of a comparison tells of a secret.
+    /// The cached tokens by the digest of their secret, so that neither the memory nor the time of a comparison reveals
+    /// a secret.
     tokens: LruCache<[u8; 32], Known>,
-    /// No server answered before.
+    /// Set after no server has answered: the time at which a request asks the servers again.
     retry_at: Option<Moment>,
 }
 
 impl Remembered {
-    /// No entry expires by age: `extend-cache` needs it in an outage of any length.
+    /// Caches a token. No entry is dropped for its age, because `extend-cache` needs it in an outage of any length.
     fn put(&mut self, key: [u8; 32], known: Known) {
         let has_evicted = self.tokens.push(key, known).is_some_and(|(dropped, _)| dropped != key);
         if has_evicted {
@@ -113,7 +118,7 @@ struct Known {
     valid: Valid,
 }
 
-/// Records the milliseconds until it is dropped.
+/// Records in a histogram how many milliseconds pass until it is dropped.
 struct Timer<'a> {
     histogram: &'a Histogram,
     start: Moment,
@@ -134,9 +139,9 @@ impl Drop for Timer<'_> {
 /// How long a remembered result counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Valid {
-    /// On a server: as long as access control has this index.
+    /// On a server: the result is valid as long as the ACL tables have this index.
     At(u64),
-    /// For the answer of another server.
+    /// The answer of another server is valid until this time.
     Until(Moment),
 }
 
@@ -145,8 +150,8 @@ enum Lookup {
     Decided(Result<Arc<Authorizer>, Error>),
     /// No server answers, or none has a leader.
     Down,
-    /// A server answered with another error, such as its rate limit. It may have been a denial, so it lets no unknown
-    /// token in, whatever `acl.down_policy` says.
+    /// A server has answered with another error, such as its rate limit. The token may be invalid, so this outcome lets
+    /// no unknown token in, whatever `acl.down_policy` says.
     Failed(Error),
 }
 
@@ -201,8 +206,8 @@ fn compile(identity: &AclIdentity, default: DefaultPolicy) -> Authorizer {
     Authorizer::new(&rules, default)
 }
 
-/// The anonymous token until the state has it. The first leader with access control creates it, so while servers switch
-/// access control on in turn, the default policy decides for requests without a token.
+/// Stands in for the anonymous token until the state has it. The first leader with ACLs creates that token, so while
+/// servers switch ACLs on one after the other, the default policy decides for requests without a token.
 fn anonymous_without_policies(secret: &str) -> Option<Arc<AclIdentity>> {
     let is_anonymous = secret.is_empty() || secret == ANONYMOUS_SECRET;
     is_anonymous.then(|| Arc::new(AclIdentity { accessor: ANONYMOUS_TOKEN, ..AclIdentity::default() }))
@@ -217,7 +222,8 @@ pub(crate) fn digest(secret: impl AsRef<[u8]>) -> [u8; 32] {
 }
 
 impl AccessControl {
-    /// `None`: everybody may do everything, and tokens are only passed on.
+    /// Creates the access control of an agent. Without settings, everybody may do everything, and tokens are only
+    /// passed on.
     pub fn new(
         settings: Option<AccessSettings>,
         tokens: AgentTokens,
@@ -338,9 +344,9 @@ impl AccessControl {
             return Err(Error::UNKNOWN_TOKEN);
         }
         let found = self.call(secret, &self.0.datacenter).run(view);
-        // A server without the state does not know what the anonymous token is denied. Consul 1.21 applies the default
-        // policy.
-        let fallback = || anonymous_without_policies(secret).filter(|_| !view.is_new());
+        // A server without any state refuses the anonymous token, since it cannot know what that token is denied.
+        // Consul 1.21 applies the default policy.
+        let fallback = || if view.is_new() { None } else { anonymous_without_policies(secret) };
         let Some(identity) = found.or_else(fallback) else {
             let awaits_bootstrap = view.acl_bootstrap_index() == 0 && !view.is_new() && self.primary().is_none();
             return Err(if awaits_bootstrap { Error::not_bootstrapped() } else { Error::UNKNOWN_TOKEN });
@@ -406,9 +412,9 @@ impl AccessControl {
         })
     }
 
-    /// Asks for a remembered token in the background.
+    /// Resolves a cached token again, in the background.
     fn refresh(&self, backend: &Backend, settings: AccessSettings, secret: &str) {
-        // Until the answer is there, other requests do not ask too.
+        // The entry counts as valid until the answer is there, so that other requests start no further refresh.
         if let Some(known) = self.0.remembered.lock().tokens.get_mut(&digest(secret)) {
             known.valid = Valid::Until(clock::now() + ANSWER_TIME_MAX);
         }
@@ -438,7 +444,8 @@ impl AccessControl {
             // The client's own limit does not mean that the servers are down.
             Err(Error::RateExceeded) => return Lookup::Decided(Err(Error::RateExceeded)),
             Err(Error::NoServers) => {
-                // Without a server no request waits, and a pause would refuse tokens after a slow join.
+                // The retry is delayed only if servers are known. Without any, no request has to wait for a time-out,
+                // and a delay would refuse tokens after a slow join.
                 let retry_at = backend.knows_servers().then(|| clock::now() + RETRY_AFTER);
                 self.0.remembered.lock().retry_at = retry_at;
                 return Lookup::Down;
@@ -485,9 +492,9 @@ async fn ask_each(backend: &Backend, call: &ResolveToken) -> Result<Option<Arc<A
     }
     servers.first_known().await;
     for _ in 0..servers.count().min(ATTEMPTS_MAX) {
-        let mut reading = Reading::new(call, ReadOptions::STALE, None);
+        let mut reading = Reading::new(call, ReadOptions::STALE);
         match servers.send_to_any(&mut reading, None, options).await {
-            Ok(()) => return Ok(reading.into_reply().answer.evaluate()),
+            Ok(()) => return reading.into_reply().answer.evaluate(),
             Err(AttemptError::Permanent(error)) => return Err(error),
             Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
         }

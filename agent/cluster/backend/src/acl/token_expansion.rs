@@ -38,7 +38,7 @@ fn synthetic_policies(grants: &AclGrants) -> impl Iterator<Item = Policy> {
 }
 
 impl Backend {
-    /// Reads the roles and policies of a token, which needs `acl:read`.
+    /// Reads the roles and policies of a token. The caller needs `acl:read`.
     pub async fn expand(&self, token: &AclTokenRow, options: ReadOptions) -> Result<Expansion, Error> {
         let mut roles = Vec::new();
         for role in &token.roles {

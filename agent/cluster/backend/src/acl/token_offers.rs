@@ -42,7 +42,7 @@ impl Backend {
         let _ = timeout(WAIT_MAX, tried).await;
     }
 
-    /// Ends the backoff after failed calls, whose cause was the missing certificate.
+    /// Ends the backoff after calls that have failed for lack of a certificate.
     pub fn reset_backoff(&self) {
         self.servers.connections().reset_backoff();
         self.access.reset_backoff();

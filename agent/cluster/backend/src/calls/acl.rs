@@ -24,7 +24,7 @@ calls!(
     composed: [ExpiringTokens, ResolveToken],
 );
 
-/// One token.
+/// Reads one token, by its accessor or its secret.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum TokenRead {
     Accessor(Uuid),
@@ -42,7 +42,7 @@ impl Read for TokenRead {
         }
     }
 
-    /// The secret of a token is enough to read it.
+    /// A read by secret needs no permission: whoever has the secret of a token may read that token.
     fn permission(&self) -> Permission<'_> {
         match self {
             Self::Accessor(_) => Permission::Acl,
@@ -83,7 +83,7 @@ impl ConsulMethod for TokenRead {
     }
 }
 
-/// The tokens with this policy and this role, ordered by accessor. None: with any.
+/// Lists the tokens that have this policy and this role, ordered by accessor. A filter that is None matches all.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TokenList {
     pub policy: Option<Uuid>,
@@ -91,7 +91,7 @@ pub struct TokenList {
     /// A non-empty name selects the tokens of that auth method instead.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
-    /// None: local and global ones.
+    /// Selects local or global tokens. None: both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_local: Option<bool>,
 }
@@ -171,7 +171,7 @@ pub fn has_service_identity(token: &Token, service: &str) -> bool {
 /// The tokens that expire until this time, first the earliest. The leader reads them to delete them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExpiringTokens {
-    /// Microseconds.
+    /// The latest expiry that is listed, in microseconds since 1970.
     pub until: i64,
 }
 
@@ -245,7 +245,7 @@ impl Composed for ResolveToken {
     }
 }
 
-/// One policy.
+/// Reads one policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum PolicyRead {
     Id(Uuid),
@@ -328,7 +328,7 @@ impl ConsulMethod for PolicyList {
     }
 }
 
-/// One role.
+/// Reads one role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RoleRead {
     Id(Uuid),
@@ -376,7 +376,7 @@ impl ConsulMethod for RoleRead {
     }
 }
 
-/// The roles with this policy, ordered by ID. None: all.
+/// Lists the roles that have this policy, ordered by ID. Without a policy, lists all.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RoleList {
     pub policy: Option<Uuid>,

@@ -1,4 +1,4 @@
-//! Reads of the CA. Their replies are none until it exists: `agent-ca` has it created.
+//! Reads of the built-in CA. Their replies are `None` until the CA exists, which `agent-ca` takes care of.
 
 use std::fmt::Debug;
 
@@ -50,7 +50,7 @@ impl ConsulMethod for RootList {
     }
 }
 
-/// The configuration, without its private key.
+/// Reads the CA's configuration, without its private key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConfigurationRead;
 
@@ -80,7 +80,8 @@ impl ConsulMethod for ConfigurationRead {
         out
     }
 
-    /// Their answer keeps its key: they would take the word in its place for a new one.
+    /// The answer of a HashiCorp server keeps its private key. If a caller wrote the configuration back with a
+    /// placeholder, the server would take that for a new key.
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         Ok(Reply::without_index(Some(Configuration { cluster_id: String::new(), ..decode(body)? })))
     }

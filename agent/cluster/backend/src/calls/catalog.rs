@@ -149,7 +149,7 @@ impl Read for MatchingServices {
         self.names(&store.node_dump())
     }
 
-    /// The expression can tell of a node, so that must be readable too.
+    /// The token must be able to read the nodes too, since the filter expression could reveal a node's data.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.names(&NodeDump.filter(store, token)?))
     }
@@ -166,7 +166,7 @@ impl Composed for MatchingServices {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CatalogNode {
-    /// Its name, or else its whole ID.
+    /// The name of the node, or else its whole ID.
     pub node: String,
 }
 
@@ -186,7 +186,7 @@ impl Read for CatalogNode {
     }
 
     fn topic(&self) -> Topic {
-        // An ID can pass to a node of any name.
+        // A read by ID watches the whole catalog, because an ID can pass to a node of any name.
         let may_be_id = uuid::Uuid::try_parse(&self.node).is_ok();
         if may_be_id { Topic::Catalog } else { Topic::Node(fold_name(&self.node)) }
     }
@@ -214,7 +214,8 @@ impl Read for CatalogNode {
 }
 
 impl Composed for CatalogNode {
-    /// Consul: `Catalog.NodeServices` applies the rules for services to their IDs, and only the list to their names.
+    /// Calls `Catalog.NodeServiceList`, because in `Catalog.NodeServices` Consul matches the ACL rules for services
+    /// against their IDs instead of their names.
     async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let arguments = self.list_arguments(server.caller.read_arguments(options));
         server.ask(Self::LIST_METHOD, arguments, Self::decode_list).await
@@ -303,7 +304,8 @@ fn decode_service_nodes(body: &[u8]) -> Result<Reply<<ServiceNodes as Read>::Rep
     })
 }
 
-/// The first node with this address, without services. Or else the first service with it, alone on its node.
+/// Finds the first node with this address, and returns it without services. If there is none, finds the first service
+/// with the address, and returns its node with only that service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AtAddress {
     pub address: IpAddr,
@@ -344,8 +346,8 @@ impl Composed for AtAddress {
     }
 }
 
-/// A node with its services and checks, for anti-entropy: it lacks the metadata of its agent until that has registered
-/// it with these servers.
+/// Reads a node with its services and checks, for anti-entropy. The node lacks the metadata of its agent until that
+/// agent has registered it with these servers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeInfo {

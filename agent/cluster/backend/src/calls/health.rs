@@ -104,7 +104,7 @@ impl ConsulMethod for ServiceChecks {
 /// The checks in a state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ChecksInState {
-    /// None: in any.
+    /// The status of the listed checks. None: any.
     pub state: Option<CheckStatus>,
     pub node_meta: NodeMeta,
 }
@@ -141,7 +141,7 @@ impl ConsulMethod for ChecksInState {
     }
 }
 
-/// Since when the checks have their status. Servers that started at different times know different ones.
+/// Reads since when each check has had its status. Servers that started at different times may give different answers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListCheckAges;
 
@@ -177,7 +177,7 @@ fn readable_checks(checks: Vec<Arc<Check>>, token: &ReadFilter<'_>) -> Vec<Arc<C
     retained(checks, |check| reads_check(token, check))
 }
 
-/// Checks of the node belong to no service.
+/// Whether the token may read a check: its node, and its service unless it is a check of the node.
 fn reads_check(token: &ReadFilter<'_>, check: &Check) -> bool {
     reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
 }
@@ -230,7 +230,8 @@ impl Read for ServiceHealth {
         self.wanted(store.service_health(&self.service, self.tag.as_deref(), &self.node_meta))
     }
 
-    /// The token comes first: otherwise the note that rows were left out would tell the health of hidden instances.
+    /// Applies the token before `passing_only`. In the other order, the flag that rows were left out would reveal the
+    /// health of hidden instances.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         let instances = store.service_health(&self.service, self.tag.as_deref(), &self.node_meta);
         Ok(self.wanted(readable_instances(instances, token)))

@@ -18,7 +18,7 @@ use crate::{Error, Reply};
 
 calls!(methods: [KvGet, KvList, KvKeys], composed: []);
 
-/// One key.
+/// Reads one key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KvGet {
@@ -101,7 +101,7 @@ impl ConsulMethod for KvList {
 #[serde(rename_all = "PascalCase", default)]
 pub struct KvKeys {
     pub prefix: String,
-    /// Consul spells it so.
+    /// Consul's RPC spells this field `Seperator`.
     #[serde(rename = "Seperator")]
     pub separator: String,
 }
@@ -123,7 +123,8 @@ impl Read for KvKeys {
         store.kv_keys(&self.prefix, &self.separator, |_| true)
     }
 
-    /// Folders are made of the keys that the token may read.
+    /// Removes the keys that the token may not read before it cuts them at the separator, so that no folder reveals a
+    /// hidden key.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(store.kv_keys(&self.prefix, &self.separator, |key| reads_key(token, key)))
     }
@@ -140,7 +141,7 @@ impl ConsulMethod for KvKeys {
     }
 }
 
-/// Keys whose names are not UTF-8 are not shown.
+/// Decodes the keys in a reply of a HashiCorp server, and leaves out those whose names are not UTF-8.
 fn decode_entries(body: &[u8]) -> Result<Reply<Vec<Arc<KvEntry>>>, ReplyError> {
     let convert = |pair: KvPair<ByteString>| pair.into_text().map(KvEntry::try_from).transpose();
     Ok(reply::rows(body, "Entries", convert)?.map(|entries| entries.into_iter().flatten().map(Arc::new).collect()))

@@ -58,7 +58,7 @@ impl Read for RestoreTarget {
         store.preview_restore(self)
     }
 
-    /// A part of a plan would mislead.
+    /// Refuses a token that may not read all selected keys, because a part of a restore's plan would mislead.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         require(token.token(), &self.keys, Access::Read)?;
         Ok(self.run(store))

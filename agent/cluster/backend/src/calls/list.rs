@@ -1,5 +1,5 @@
-//! A page of a list, for the web view. Pages are counted and ordered inside a state, so for a token that may read only
-//! a part, and from HashiCorp's servers, a state with just these rows is made first.
+//! A page of a list, for the web UI. The store counts and orders the rows of a page. So for a token that may read only
+//! some rows, and for the answers of HashiCorp's servers, a temporary store with just those rows is built first.
 
 use std::sync::Arc;
 
@@ -45,14 +45,14 @@ impl Read for ListQuery {
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         let mut list = self.clone();
-        // The agent that asks adds these from gossip.
+        // The asking agent has added these members from gossip, so the token must filter them too.
         if let ListOf::Nodes { members, .. } = &mut list.of {
             members.retain(|member| reads_node(token, &member.name));
         }
         Ok(visible_state(store, &list.of, token).list(&list))
     }
 
-    /// That of the filter, which visits more rows than the list has.
+    /// The work of filtering for a limited token, which visits more rows than the list has.
     fn weight(&self, store: &Store) -> usize {
         match &self.of {
             ListOf::Keys { prefix } => store.weight_of_prefix(prefix),
@@ -71,7 +71,7 @@ impl Read for ListQuery {
 }
 
 impl Composed for ListQuery {
-    /// A blocking query waits for a change of the first source.
+    /// Builds the list from several reads of a HashiCorp server. Only the first of them blocks.
     async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let now = ReadOptions { min_index: 0, ..options };
         let all_keys = KvList::default();
@@ -119,7 +119,7 @@ impl Sources {
             found.checks.iter().for_each(|check| records.check(check));
         }
         self.sessions.iter().for_each(|session| records.session(session));
-        // After the sessions that hold them.
+        // Keys are added after the sessions that hold their locks.
         self.keys.iter().for_each(|entry| records.key(entry));
         Ok(Store::of(records).map_err(|error| ReplyError::Rows(error.to_string()))?.list(list))
     }

@@ -18,7 +18,7 @@ use crate::{Error, Reply};
 
 calls!(methods: [MethodRead, MethodList, RuleRead, RuleList], composed: []);
 
-/// One auth method, by its name.
+/// Reads one auth method, by its name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MethodRead(pub String);
 
@@ -42,7 +42,7 @@ impl Read for MethodRead {
         store.auth_method(&self.0)
     }
 
-    /// The token for Kubernetes is a secret, like those of tokens.
+    /// Hides an auth method's token for Kubernetes, which is a secret like those of ACL tokens.
     fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         let mut method = self.run(store);
         if let Some(config) = method.as_mut().and_then(|method| Arc::make_mut(method).config.as_mut()) {
@@ -105,7 +105,7 @@ impl ConsulMethod for MethodList {
     }
 }
 
-/// One binding rule.
+/// Reads one binding rule.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RuleRead(pub Uuid);
 
@@ -148,7 +148,7 @@ impl ConsulMethod for RuleRead {
     }
 }
 
-/// The binding rules of the auth method with this name, ordered by ID. Empty: of all.
+/// Lists the binding rules of the auth method with this name, ordered by ID. An empty name lists all rules.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RuleList(pub String);
 

@@ -44,7 +44,7 @@ use crate::routing::route::Origin;
 use crate::routing::secondary::AnsweredBy;
 use crate::views::FromView;
 use crate::wire::Response;
-use crate::{AttemptError, Backend, Error, LazyAnswer, ReadOptions, Reply};
+use crate::{AttemptError, Backend, ETag, Error, LazyAnswer, ReadOptions, Reply};
 
 static FAMILIES: [&[Row]; 13] = [
     acl::ROWS,
@@ -66,7 +66,8 @@ static FAMILIES: [&[Row]; 13] = [
 pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 
-    /// The name in Consul's RPC, and between our agents. It begins with `Quorate.` if Consul has no such method.
+    /// The name of the call in Consul's RPC, and between Quorate agents. It begins with `Quorate.` if Consul has no
+    /// such method.
     const METHOD: &'static str;
 
     /// Set if a client may answer from a view.
@@ -77,7 +78,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
 
     fn permission(&self) -> Permission<'_>;
 
-    /// Every command that changes the reply touches this topic.
+    /// The topic that wakes a blocking query. Every command that changes the reply must touch it.
     fn topic(&self) -> Topic;
 
     /// Returns the whole reply.
@@ -91,7 +92,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
         if Self::IS_SCAN { store.weight_of_topic(&self.topic()) } else { 0 }
     }
 
-    /// At least 1. Grows whenever the reply changes.
+    /// The index of the reply. It is at least 1, and grows whenever the reply changes.
     fn index(&self, store: &Store) -> u64 {
         store.index_of(&self.topic())
     }
@@ -115,7 +116,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     /// Removes the rows that have expired. The leader deletes them a little later.
     fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
 
-    /// The datacenter that answers it when a secondary is asked.
+    /// The datacenter that answers the call when a secondary datacenter is asked.
     fn answered_by(&self) -> AnsweredBy<'_> {
         AnsweredBy::ThisDatacenter
     }
@@ -165,8 +166,8 @@ pub(crate) struct Row {
     pub(crate) serve: Handler,
 }
 
-/// Answers one of our agents.
-type Handler = fn(Backend, Origin, Bytes, ReadOptions) -> BoxFuture<'static, Result<Response, Error>>;
+/// Serves a call of another Quorate agent.
+type Handler = fn(Backend, Origin, Bytes, ReadOptions, Vec<ETag>) -> BoxFuture<'static, Result<Response, Error>>;
 
 pub(crate) fn find(method: &str) -> Option<&'static Row> {
     FAMILIES.iter().copied().flatten().find(|row| row.method == method)
@@ -209,7 +210,9 @@ impl Row {
     const fn new<C: Call>() -> Self {
         Self {
             method: C::METHOD,
-            serve: |backend, origin, arguments, options| Box::pin(backend.serve::<C>(origin, arguments, options)),
+            serve: |backend, origin, arguments, options, known| {
+                Box::pin(backend.serve::<C>(origin, arguments, options, known))
+            },
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
 use crate::{Backend, Error, ReadOptions, Reply};
 
-/// Consul's text.
+/// Consul's error for a cluster without an autopilot configuration.
 pub const AUTOPILOT_NOT_INITIALIZED: &str = "autopilot config not initialized yet";
 
 calls!(methods: [AutopilotGet, Usage], composed: []);
@@ -42,7 +42,7 @@ impl Read for AutopilotGet {
         store.autopilot()
     }
 
-    /// The configuration has no parts.
+    /// Always refuses: a token reads either the whole autopilot configuration or none of it.
     fn filter(&self, _: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Err(Denial::default().into())
     }
@@ -108,7 +108,7 @@ impl Read for Usage {
         store.usage()
     }
 
-    /// The numbers have no parts.
+    /// Always refuses: a token reads either all the numbers or none of them.
     fn filter(&self, _: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Err(Denial::default().into())
     }

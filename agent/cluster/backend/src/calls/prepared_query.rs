@@ -19,7 +19,7 @@ use crate::{Error, QUERY_NOT_FOUND, ReadOptions, Reply};
 
 calls!(methods: [QueryGet, QueryList], composed: [QueryResolve]);
 
-/// One prepared query.
+/// Reads one prepared query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct QueryGet {
     pub id: Uuid,
@@ -84,7 +84,8 @@ impl Read for QueryList {
         store.prepared_queries()
     }
 
-    /// Queries without a name are known only to their creators.
+    /// Lists the named queries that the token may read, without their tokens. Queries without a name are known only to
+    /// their creators.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         let is_listed =
             |query: &Arc<PreparedQuery>| query.fields.acl_name().is_some_and(|name| token.reads(Resource::Query, name));
@@ -125,7 +126,8 @@ impl Read for QueryResolve {
         store.resolve_prepared_query(&self.id_or_name)
     }
 
-    /// The name is enough to execute a query. Its service is then read with the permissions of the token.
+    /// Any token gets the query, without the query's own token, because knowing the name is enough to execute it. The
+    /// service is read afterwards, and ACLs apply there.
     fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).map(without_secret))
     }

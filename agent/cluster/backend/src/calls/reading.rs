@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::payload;
-use agent_runtime::bulk;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
@@ -18,7 +17,7 @@ use crate::routing::route::{Origin, Replica};
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
 use crate::wire::{CALL_FORMAT, Request, Response, expected, released};
-use crate::{Backend, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch, Waiter};
+use crate::{Backend, ETag, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch, Waiter};
 
 impl Backend {
     /// Reads the state, with the token and in the datacenter of this backend.
@@ -26,15 +25,14 @@ impl Backend {
         self.call_for(Origin::Client, call, options).await
     }
 
-    /// Like [`Self::call`], but leaves it to the caller whether the call runs. A blocking query may share its watch
-    /// with identical ones.
+    /// Like [`Self::call`], but leaves it to the caller whether the answer is computed or decoded.
     pub fn call_lazy<'a, C: Call>(
         &'a self,
         call: &'a C,
         options: ReadOptions,
-        shared: Option<&'a Arc<dyn SharedWatch>>,
+        reuse: Reuse<'a>,
     ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
-        C::execute(self, Origin::Client, Reading::new(call, options, shared))
+        C::execute(self, Origin::Client, Reading { reuse, ..Reading::new(call, options) })
     }
 
     /// Like [`Self::call_lazy`], but a server answers a stale read from its own state, however far that trails.
@@ -42,22 +40,18 @@ impl Backend {
         &'a self,
         call: &'a C,
         options: ReadOptions,
-        shared: Option<&'a Arc<dyn SharedWatch>>,
+        reuse: Reuse<'a>,
     ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
-        C::execute(self, Origin::Client, Reading { replica: Replica::Own, ..Reading::new(call, options, shared) })
+        C::execute(self, Origin::Client, Reading { replica: Replica::Own, reuse, ..Reading::new(call, options) })
     }
 
-    /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
-    /// its `last_contact_ms`. None when the answer changed, when the token may read only a part of it, or when only a
-    /// read can tell.
-    pub fn revalidate(&self, call: &impl Read, index: u64) -> Option<u64> {
-        self.local.as_ref().filter(|_| !self.is_remote())?.revalidate(call, index, self.permissions())
-    }
-
-    /// Whether the token may read the whole answer to a call, as far as this server knows. False on a client.
-    pub fn reads_whole(&self, call: &impl Read) -> bool {
-        !self.is_remote()
-            && self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.permissions()))
+    /// Revalidates a cached answer on a server. If a stale read would return the same one, returns its
+    /// `last_contact_ms`. None if the answer has changed, or if only a read can tell.
+    pub fn revalidate(&self, call: &impl Read, etag: ETag) -> Option<u64> {
+        if self.is_remote() {
+            return None;
+        }
+        self.local.as_ref()?.revalidate(call, etag, self.permissions())
     }
 
     pub(crate) async fn call_for<C: Call>(
@@ -66,7 +60,7 @@ impl Backend {
         call: C,
         options: ReadOptions,
     ) -> Result<Reply<C::Reply>, Error> {
-        C::execute(self, origin, Reading::new(&call, options, None)).await?.evaluate().await
+        C::execute(self, origin, Reading::new(&call, options)).await?.evaluate().await
     }
 
     /// Executes the call of another agent.
@@ -75,14 +69,35 @@ impl Backend {
         origin: Origin,
         arguments: Bytes,
         options: ReadOptions,
+        known: Vec<ETag>,
     ) -> Result<Response, Error> {
         let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
         let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
         drop(arguments);
-        let Reply { index, answer, known_leader, last_contact_ms, is_filtered } =
-            C::execute(&self, origin, Reading::new(&call, options, None)).await?;
-        let answer = bulk::try_run(answer.weight(), || payload::encode(&answer.evaluate())).await?;
-        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered })
+        let reading = Reading { reuse: Reuse::of_cache(&known), ..Reading::new(&call, options) };
+        let Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } =
+            C::execute(&self, origin, reading).await?;
+        let is_known = etag.is_some_and(|etag| known.contains(&etag));
+        let answer = if is_known { Bytes::new() } else { answer.encode().await? };
+        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
+    }
+}
+
+/// The work of other requests that a read may reuse.
+#[derive(Clone, Copy)]
+pub struct Reuse<'a> {
+    /// The tags of the answers that the caller has. Another server sends only the tag of such an answer, so the caller
+    /// must keep them until the reply is there.
+    pub known: &'a [ETag],
+    /// The watch that a blocking query shares with identical ones.
+    pub watch: Option<&'a Arc<dyn SharedWatch>>,
+}
+
+impl<'a> Reuse<'a> {
+    pub const NOTHING: Self = Self::of_cache(&[]);
+
+    pub const fn of_cache(known: &'a [ETag]) -> Self {
+        Self { known, watch: None }
     }
 }
 
@@ -90,15 +105,15 @@ impl Backend {
 pub struct Reading<'a, C: Read> {
     call: &'a C,
     options: ReadOptions,
-    shared: Option<&'a Arc<dyn SharedWatch>>,
+    reuse: Reuse<'a>,
     replica: Replica,
     waiter: Waiter,
     reply: Option<Reply<LazyAnswer<C>>>,
 }
 
 impl<'a, C: Call> Reading<'a, C> {
-    pub(crate) fn new(call: &'a C, options: ReadOptions, shared: Option<&'a Arc<dyn SharedWatch>>) -> Self {
-        Self { call, options, shared, replica: Replica::Recent, waiter: Waiter::Caller, reply: None }
+    pub(crate) fn new(call: &'a C, options: ReadOptions) -> Self {
+        Self { call, options, reuse: Reuse::NOTHING, replica: Replica::Recent, waiter: Waiter::Caller, reply: None }
     }
 
     pub(super) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
@@ -167,7 +182,7 @@ impl<C: Call> Exchange for Reading<'_, C> {
         permissions: Permissions<'a>,
     ) -> Attempting<'a> {
         Box::pin(async move {
-            let reading = server.read(self.call, self.options, self.shared, self.waiter, hold_until, permissions);
+            let reading = server.read(self.call, self.options, self.reuse.watch, self.waiter, hold_until, permissions);
             self.reply = Some(reading.await?);
             Ok(())
         })
@@ -177,19 +192,17 @@ impl<C: Call> Exchange for Reading<'_, C> {
         let query = if format < CALL_FORMAT { released::query(self.call) } else { None };
         Some(match query {
             Some(query) => Request::read(query, self.options),
-            None => Request::call(C::METHOD, payload::encode(self.call), self.options),
+            None => Request::conditional_call(C::METHOD, payload::encode(self.call), self.options, self.reuse.known),
         })
     }
 
     fn accept(&mut self, response: Response) -> Result<(), Error> {
-        let weight = if let Response::Reply { answer, .. } = &response { answer.len() } else { 0 };
-        let reply = bulk::run_now(weight, || expected::reply::<C>(response))?;
-        self.reply = Some(reply.map(|answer| LazyAnswer::Ready { answer, weight }));
+        self.reply = Some(expected::reply::<C>(response)?);
         Ok(())
     }
 
     fn execute_by_consul_rpc<'a>(&'a mut self, server: &'a Server<'_>, limits: &'a Options) -> Attempting<'a> {
-        // The server's own default may be another one.
+        // The wait is always stated, because the server's default may differ from this agent's.
         let options = ReadOptions { wait: limits.wait(self.options.wait), ..self.options };
         Box::pin(async move {
             let reply = self.call.ask_consul(server, options).await?;

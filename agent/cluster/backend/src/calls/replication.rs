@@ -106,12 +106,13 @@ impl Read for MeshRecords {
     type Reply = Vec<Bytes>;
     const METHOD: &'static str = "Quorate.MeshRecords";
 
-    /// A list that was filtered instead would delete the rest in the secondary.
+    /// Requires `acl:read` instead of filtering, because the secondary would delete the records that a filtered list
+    /// lacks.
     fn permission(&self) -> Permission<'_> {
         Permission::Acl
     }
 
-    /// A restore touches every topic.
+    /// Any topic will do, since these records change only with a restore, which touches every topic.
     fn topic(&self) -> Topic {
         Topic::Ca
     }

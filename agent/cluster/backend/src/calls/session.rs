@@ -20,7 +20,7 @@ calls!(methods: [SessionGet, SessionList, NodeSessions], composed: []);
 
 const SESSIONS: Permission<'_> = Permission::Rows(&[Resource::Session]);
 
-/// One session.
+/// Reads one session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SessionGet {
     pub id: Uuid,

@@ -158,7 +158,7 @@ fn a_changed_reply_has_a_higher_index_and_wakes_its_topic() {
             assert!(call.has_changed(&store, call.index(&before)), "{call:?} by {command:?}");
             let wakes = |touched: &Topic| match (touched, call.topic()) {
                 (Topic::KvKey(key), Topic::KvPrefix(prefix)) => key.starts_with(&prefix),
-                // The web view watches the keys too, for the number of a session's locks.
+                // The web UI watches the keys too, for the number of a session's locks.
                 (Topic::KvKey(_), Topic::Sessions) => C::METHOD == ListQuery::METHOD,
                 (touched, topic) => *touched == topic,
             };
@@ -174,7 +174,7 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
         let expected = backend.call(call.clone(), ReadOptions::default()).await.expect("read");
         assert_ne!(expected.answer, call.run(&Store::default()), "{call:?} finds nothing");
         for format in [TOKEN_FORMAT, CALL_FORMAT] {
-            let mut reading = Reading::new(call, ReadOptions::default(), None);
+            let mut reading = Reading::new(call, ReadOptions::default());
             let request = reading.request(format).expect("a request");
             // No release has these calls.
             let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
@@ -186,7 +186,11 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
             let response = payload::decode(&payload::encode(&response)).expect("a response");
             reading.accept(response).expect("its type");
             let reply = reading.into_reply();
-            assert_eq!((reply.index, &reply.answer.evaluate()), (expected.index, &expected.answer), "{call:?}");
+            assert_eq!(
+                (reply.index, &reply.answer.evaluate().expect("decoded")),
+                (expected.index, &expected.answer),
+                "{call:?}"
+            );
         }
     }
     let server = Server::alone().await;

@@ -28,7 +28,7 @@ impl Read for ReadOnlyTxn {
         Permission::PerOperation
     }
 
-    /// Never watched: a transaction does not block.
+    /// This topic is never watched, because a transaction does not block.
     fn topic(&self) -> Topic {
         Topic::KvPrefix(String::new())
     }
@@ -76,8 +76,9 @@ pub(crate) fn denied_operations(decisions: impl Iterator<Item = Result<(), Denia
     (0..).zip(decisions).filter_map(|(op, decision)| Some(TxnError { op, what: decision.err()?.to_string() })).collect()
 }
 
-/// Consul: results are filtered. Only comparisons fail, since their outcome tells of the key. For `check-not-exists`,
-/// Consul demands the permission to write.
+/// Checks the permission for one read of a transaction. Consul filters the results of plain reads, and refuses only
+/// comparisons, whose outcome reveals something of the key. For `check-not-exists`, Consul demands the permission to
+/// write.
 pub(crate) fn may_read(read: &TxnRead, token: &Authorizer) -> Result<(), Denial> {
     match read {
         TxnRead::CheckIndex { key, .. } | TxnRead::CheckSession { key, .. } | TxnRead::CheckNotExists { key } => {

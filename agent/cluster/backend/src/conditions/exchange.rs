@@ -1,4 +1,4 @@
-//! The tasks that send polls and reports.
+//! The tasks by which servers poll agents for their conditions, and agents report them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::routing::server_pool::NETWORK_TIME_MAX;
 use crate::wire::{Request, Response};
 use crate::{Backend, Error, ReadOptions};
 
-/// The reports that are on their way to port 8300. A further one goes by gossip.
+/// The most reports that are on their way to port 8300 at once. A further one goes by gossip.
 const CALLS_MAX: usize = 16;
 /// The clocks are compared at each tick in a small pool, and one tick later for every this many members.
 const MEMBERS_PER_COMPARISON: usize = 1_000;
@@ -63,7 +63,8 @@ impl Backend {
         }
     }
 
-    /// The report goes to the address that the server has in the pool, whoever has sent the poll.
+    /// Answers a poll. The report goes to the address that the server has in the gossip pool, whoever has sent the
+    /// poll.
     async fn answer(&self, lan: &Gossip, server: String, poll: Poll, may_call: bool) {
         let member = {
             let members = lan.members();
@@ -86,11 +87,13 @@ impl Backend {
         }
     }
 
-    /// Returns whether the server has answered. Each call thus sets or clears the condition of that path.
+    /// Sends a report to the RPC port of a server, and returns whether the server has answered. The result also sets or
+    /// clears the condition that this server is unreachable.
     async fn call_with(&self, report: &Report, server: &ConsulServer<'_>) -> bool {
         let Some(address) = server.rpc_socket() else { return false };
         let request = Request::call(Report::METHOD, payload::encode(report), ReadOptions::STALE);
-        // A server keeps no connection for it: a trouble of all clients would otherwise triple their number.
+        // The connection is closed afterwards: a fault that affects all clients would otherwise triple the connections
+        // of each server.
         let outcome = self.call_unpooled(server, address, request, NETWORK_TIME_MAX).await;
         match &outcome {
             Ok(()) => conditions::clear(Kind::ServerUnreachable, &server.member.name),
@@ -102,13 +105,7 @@ impl Backend {
     /// Serves the call of [`Self::call_with`].
     pub(crate) fn serve_report(&self, arguments: &[u8]) -> Result<Response, Error> {
         self.accept_report(payload::decode_untrusted(arguments).map_err(|error| Error::Refused(error.to_string()))?);
-        Ok(Response::Reply {
-            index: 0,
-            answer: Bytes::new(),
-            known_leader: false,
-            last_contact_ms: 0,
-            is_filtered: false,
-        })
+        Ok(Response::of_operation(0, Bytes::new(), false))
     }
 
     fn accept_report(&self, report: Report) {

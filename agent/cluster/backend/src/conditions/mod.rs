@@ -37,7 +37,7 @@ use crate::{AttemptError, Backend, Consistency, Error, ReadOptions, RequestKind}
 /// A client that gets no answer in this time lists only its own conditions.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The table of one server.
+/// The conditions that one server has collected from all agents.
 #[derive(Clone, Default)]
 pub(crate) struct Collector(Arc<Mutex<Table>>);
 
@@ -56,7 +56,7 @@ impl Backend {
     pub fn conditions(&self) -> BoxFuture<'_, Result<Conditions, Error>> {
         async move {
             let mut list = self.collected(&*self.authorizer().await?).await;
-            // An agent whose log is closed does not relay the logs of others either.
+            // An agent that withholds the names in its own conditions also withholds those of other agents.
             if conditions::are_names_withheld() {
                 list.conditions.iter_mut().for_each(Condition::withhold_names);
             }
@@ -115,7 +115,7 @@ impl ListConditions {
     pub(crate) fn response(collected: Collected) -> Response {
         let is_filtered = collected.list.filtered;
         let answer = payload::encode(&collected);
-        Response::Reply { index: 0, answer, known_leader: false, last_contact_ms: 0, is_filtered }
+        Response::of_operation(0, answer, is_filtered)
     }
 
     fn reply(response: Response) -> Result<Collected, Error> {
@@ -135,7 +135,7 @@ impl Operation for ListConditions {
         RequestKind::Read(Consistency::Stale)
     }
 
-    /// The handler filters the reply.
+    /// Any token may ask, because the handler filters the reply.
     fn authorize(&self, _: &Store, _: &Authorizer) -> Result<(), Denial> {
         Ok(())
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use shared_api::conditions::Condition;
 use shared_time::WallTime;
 
-/// The most conditions of one report, and of one kind in it, so that one trouble does not hide another.
+/// The most conditions in one report, and the most of one kind, so that many of one kind do not crowd out the others.
 const CONDITIONS_MAX: usize = 32;
 const OF_KIND_MAX: usize = 8;
 
@@ -22,9 +22,10 @@ pub(super) enum Message {
 /// The part of a poll that its report repeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Poll {
-    /// A random number that only this member was sent. It stands in for a token, which may be the agent's trouble.
+    /// A random number that only this member was sent. It authenticates the report in place of an ACL token, since the
+    /// agent's token may be the very problem.
     pub(super) nonce: u64,
-    /// By the server's monotonic clock.
+    /// The time of the poll, by the server's monotonic clock.
     pub(super) sent_us: u64,
 }
 
@@ -35,13 +36,13 @@ pub(crate) struct Report {
     pub(super) poll: Poll,
     /// The time by the agent's clock.
     pub(super) now: WallTime,
-    /// Worst first, without the name of the node.
+    /// The agent's conditions, the worst first, without the name of the node.
     pub(super) conditions: Vec<Condition>,
     pub(super) omitted: usize,
 }
 
 impl Report {
-    /// The report travels as a call, or in a [`Message`].
+    /// The method under which a report travels by RPC. By gossip, it travels in a [`Message`].
     pub(crate) const METHOD: &str = "Quorate.ReportConditions";
 
     /// Applies the limits. The sender does so to save bytes, and the receiver because it trusts nobody.
@@ -57,7 +58,7 @@ impl Report {
             ..*condition
         };
         self.conditions = kept.map(shortened).collect();
-        // The sum over all agents must not overflow.
+        // The count is capped, so that its sum over all agents cannot overflow.
         self.omitted = self.omitted.min(u16::MAX.into()) + all - self.conditions.len();
         self
     }
@@ -71,7 +72,8 @@ impl Report {
             if packet.len() <= DIRECT_BYTES_MAX || self.conditions.is_empty() {
                 return packet;
             }
-            // The evidence of the last conditions goes first, and then those conditions.
+            // To shrink the report, the evidence of the least severe conditions is dropped first, and then those
+            // conditions themselves.
             if let Some(condition) = self.conditions.iter_mut().rfind(|it| !it.evidence.is_empty()) {
                 condition.evidence.clear();
             } else {

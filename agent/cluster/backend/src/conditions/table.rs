@@ -17,15 +17,15 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 /// A member is polled this often, unless the pool is too large for that.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const POLLS_PER_TICK: usize = 100;
-/// A member is silent when its next poll is due after this many without an answer.
+/// A member counts as silent when its next poll is due after this many polls without an answer.
 const UNANSWERED_MAX: u32 = 4;
-/// While the table has this many conditions, it keeps only the worst one of a further report.
+/// While the table has this many conditions, it keeps only the worst condition of each further report.
 const STORED_MAX: usize = 10_000;
 /// The most conditions of one kind in a list.
 const LISTED_OF_KIND_MAX: usize = 100;
 const CLOCK_SKEW_US: u64 = 3_000_000;
 
-/// The kinds that no agent can see by itself.
+/// The kinds of conditions that a server sets for an agent, because no agent can see them by itself.
 pub(super) const SET_BY_SERVER: [Kind; 2] = [Kind::Silent, Kind::ClockSkew];
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub(super) struct Table {
 
 #[derive(Default)]
 struct Record {
-    /// None: the member keeps no conditions.
+    /// The gossip address to poll. None for a member that does not report conditions.
     address: Option<SocketAddr>,
     is_suspect: bool,
     nonce: u64,
@@ -57,14 +57,14 @@ struct Record {
 struct Clock {
     /// The agent's clock minus that of this server.
     offset_us: i64,
-    /// The time since which it has differed from the other clocks.
+    /// The time since which the agent's clock has differed from the other clocks.
     skewed_since: Option<WallTime>,
     /// The agent's clock minus the median of all.
     skew_us: i64,
 }
 
 impl Table {
-    /// Takes the members of the pool. The conditions of a member end when it fails or leaves.
+    /// Updates the table from the members of the gossip pool. The conditions of a member end when it fails or leaves.
     pub(super) fn follow(&mut self, members: &[MemberState], mut new_nonce: impl FnMut() -> u64) {
         let mut known = std::mem::take(&mut self.records);
         let is_live = |member: &&MemberState| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect);
@@ -143,7 +143,8 @@ impl Table {
         }
     }
 
-    /// `own` are the conditions of this server. Without a token, everything is listed.
+    /// Lists the conditions of all agents that the token may see, or all without a token. `own` are the conditions of
+    /// this server.
     pub(super) fn list(&self, own: Vec<Condition>, token: Option<&Authorizer>) -> Conditions {
         let mut listing = Listing::new(token);
         listing.add(&self.own_name, own.iter().chain(&self.own_clock.condition()), 0);
@@ -183,7 +184,8 @@ impl Record {
         self.report.as_ref().map_or(&[], |report| &report.conditions)
     }
 
-    /// The silence of a suspect member is no news: gossip is about to call it failed.
+    /// Returns the condition that a member does not answer polls. A suspect member gets none, since gossip is about to
+    /// declare it failed.
     fn silence(&self, server: &str) -> Option<Condition> {
         let (polls, since) = self.unanswered?;
         if polls <= UNANSWERED_MAX || self.is_suspect {
@@ -221,7 +223,7 @@ impl<'a> Listing<'a> {
         Self { token, list: Conditions::default(), of_kind: BTreeMap::new() }
     }
 
-    /// Adds the current account of an agent.
+    /// Adds the conditions of an agent that has reported, if the token may read its node.
     pub(super) fn add<'c>(&mut self, node: &str, conditions: impl Iterator<Item = &'c Condition>, omitted: usize) {
         if self.shows(node) {
             self.list.reporting += 1;
@@ -266,7 +268,7 @@ impl<'a> Listing<'a> {
         }
         *listed += 1;
         let mut row = Condition { node: node.to_owned(), ..condition.clone() };
-        // The evidence says what the agent's log says, so it needs the same permission.
+        // Subject and evidence repeat what the agent's log says, so they need `agent:read`, as the log does.
         if !self.may_read(Resource::Agent, node) {
             row.subject.clear();
             row.evidence.clear();
@@ -333,7 +335,7 @@ mod tests {
         table.list(Vec::new(), None).conditions.iter().map(row).collect()
     }
 
-    fn troubled(report: Report, kinds: &[Kind]) -> Report {
+    fn with_conditions(report: Report, kinds: &[Kind]) -> Report {
         let conditions = kinds.iter().map(|kind| condition(*kind, "", String::new(), report.now, 1)).collect();
         Report { conditions, ..report }
     }
@@ -341,7 +343,7 @@ mod tests {
     #[test]
     fn a_condition_lasts_until_the_next_report_and_silence_replaces_it() {
         let mut table = table(2);
-        run(&mut table, 0..1, |_, report| Some(troubled(report, &[Kind::Tls])));
+        run(&mut table, 0..1, |_, report| Some(with_conditions(report, &[Kind::Tls])));
         assert_eq!(rows(&table), ["n0 tls 0", "n1 tls 0"]);
         run(&mut table, 1..15, |number, report| (number == 0).then_some(report));
         assert_eq!(rows(&table), ["n1 tls 0"]);
@@ -356,7 +358,7 @@ mod tests {
     fn only_members_that_keep_conditions_are_polled_and_only_their_answers_count() {
         let mut table = Table::default();
         table.follow(&[member(0, "quorate-0.10.1"), member(1, "quorate-0.4.0"), member(2, "")], || 7);
-        let forged = |_, report| Some(troubled(Report { poll: Poll::default(), ..report }, &[Kind::Tls]));
+        let forged = |_, report| Some(with_conditions(Report { poll: Poll::default(), ..report }, &[Kind::Tls]));
         assert_eq!(run(&mut table, 0..6, forged), 2);
         assert!(!table.accept(
             Report { node: "n1".to_owned(), ..Report::default() },
@@ -379,10 +381,10 @@ mod tests {
     }
 
     #[test]
-    fn a_large_pool_in_trouble_is_polled_in_turn_and_stays_within_the_limits() {
+    fn a_large_pool_with_conditions_is_polled_in_turn_and_stays_within_the_limits() {
         let mut table = table(10_000);
         let kinds = [Kind::DiskFull, Kind::Tls, Kind::Recursor];
-        assert_eq!(run(&mut table, 0..100, |_, report| Some(troubled(report, &kinds))), 100 * POLLS_PER_TICK);
+        assert_eq!(run(&mut table, 0..100, |_, report| Some(with_conditions(report, &kinds))), 100 * POLLS_PER_TICK);
         let list = table.list(Vec::new(), None);
         assert_eq!((list.reporting, list.conditions.len()), (10_001, 3 * LISTED_OF_KIND_MAX));
         assert_eq!(list.conditions.len() + list.omitted, 30_000);

@@ -21,7 +21,8 @@ const SAVE: u8 = 0;
 const RESTORE: u8 = 1;
 /// The longest pause while an archive is on its way.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// The server makes the archive, or verifies and restores it, before it answers.
+/// The time limit for the server's answer, which comes only after it has made the archive, or has verified and restored
+/// it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(600);
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -54,12 +55,12 @@ struct Answer {
     error: String,
     index: u64,
     known_leader: bool,
-    /// Nanoseconds.
+    /// Consul's `LastContact`, in nanoseconds.
     last_contact: i64,
 }
 
 impl Server<'_> {
-    /// Starts to read the archive of the state. `is_stale`: of any server.
+    /// Starts to read an archive of the state. With `is_stale`, any server may make it, and not only the leader.
     pub(crate) async fn save(&self, is_stale: bool) -> Result<Reply<ArchiveStream>, AttemptError> {
         let mut stream = self.open(SAVE, is_stale).await?;
         let mut received = BytesMut::new();
@@ -71,6 +72,7 @@ impl Server<'_> {
             known_leader,
             last_contact_ms,
             is_filtered: false,
+            etag: None,
         })
     }
 
@@ -83,7 +85,8 @@ impl Server<'_> {
         let mut stream = self.open(RESTORE, false).await?;
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
         while archive.read_buf(&mut chunk).await.map_err(unsent)? > 0 {
-            // A server that refuses the archive has answered already.
+            // A failed write ends the upload without an error, because a server that refuses the archive has sent its
+            // answer already.
             if !matches!(timeout(IDLE_MAX, stream.write_all(&chunk)).await, Ok(Ok(()))) {
                 break;
             }

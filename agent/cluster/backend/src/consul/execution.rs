@@ -34,7 +34,7 @@ struct Executed {
     failovers: u64,
     #[serde(default)]
     known_leader: bool,
-    /// Nanoseconds.
+    /// Consul's `LastContact`, in nanoseconds.
     #[serde(default)]
     last_contact: i64,
     #[serde(default, rename = "ResultsFilteredByACLs")]

@@ -12,7 +12,7 @@ use crate::ReadOptions;
 /// A token while its roles and policies are read.
 pub(super) struct Identity {
     identity: AclIdentity,
-    /// It counts only in the datacenter that has it.
+    /// Whether the token is local, and so valid only in the datacenter that stores it.
     pub(super) is_local: bool,
     roles: Vec<String>,
     policies: BTreeSet<String>,
@@ -23,7 +23,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// None: no token has the secret.
+    /// Decodes a server's reply about a token. None if no token has the secret.
     pub(super) fn new(message: &[u8]) -> Result<Option<Self>, ReplyError> {
         let Some(token) = reply::field::<Option<Token>>(message, "Token")?.answer else { return Ok(None) };
         let row = AclTokenRow::try_from(token)?;

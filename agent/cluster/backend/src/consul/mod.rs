@@ -33,7 +33,7 @@ pub(crate) use self::reply::ReplyError;
 #[derive(Clone, Copy)]
 pub(crate) struct Caller<'a> {
     pub(crate) datacenter: &'a str,
-    /// Empty: the anonymous token.
+    /// The secret of the token. Empty: the anonymous token.
     pub(crate) token: &'a str,
 }
 
@@ -169,7 +169,8 @@ impl Server<'_> {
         if answer.error.is_empty() { Ok(answer.body) } else { Err(classify_consul_error(&answer.error)) }
     }
 
-    /// The error of an answer to a read that is not understood, as it would not be after a retry.
+    /// The error for a server's answer that cannot be decoded. It is permanent, since a retry would get the same
+    /// answer.
     pub(crate) fn garbage(&self, reason: &ReplyError) -> AttemptError {
         metrics::counter!("quorate.rpc.garbage").increment(1);
         AttemptError::Permanent(Error::Unreachable(format!("answer of {}: {reason}", self.address)))

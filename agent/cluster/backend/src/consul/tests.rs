@@ -36,7 +36,7 @@ use crate::operations::snapshot::OpenSnapshot;
 use crate::writes::change;
 use crate::{Consistency, Error, QueryExecution, ReadOptions, Reply};
 
-/// The arguments of a genuine client, by method.
+/// The arguments that a real Consul client sends, by method.
 const REQUESTS: &str = include_str!("../../../../api/consul-rpc/src/golden/consul-1.8.7.txt");
 const ANSWERS: &str = include_str!("golden/answers-1.8.7.txt");
 
@@ -55,7 +55,7 @@ fn check_fields(own: &Value, genuine: &Value, path: &str) {
     match (own, genuine) {
         (Value::Object(own), Value::Object(genuine)) => {
             for (name, value) in own {
-                // Names of metadata and addresses are free.
+                // The keys of metadata and tagged addresses are arbitrary, so they are not compared.
                 let is_free = path.ends_with("Meta") || path.ends_with("Addresses") || path.ends_with("Filters");
                 match genuine.get(name) {
                     Some(genuine) => check_fields(value, genuine, &format!("{path}.{name}")),

@@ -18,7 +18,7 @@ use super::reply::to_millis;
 use crate::writes::catalog::{to_check, to_node};
 use crate::writes::kv::{self, named};
 
-/// One of these is set.
+/// An operation of a transaction in Consul's form. Exactly one of the fields is set.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Operation {
@@ -86,7 +86,8 @@ fn named_node(name: &str, id: &str) -> NodeFields {
     NodeFields { name: name.to_owned(), id: id.to_owned(), ..NodeFields::default() }
 }
 
-/// Consul: a server refuses an ID without a name, and finds the service by the ID alone.
+/// A service that has only this ID, and the ID as its name. A Consul server finds the service by the ID alone, but
+/// refuses an ID without a name.
 fn service_with(id: &str) -> ServiceFields {
     ServiceFields { id: id.to_owned(), name: id.to_owned(), ..ServiceFields::default() }
 }
@@ -110,7 +111,8 @@ fn read(read: &TxnRead) -> Operation {
         TxnRead::Node { id, name } => Operation::node("get", &named_node(name, id), None),
         TxnRead::Service { node, id } => Operation::service("get", node, &service_with(id), None),
         TxnRead::Check { node, id } => Operation::check("get", node, &check_with(id), None),
-        // A server refuses an operation without a verb. [`invalid_reads`] answers most of them before.
+        // An invalid read is sent without a verb, which the server refuses. [`invalid_reads`] answers most of them
+        // without asking a server.
         TxnRead::Invalid(_) => Operation::key("", named("")),
     }
 }
@@ -166,7 +168,7 @@ pub(crate) fn invalid_reads(reads: &[TxnRead]) -> Option<TxnOutcome> {
     invalid(reads.iter().map(reason))
 }
 
-/// The same for a transaction that writes.
+/// The outcome of a writing transaction of which some operations are invalid, for which a server is not asked.
 pub(crate) fn invalid_operations(operations: &[TxnOp]) -> Option<Outcome> {
     let reason = |operation: &TxnOp| match operation {
         TxnOp::Read(read) => reason(read),
@@ -182,7 +184,7 @@ struct Reply {
     errors: Option<Vec<api::TxnError>>,
     #[serde(default)]
     known_leader: bool,
-    /// Nanoseconds.
+    /// Consul's `LastContact`, in nanoseconds.
     #[serde(default)]
     last_contact: i64,
 }
@@ -222,5 +224,5 @@ pub(crate) fn decode_reply(message: &[u8]) -> Result<crate::Reply<TxnOutcome>, R
     let reply: Reply = decode(message)?;
     let known_leader = reply.known_leader;
     let last_contact_ms = to_millis(reply.last_contact);
-    Ok(crate::Reply { index: 1, answer: reply.outcome()?, known_leader, last_contact_ms, is_filtered: false })
+    Ok(crate::Reply { known_leader, last_contact_ms, ..crate::Reply::without_index(reply.outcome()?) })
 }

@@ -44,7 +44,7 @@ impl Operation for ReplicationStatus {
         RequestKind::Read(Consistency::Default)
     }
 
-    /// This leader does not replicate.
+    /// A leader without this handler replicates nothing, and so reports an empty status.
     fn without_handler() -> Attempted<Self> {
         Ok(Replication::default())
     }

@@ -11,7 +11,7 @@ use crate::operations::{Attempted, Encoding, Operation};
 use crate::wire::{CaRequest, Request};
 use crate::{AttemptError, RequestKind};
 
-/// Consul's text, which its clients look for.
+/// Consul's error while Connect is disabled. Consul's clients recognise it by this text.
 const DISABLED: &str = "Connect must be enabled in order to use this endpoint";
 
 /// Creates the CA unless it exists. Anybody may ask, as anybody may read its roots.

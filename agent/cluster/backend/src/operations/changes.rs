@@ -22,13 +22,7 @@ impl ListChanges {
 
     pub(crate) fn response(changes: RecentChanges) -> Response {
         let answer = payload::encode(&changes);
-        Response::Reply {
-            index: changes.index,
-            answer,
-            known_leader: false,
-            last_contact_ms: 0,
-            is_filtered: changes.filtered,
-        }
+        Response::of_operation(changes.index, answer, changes.filtered)
     }
 
     fn request(&self) -> Request {
@@ -50,7 +44,7 @@ impl Operation for ListChanges {
         RequestKind::Read(Consistency::Stale)
     }
 
-    /// The handler filters the reply.
+    /// Any token may ask, because the handler filters the reply.
     fn authorize(&self, _: &Store, _: &Authorizer) -> Result<(), Denial> {
         Ok(())
     }

@@ -22,7 +22,8 @@ impl Backend {
         options: ReadOptions,
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
-            // Clients read a token by its secret.
+            // Clients read a token by its secret, which is then in `TokenID`. The secret of a local token must not
+            // leave its datacenter, so the anonymous one replaces it.
             let token_id = field(&arguments, "TokenID").and_then(|id| decode::<String>(id).ok());
             if token_id.is_some_and(|id| self.is_local_token(&id)) {
                 arguments = with_field(&arguments, "TokenID", ANONYMOUS_SECRET).ok_or_else(|| no_map(method))?;

@@ -1,4 +1,4 @@
-//! PURE: the health of the servers by gossip alone. Only the leader knows how far their logs are.
+//! PURE: estimates the health of the servers from gossip alone. Only the leader knows how far their logs have got.
 
 use shared_api::encoding::Time;
 use shared_api::operator::{OperatorHealth, ServerHealth};

@@ -22,7 +22,7 @@ pub struct KeyringOperation<'a> {
 impl KeyringOperation<'_> {
     /// Consul: WAN first. A failure in one pool does not prevent the request to the others. `is_local`: only `lan`.
     pub async fn run(&self, backend: &Backend, lan: &Gossip, is_local: bool) -> Vec<KeyringResponse> {
-        let wan = backend.federation().filter(|_| !is_local).map(|it| &it.wan);
+        let wan = if is_local { None } else { backend.federation().map(|it| &it.wan) };
         let mut responses = self.run_here(backend.datacenter(), lan, wan).await;
         let others = if is_local { Vec::new() } else { backend.datacenters().await.unwrap_or_default() };
         let ask = |name: String| async move {
@@ -37,7 +37,7 @@ impl KeyringOperation<'_> {
         responses
     }
 
-    /// Has a server of the backend's datacenter run it. `is_local`: only in the LAN pool.
+    /// Has a server of the backend's datacenter run the keyring operation. `is_local`: only in the LAN pool.
     pub async fn send(&self, backend: &Backend, is_local: bool) -> Result<Vec<KeyringResponse>, Error> {
         let operation = match self.action {
             KeyAction::List => "list",

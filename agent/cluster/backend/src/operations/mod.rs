@@ -36,20 +36,21 @@ pub type Attempted<O> = Result<<O as Operation>::Reply, AttemptError>;
 pub trait Operation: Send + Sync + Sized + 'static {
     type Reply: Send;
 
-    /// Its form between our agents. None: it travels by Consul's RPC alone.
+    /// The form of the operation between Quorate agents. None: it travels by Consul's RPC alone.
     const ENCODING: Option<Encoding<Self>> = None;
     /// Anybody may ask, even with a token that does not exist.
     const IS_PUBLIC: bool = false;
     /// A read for which a server may take as long as for a write.
     const IS_SLOW: bool = false;
-    /// Even as a stale read, it goes to the leader while the state of this server is unusable.
+    /// Set if the operation reads the state. Even as a stale read, it then goes to the leader while the state of this
+    /// server is unusable.
     const NEEDS_STATE: bool = false;
     const ANSWERED_BY: AnsweredBy<'static> = AnsweredBy::ThisDatacenter;
 
-    /// States whether it may be repeated.
+    /// Whether the operation is a read or a write, which decides where it goes and whether it may be repeated.
     fn kind(&self) -> RequestKind;
 
-    /// The executing server asks, whoever forwarded the request. Denies unless it is implemented.
+    /// Checks the token, on the server that executes the operation, whoever has forwarded it. The default denies.
     fn authorize(&self, _store: &Store, _token: &Authorizer) -> Result<(), Denial> {
         Err(Denial::default())
     }
@@ -64,12 +65,12 @@ pub trait Operation: Send + Sync + Sized + 'static {
         None
     }
 
-    /// The result on a server that has no handler for it.
+    /// The result on a server that has no handler for this operation.
     fn without_handler() -> Attempted<Self> {
         Err(AttemptError::refused("this server does not support the request"))
     }
 
-    /// Has one of HashiCorp's servers, or any server of another datacenter, execute it.
+    /// Has one of HashiCorp's servers, or any server of another datacenter, execute the operation.
     fn ask_consul(&self, server: &Server<'_>) -> impl Future<Output = Attempted<Self>> + Send;
 }
 

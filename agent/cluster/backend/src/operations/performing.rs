@@ -30,7 +30,7 @@ impl Backend {
         Ok(performing.reply.expect("an attempt has succeeded"))
     }
 
-    /// Keeps the loop out of the packages that perform operations.
+    /// Boxes the routing loop, so that it is not compiled again in each package that performs operations.
     fn execute_boxed<'a>(&'a self, origin: Origin, exchange: &'a mut dyn Exchange) -> BoxFuture<'a, Result<(), Error>> {
         self.execute(origin, exchange).boxed()
     }

@@ -1,7 +1,7 @@
 //! The execution of a prepared query by a server.
 //!
-//! Ours answer the reads of a prepared query one by one. HashiCorp's let a token execute a query that it may not read, so
-//! they have to execute it as a whole.
+//! Quorate servers answer the reads of a prepared query one by one. HashiCorp's servers let a token execute a query
+//! that it may not read, so they have to execute it as a whole.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -31,9 +31,9 @@ pub struct QueryExecution {
 pub struct ExecutedQuery {
     pub service: String,
     pub dns_ttl: String,
-    /// In their final order.
+    /// The instances that were found, in their final order.
     pub instances: Vec<InstanceHealth>,
-    /// Where they were found, after so many failovers.
+    /// The datacenter in which the instances were found, after the number of `failovers`.
     pub datacenter: String,
     pub failovers: u64,
     pub known_leader: bool,
@@ -54,7 +54,8 @@ impl Backend {
 
     /// Has the datacenter of this backend execute a query of this server, without a failover of its own.
     pub async fn execute_remote(&self, query: &PreparedQuery, options: ReadOptions) -> Result<ExecutedQuery, Error> {
-        // The reader of the query may not have got its token.
+        // The query's token is taken from this server's state, because ACLs may have hidden it in the caller's copy of
+        // the query.
         let stored = self.local.as_ref().and_then(|server| server.store().prepared_query(query.fields.id));
         let mut query = query.clone();
         let delegating = self.with_sent_token(&stored.ok_or(Error::NoLeader)?.fields.token);
@@ -65,7 +66,7 @@ impl Backend {
     }
 }
 
-/// The reply is none if the query does not exist.
+/// Executes a prepared query. The reply is `None` if the query does not exist.
 struct ExecuteQuery {
     query: QueryExecution,
     consistency: Consistency,

@@ -25,7 +25,8 @@ use crate::{AttemptError, Backend, Consistency, Error, RequestKind};
 pub(crate) const GET_CONFIGURATION: &str = "Operator.RaftGetConfiguration";
 pub(crate) const SERVER_HEALTH: &str = "Operator.ServerHealth";
 
-/// The Raft configuration is read when servers are down, so it does not wait long for the leader's report.
+/// How long a read of the Raft configuration waits for autopilot's health report. The wait is short, because operators
+/// read the configuration when servers are down.
 const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The state of this agent's own Raft node; empty on a client.
@@ -105,8 +106,10 @@ impl Backend {
             let mut to = None;
             if !id.is_empty() {
                 let is_peer = self.raft_peers(Consistency::Default).await?.peers.iter().any(|peer| peer.id == id);
-                let unknown = || Error::Refused(format!("id {id:?} was not found in the Raft configuration"));
-                to = Some(Uuid::try_parse(id).ok().filter(|_| is_peer).ok_or_else(unknown)?.as_u128());
+                to = match Uuid::try_parse(id) {
+                    Ok(target) if is_peer => Some(target.as_u128()),
+                    _ => return Err(Error::Refused(format!("id {id:?} was not found in the Raft configuration"))),
+                };
             }
             self.operate(agent_raft::Operation::Transfer(to)).await.map(drop)
         })
@@ -159,7 +162,7 @@ impl Backend {
     }
 }
 
-/// Consul: anybody may know the addresses of the servers.
+/// Lists the leader and the Raft peers. Consul: anybody may know the addresses of the servers.
 pub(crate) struct ListPeers {
     pub(crate) stale: bool,
 }
@@ -204,7 +207,7 @@ pub(crate) fn decode_configuration(body: &[u8]) -> Result<RaftPeers, ReplyError>
     Ok(RaftPeers { leader: leader.unwrap_or_default(), peers })
 }
 
-/// The reply is the new leader's name after a transfer.
+/// Changes the Raft configuration, or transfers the leadership. After a transfer, the reply is the new leader's name.
 pub(crate) struct Reconfigure(pub(crate) agent_raft::Operation);
 
 impl Operation for Reconfigure {
@@ -260,7 +263,7 @@ impl Operation for RemovePeer {
 
 /// Autopilot's health report, which the leader makes.
 pub(crate) struct ServerHealth {
-    /// Counts only in Consul's RPC.
+    /// Allows a stale read. Only Consul's RPC has this option.
     pub(crate) stale: bool,
 }
 

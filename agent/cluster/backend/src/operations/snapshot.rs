@@ -16,10 +16,11 @@ use crate::{ArchiveStream, AttemptError, Consistency, RequestKind};
 
 /// An archive that a server has begun to write.
 pub struct OpenedSnapshot {
-    /// The ID of that server.
+    /// The ID of the server that writes the archive.
     pub server: Uuid,
     pub id: Uuid,
-    /// Frees it, if this agent is that server. Another one notices by itself that nobody reads any more.
+    /// Frees the archive, if this agent is the server that writes it. Another server notices by itself that nobody
+    /// reads any more.
     pub close: Option<Box<dyn FnOnce() + Send + Sync>>,
 }
 
@@ -49,7 +50,7 @@ impl Operation for OpenSnapshot {
 
 /// Reads the next chunk of an archive, or the last one again. The reply is none at the end.
 pub struct ReadSnapshot {
-    /// The server that opened it. None: the request has arrived there.
+    /// The server that has opened the archive. None once the request has arrived there.
     pub server: Option<Uuid>,
     pub id: Uuid,
     pub number: u32,

@@ -20,7 +20,8 @@ use crate::{AttemptError, Backend, Consistency, Error, ReadOptions, RequestKind}
 
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_500);
 
-/// The server answers by [`Self::serve`], which knows the address of the sender.
+/// Asks one server for its heaviest callers. [`Self::serve`] answers it instead of a handler, because the answer
+/// depends on the address of the sender.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ListCallers {
     server: Uuid,
@@ -39,7 +40,10 @@ impl Backend {
     ) -> BoxFuture<'a, Option<Top>> {
         async move {
             let reads_calls = server.is_quorate && server.state_format >= CALL_FORMAT;
-            let server = server.id.parse().ok().filter(|_| reads_calls)?;
+            if !reads_calls {
+                return None;
+            }
+            let server = server.id.parse().ok()?;
             let operation = ListCallers { server, selection: selection.clone(), without_sender };
             tokio::time::timeout(ANSWER_TIME_MAX, self.perform(operation)).await.ok()?.ok()
         }
@@ -58,7 +62,7 @@ impl ListCallers {
             return Err(Error::Refused("another server has this address now".to_owned()));
         }
         let answer = payload::encode(&backend.own_top(&selection, without_sender.then_some(sender)).await?);
-        Ok(Response::Reply { index: 0, answer, known_leader: false, last_contact_ms: 0, is_filtered: false })
+        Ok(Response::of_operation(0, answer, false))
     }
 
     fn request(&self) -> Request {

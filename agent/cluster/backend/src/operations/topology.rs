@@ -95,13 +95,14 @@ pub async fn forget_deregistered_coordinates(lan: &Gossip, backend: &Backend) {
     lan.forget_unregistered(all_catalog_nodes(backend)).await;
 }
 
-/// None unless the list is current and whole. A client reads it with the agent's token, which may not see all nodes.
+/// Returns the names of all nodes in the catalog, or None if the list may be outdated or filtered. A client reads it
+/// with the agent's token, which may not see all nodes.
 async fn all_catalog_nodes(backend: &Backend) -> Option<HashSet<String>> {
     let options = if backend.is_server() {
         // A server reads its own state without a token.
         (!backend.defers_to_leader()).then_some(ReadOptions::STALE)?
     } else {
-        // The reply to the anonymous token does not say that it was filtered.
+        // The token's rules are checked here, because a reply to the anonymous token does not say that it was filtered.
         let token = backend.with_agent_token().authorizer().await.ok()?;
         token.reads_all(Resource::Node).then(ReadOptions::default)?
     };

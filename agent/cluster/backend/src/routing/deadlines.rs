@@ -13,10 +13,11 @@ use crate::Options;
 /// The wait of a blocking query that is to return at once. 0 would mean the default.
 pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1);
 
-/// Each method takes the `wait` of the next attempt, which only a blocking query has, and may change it.
+/// The deadlines of one request. Each method takes the `wait` of the next attempt, which only a blocking query has, and
+/// may change it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadlines {
-    /// No attempt but the first begins later, and none waits longer for a leader.
+    /// The deadline for finding a leader. No retry begins after it, and no attempt waits longer for a leader.
     pub(super) hold_until: Moment,
     /// The end of the caller's wait.
     wait_until: Moment,
@@ -26,7 +27,8 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    /// `probe_wait` is set if the index of a blocking query may be from a lost state.
+    /// Starts the deadlines of a request. `probe_wait` is set if the index of a blocking query may be from a lost
+    /// state.
     pub(super) fn new(
         now: Moment,
         options: &Options,
@@ -42,16 +44,20 @@ impl Deadlines {
         Self { hold_until, wait_until: now + whole_wait, is_probe: probe_wait.is_some(), is_remote }
     }
 
-    /// After a reply with the index that the caller has seen. True: it was that of a probe, and the query waits on.
+    /// Called after a reply with the index that the caller has seen. Returns true if that reply ended a probe, so that
+    /// the query has to wait on.
     pub(super) fn resume(&mut self, now: impl FnOnce() -> Moment, wait: Option<&mut Duration>) -> bool {
         let was_probe = std::mem::take(&mut self.is_probe);
-        let Some(wait) = wait.filter(|_| was_probe) else { return false };
+        if !was_probe {
+            return false;
+        }
+        let Some(wait) = wait else { return false };
         *wait = self.wait_until.since(now()).max(PROBE_WAIT);
         *wait > PROBE_WAIT
     }
 
-    /// After a failure. The server that held a blocking query is gone, so the time for finding a leader starts again,
-    /// within the caller's wait.
+    /// Called after a failed attempt. The server that held a blocking query is gone, so the time for finding a leader
+    /// starts again, within the caller's wait.
     pub(super) fn fail(&mut self, now: Moment, options: &Options, wait: Option<&mut Duration>) {
         let Some(wait) = wait else { return };
         *wait = PROBE_WAIT;
@@ -59,7 +65,8 @@ impl Deadlines {
         self.hold_until = self.hold_until.max(self.wait_until.min(now + options.rpc_hold_timeout));
     }
 
-    /// After this server's standing has changed under a blocking query. That is no reason to give up, however late.
+    /// Called when this server's staleness has changed while it held a blocking query. The query is then routed again
+    /// with a new deadline, however long it has waited.
     pub(super) fn interrupt(&mut self, now: Moment, options: &Options, wait: Option<&mut Duration>) {
         self.hold_until = now + options.rpc_hold_timeout;
         self.fail(now, options, wait);

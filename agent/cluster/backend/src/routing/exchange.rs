@@ -15,15 +15,15 @@ use crate::server::LocalServer;
 use crate::wire::{Request, Response};
 use crate::{AttemptError, Error, Options, RequestKind};
 
-/// One attempt. On success the exchange has its reply.
+/// One attempt at a request. On success, the exchange has stored its reply.
 pub(crate) type Attempting<'a> = BoxFuture<'a, Result<(), AttemptError>>;
 
 /// A request, and the place for its typed reply. A trait object, so that the loop is compiled once.
 pub(crate) trait Exchange: Send {
-    /// Decides whether it may be repeated.
+    /// Whether the request is a read or a write, which decides where it goes and whether it may be repeated.
     fn kind(&self) -> RequestKind;
 
-    /// Whether `limits.request_limits` counts it. Operators and the resolution of tokens are exempt.
+    /// Whether `limits.request_limits` counts the request. Operators and the resolution of tokens are exempt.
     fn is_limited(&self) -> bool;
 
     /// Whether any token may ask, also one that does not exist.
@@ -46,7 +46,7 @@ pub(crate) trait Exchange: Send {
         None
     }
 
-    /// The state that answers it on a server, if it is a stale read.
+    /// The state that answers the request on a server, if it is a stale read.
     fn replica(&self) -> Replica {
         Replica::OnlyOwn
     }
@@ -66,10 +66,11 @@ pub(crate) trait Exchange: Send {
         false
     }
 
-    /// Frees that reply, before the query waits on.
+    /// Frees an unchanged or outdated reply before the next attempt.
     fn discard_reply(&mut self) {}
 
-    /// Executes it on this server, if the token permits that. `hold_until` is the deadline for a leader.
+    /// Executes the request on this server, if the token permits that. `hold_until` is the deadline for finding a
+    /// leader.
     fn execute_here<'a>(
         &'a mut self,
         server: &'a LocalServer,
@@ -77,7 +78,8 @@ pub(crate) trait Exchange: Send {
         permissions: Permissions<'a>,
     ) -> Attempting<'a>;
 
-    /// The request for one of our servers that reads this format of the state. None: ours take it by Consul's RPC too.
+    /// Encodes the request for a Quorate server that reads this format of the state. None: Quorate servers take this
+    /// request by Consul's RPC too.
     fn request(&self, format: u32) -> Option<Request>;
 
     /// Takes the reply from the response to [`Self::request`].

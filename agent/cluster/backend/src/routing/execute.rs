@@ -1,5 +1,5 @@
-//! The one path of all requests to the state. It owns the datacenter, the token, the consistency and the blocking of a
-//! request, routes it, and retries it while that is safe.
+//! The one path of all requests to the state. The loop here handles the datacenter, the token, the consistency and the
+//! blocking of a request, routes it, and retries it while that is safe.
 
 use agent_runtime::clock;
 use futures_util::FutureExt;
@@ -14,7 +14,7 @@ use crate::routing::route::{self, Attempts, Destination, LocalRole, Origin, Rout
 use crate::routing::secondary::Resolved;
 use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
 use crate::server::LocalServer;
-use crate::server::freshness::Standing;
+use crate::server::freshness::Staleness;
 use crate::{AttemptError, Backend, Consistency, Error, RequestKind};
 
 const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
@@ -39,20 +39,20 @@ impl Backend {
         let mut deadlines = Deadlines::new(clock::now(), &self.options, exchange.wait(), probe_wait, remote.is_some());
         let mut attempts = Attempts::default();
         loop {
-            let standing = self.standing(kind, remote.as_deref());
-            let destination = self.destination(exchange, remote.as_deref(), standing);
+            let staleness = self.staleness(kind, remote.as_deref());
+            let destination = self.destination(exchange, remote.as_deref(), staleness);
             let route = route::route(&destination, kind, origin, &attempts);
             let permit = if needs_write_permit { self.write_permit(&route, deadlines.hold_until).await? } else { None };
             let is_route_outdated = permit.is_some() && Destination::ThisDatacenter(self.role()) != destination;
-            let watches_standing = kind == STALE_READ && matches!(route, Route::Local) && exchange.wait().is_some();
+            let watches_staleness = kind == STALE_READ && matches!(route, Route::Local) && exchange.wait().is_some();
             let result = match route {
                 _ if is_route_outdated => None,
                 Route::Fail(error) => return Err(self.count_failure(error)),
                 Route::Wait(_) | Route::WaitForState(_) => {
-                    self.until_rerouted(route, standing, deadlines.hold_until).boxed().await;
+                    self.until_rerouted(route, staleness, deadlines.hold_until).boxed().await;
                     None
                 }
-                Route::Local => Some(self.execute_here(exchange, standing, &resolved, deadlines.hold_until).await),
+                Route::Local => Some(self.execute_here(exchange, staleness, &resolved, deadlines.hold_until).await),
                 Route::ToLeader(id) => Some(self.send_to_leader(&id, exchange).boxed().await),
                 Route::ToServer(id) => Some(self.send_to_server(&id.to_string(), exchange).boxed().await),
                 Route::ToAnyServer => Some(self.send_to_any(remote.as_deref(), &attempts, exchange).await),
@@ -68,7 +68,7 @@ impl Backend {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => {
                     pause_after(&failure, &attempts).boxed().await;
-                    if watches_standing && matches!(failure, AttemptError::NotApplied(_)) {
+                    if watches_staleness && matches!(failure, AttemptError::NotApplied(_)) {
                         deadlines.interrupt(clock::now(), &self.options, exchange.wait());
                     } else {
                         deadlines.fail(clock::now(), &self.options, exchange.wait());
@@ -85,10 +85,13 @@ impl Backend {
         Ok(())
     }
 
-    /// The standing of this server matters only to a stale read of this datacenter.
-    fn standing(&self, kind: RequestKind, remote: Option<&CrossDcCall<'_>>) -> Standing {
-        let server = self.local.as_ref().filter(|_| kind == STALE_READ && remote.is_none());
-        server.map_or(Standing::Current, |server| server.freshness().standing)
+    /// Returns the staleness of this server's state for a stale read of this datacenter. Any other request does not
+    /// depend on it, and gets `Current`.
+    fn staleness(&self, kind: RequestKind, remote: Option<&CrossDcCall<'_>>) -> Staleness {
+        match &self.local {
+            Some(server) if kind == STALE_READ && remote.is_none() => server.freshness().staleness,
+            _ => Staleness::Current,
+        }
     }
 
     fn routed_server(&self) -> &LocalServer {
@@ -103,10 +106,11 @@ impl Backend {
     }
 
     /// Returns once the reason for a route that waits has ended, and at `until` at the latest.
-    async fn until_rerouted(&self, route: Route, standing: Standing, until: Moment) {
+    async fn until_rerouted(&self, route: Route, staleness: Staleness, until: Moment) {
         let server = self.routed_server();
         if let Route::WaitForState(role) = &route {
-            let has_changed = |server: &LocalServer| server.role() != *role || server.freshness().standing != standing;
+            let has_changed =
+                |server: &LocalServer| server.role() != *role || server.freshness().staleness != staleness;
             let _ = server.hold(until, &has_changed).await;
         } else if let Route::Wait(role) = &route {
             let _ = timeout(until.since(clock::now()), server.role_changed(role)).await;
@@ -116,19 +120,20 @@ impl Backend {
     fn execute_here<'a>(
         &'a self,
         exchange: &'a mut dyn Exchange,
-        standing: Standing,
+        staleness: Staleness,
         resolved: &'a Resolved,
         hold_until: Moment,
     ) -> Attempting<'a> {
         let server = self.routed_server();
-        if standing.defers_to_leader() && !exchange.is_public() {
+        if staleness.defers_to_leader() && !exchange.is_public() {
             self.execute_with_leaders_token(server, exchange, hold_until).boxed()
         } else {
             exchange.execute_here(server, hold_until, self.permissions().with(resolved))
         }
     }
 
-    /// Answers from a state that is too old to decide about the token.
+    /// Answers from this server's state, but has the leader resolve the token, since the state is too old to decide
+    /// about it.
     async fn execute_with_leaders_token(
         &self,
         server: &LocalServer,
@@ -146,10 +151,11 @@ impl Backend {
         &self,
         exchange: &dyn Exchange,
         remote: Option<&CrossDcCall<'_>>,
-        standing: Standing,
+        staleness: Staleness,
     ) -> Destination {
-        // The leader would judge the agent's own reads by its token, and leave rows out.
-        if !self.is_agent() && exchange.replica().is_leaders(standing) {
+        // The agent's own reads stay on this server: the leader would filter them by the agent's token, and leave rows
+        // out.
+        if !self.is_agent() && exchange.replica().is_leaders(staleness) {
             let may_refuse = self.serves_other_agent && self.routed_server().leaves_stale_reads_to_others();
             Destination::InPlaceOfOwnState { role: self.role(), may_refuse }
         } else if let Some(remote) = remote {
@@ -164,13 +170,13 @@ impl Backend {
     /// A server applies its rate limits; a client counts the request, and waits until it knows a server.
     async fn admit(&self, kind: RequestKind, is_limited: bool) -> Result<(), Error> {
         if !self.is_server() {
-            metrics::counter!("consul.client.rpc").increment(1);
+            self.servers.count_rpc();
         }
         match &self.local {
             Some(server) if is_limited => {
                 server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?
             }
-            // Boxed, so that other requests take no memory for this.
+            // The future is boxed, so that other requests take no memory for it.
             None if self.servers.count() == 0 => self.servers.first_known().boxed().await,
             _ => {}
         }
@@ -215,7 +221,8 @@ impl Backend {
         let responds = || self.servers.responds(address).boxed();
         let lost = async {
             if kind == STALE_READ {
-                // It must not wait for a successor.
+                // A stale read needs no leader, so it gives up when this leader is lost, without waiting for a
+                // successor.
                 server.role_changed(&LocalRole::Follower { leader: Some(id.to_owned()) }).await;
             } else {
                 server.leader_replaced(id).await;
@@ -231,7 +238,8 @@ impl Backend {
     }
 }
 
-/// A permanent failure is left to the caller: its text may quote a secret of the request.
+/// Logs a failed attempt, and pauses before the next one. A permanent failure is not logged here, because its text may
+/// quote a secret of the request.
 async fn pause_after(failure: &AttemptError, attempts: &Attempts) {
     if !matches!(failure, AttemptError::Permanent(_)) {
         tracing::debug!(target: "agent", error = %failure.error(), "request attempt failed");

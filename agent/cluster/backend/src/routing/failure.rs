@@ -6,10 +6,10 @@ use shared_acl::Denial;
 use crate::error::ACL_NOT_FOUND;
 use crate::{AttemptError, Error, Throttled};
 
-/// Consul's servers put this before an error for each agent that it passed.
+/// Consul's servers put this prefix before an error, once for each agent that the error has passed.
 const PASSED: &str = "rpc error making call: ";
 
-/// A call without a response.
+/// Classifies the failure of a call that has got no response.
 pub(crate) fn classify_rpc_error(error: CallError) -> AttemptError {
     let reported = Error::Unreachable(error.to_string());
     match &error {
@@ -21,7 +21,7 @@ pub(crate) fn classify_rpc_error(error: CallError) -> AttemptError {
                 AttemptError::NotApplied(reported)
             }
             RefusalCode::Malformed => AttemptError::Permanent(reported),
-            // The handler ran.
+            // With these codes the handler may have run, so the request may have been applied.
             RefusalCode::TooLarge | RefusalCode::Failed | RefusalCode::Conflict | RefusalCode::Other(_) => {
                 AttemptError::MaybeApplied(reported)
             }
@@ -29,7 +29,7 @@ pub(crate) fn classify_rpc_error(error: CallError) -> AttemptError {
     }
 }
 
-/// The error that another server answered.
+/// Classifies the error that another Quorate server has answered.
 pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
     match error.origin() {
         Error::NoLeader | Error::NoServers | Error::NotLeader => AttemptError::NotApplied(error),
@@ -45,7 +45,7 @@ pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
     }
 }
 
-/// The error that one of HashiCorp's servers answered. It is only a text.
+/// Classifies the error that one of HashiCorp's servers has answered, which is only a text.
 pub(crate) fn classify_consul_error(text: &str) -> AttemptError {
     let mut hops = 0_u8;
     let mut reason = text;
@@ -61,13 +61,14 @@ pub(crate) fn classify_consul_error(text: &str) -> AttemptError {
         "RPC rate limit exceeded" => Error::RateExceeded,
         _ if let Some(denial) = Denial::parse(reason) => denial.into(),
         _ if let Some(throttled) = Throttled::parse(reason) => throttled.into(),
-        // Since Consul 1.15 a cause comes before it.
+        // Since Consul 1.15, a cause precedes the text `ACL not found`.
         _ if reason.contains(ACL_NOT_FOUND) => Error::AclNotFound(Some(reason.into())),
         // The server could not reach the leader, or did not begin the write.
         _ if has(&["rpc error getting client", "timed out enqueuing operation", "leadership transfer in progress"]) => {
             return AttemptError::NotApplied(Error::Unreachable(reason.to_owned()).passed(hops));
         }
-        // The connection to the leader ended, or its leadership.
+        // The server has lost its connection to the leader, or the leader its leadership, so the outcome of a write is
+        // unknown.
         _ if reason.ends_with("EOF") || has(&LOST) => Error::Unreachable(reason.to_owned()),
         _ => Error::Refused(reason.to_owned()),
     };

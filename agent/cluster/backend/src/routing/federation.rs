@@ -24,7 +24,8 @@ use crate::routing::secondary::AnsweredBy;
 use crate::routing::server_pool::hold_time_max;
 use crate::{AttemptError, Backend, Error, Waiter};
 
-/// Calls in progress to one datacenter: blocking queries, as many again of agent caches, and others.
+/// The limits on calls in progress to one datacenter: blocking queries of callers, as many again of agent caches, and
+/// all other calls.
 const BLOCKING_MAX: usize = 4_096;
 const CALLS_MAX: usize = 1_024;
 /// A server that has not answered within this time is passed over next time.
@@ -45,7 +46,7 @@ struct Link {
 }
 
 impl Federation {
-    /// The addresses of the servers that gossip counts on.
+    /// The addresses of a datacenter's servers that gossip has not given up.
     fn servers(&self, datacenter: &str) -> Result<Vec<SocketAddr>, Error> {
         let members = self.wan.members().borrow().clone();
         let mut known = servers_of(&members, datacenter).peekable();
@@ -89,7 +90,8 @@ fn servers_of<'a>(members: &'a [MemberState], datacenter: &'a str) -> impl Itera
     present.filter_map(ConsulServer::from_member)
 }
 
-/// Prefers the next server if a caller with a time limit of its own gives up on a silent one.
+/// Makes the next server the preferred one if a call is dropped after a long silence. That happens when a caller with a
+/// time limit of its own gives up on a silent server.
 struct Watchdog<'a> {
     link: Option<&'a Link>,
     next: usize,
@@ -98,7 +100,9 @@ struct Watchdog<'a> {
 
 impl Drop for Watchdog<'_> {
     fn drop(&mut self) {
-        if let Some(link) = self.link.filter(|_| clock::now() >= self.silent_at) {
+        if let Some(link) = self.link
+            && clock::now() >= self.silent_at
+        {
             link.preferred.store(self.next, Ordering::Relaxed);
         }
     }
@@ -113,7 +117,7 @@ pub(crate) struct CrossDcCall<'a> {
     /// The position in `servers` of the first one to try.
     first: usize,
     is_blocking: bool,
-    /// None on a client, whose own servers relay the request.
+    /// The link to the datacenter, with the permit of this call. None on a client, whose own servers relay the request.
     link: Option<(Arc<Link>, OwnedSemaphorePermit)>,
 }
 
@@ -160,7 +164,8 @@ impl<'a> CrossDcCall<'a> {
         let link = self.link.as_ref().map(|(link, _)| &**link);
         let mut within = backend.servers.response_time_max(exchange, &backend.options);
         if link.is_none() {
-            // The relay reports a time-out first.
+            // A client waits longer than the server that relays its request, so that the server reports a time-out
+            // first.
             within += hold_time_max(&backend.options);
         }
         let lost = async {
@@ -174,8 +179,8 @@ impl<'a> CrossDcCall<'a> {
         let is_for_cache = backend.waiter == Waiter::Cache;
         let server = Server { connections: backend.servers.connections(), address, caller, within, is_for_cache };
         let next = position + 1;
-        let _watchdog =
-            Watchdog { link: link.filter(|_| !self.is_blocking), next, silent_at: clock::now() + SILENCE_MAX };
+        let watched = if self.is_blocking { None } else { link };
+        let _watchdog = Watchdog { link: watched, next, silent_at: clock::now() + SILENCE_MAX };
         let result = tokio::select! {
             result = exchange.execute_by_consul_rpc(&server, &backend.options) => result,
             () = lost => Err(AttemptError::MaybeApplied(Error::Unreachable(DATACENTER_UNREACHABLE.to_owned()))),
@@ -204,13 +209,13 @@ impl Backend {
         self.local.as_ref()?.federation.get().map(|it| &**it)
     }
 
-    /// The same backend for requests to a datacenter.
+    /// Returns a backend whose requests go to the named datacenter.
     #[must_use]
     pub fn in_datacenter(self, name: &str) -> Self {
         Self { other_datacenter: (name != self.servers.datacenter()).then(|| name.into()), ..self }
     }
 
-    /// The same backend for requests to this agent's datacenter.
+    /// Returns a backend whose requests go to this agent's datacenter.
     pub fn in_own_datacenter(&self) -> Self {
         Self { other_datacenter: None, ..self.clone() }
     }
@@ -247,7 +252,7 @@ impl Backend {
         }
     }
 
-    /// The secret of a local token never leaves its datacenter.
+    /// Returns the secret to send to another datacenter. The secret of a local token never leaves its own datacenter.
     pub(crate) fn forwarded_token(&self) -> Arc<str> {
         let secret = self.secret();
         if self.is_local_token(&secret) { "".into() } else { secret }

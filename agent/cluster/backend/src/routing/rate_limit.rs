@@ -5,7 +5,7 @@ use shared_time::Moment;
 /// Requests per second, and how many may be sent at once after a pause.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct RateLimit {
-    /// None: no limit.
+    /// The number of requests per second. None: no limit.
     pub per_second: Option<f64>,
     pub burst: usize,
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::server::freshness::Standing;
+use crate::server::freshness::Staleness;
 use crate::{Consistency, Error};
 
-/// Consul's text.
+/// Consul's error for a remote datacenter in which no server answers.
 pub(crate) const DATACENTER_UNREACHABLE: &str = "Remote DC has no server currently reachable";
 /// The attempts of a request that only one server can answer.
 const ONE_SERVER_ATTEMPTS_MAX: usize = 5;
@@ -41,7 +41,8 @@ pub(crate) enum Destination {
     /// The leader, for a stale read that this server may not answer from its own state.
     InPlaceOfOwnState {
         role: LocalRole,
-        /// Without a leader, the sender does better to ask another server than to wait here.
+        /// Set if this server refuses the read while there is no leader, because the sender had better ask another
+        /// server than wait here.
         may_refuse: bool,
     },
     /// One server of this datacenter. `is_local`: it is this agent.
@@ -52,7 +53,7 @@ pub(crate) enum Destination {
     RemoteDatacenter {
         /// The number of servers to try.
         servers: usize,
-        /// They are those of this client's own datacenter, which pass the request on.
+        /// The servers are those of this client's own datacenter, which pass the request on.
         is_relayed: bool,
         is_blocking: bool,
     },
@@ -61,19 +62,20 @@ pub(crate) enum Destination {
 /// The state from which a stale read on a server is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replica {
-    /// The server's own, or the leader's while that is behind.
+    /// The server's own state, or the leader's while the server is behind.
     Recent,
-    /// The server's own, unless it is unusable. So the reads of a caller who has chosen this server never go back.
+    /// The server's own state, unless that is unusable. The reads of a caller who has chosen this server thus never go
+    /// back.
     Own,
-    /// The request cannot be passed on.
+    /// Always the server's own state, because the request cannot be passed on.
     OnlyOwn,
 }
 
 impl Replica {
-    pub(crate) fn is_leaders(self, standing: Standing) -> bool {
+    pub(crate) fn is_leaders(self, staleness: Staleness) -> bool {
         match self {
-            Self::Recent => standing.defers_to_leader(),
-            Self::Own => standing == Standing::Unusable,
+            Self::Recent => staleness.defers_to_leader(),
+            Self::Own => staleness == Staleness::Unusable,
             Self::OnlyOwn => false,
         }
     }
@@ -104,7 +106,8 @@ impl Attempts {
         RETRY_PAUSE * factor as u32
     }
 
-    /// The error of the last attempt says more than `default`.
+    /// Fails the request with the error of the last attempt, which says more than `default`, or with `default` if there
+    /// was none.
     fn give_up(&self, default: Error) -> Route {
         Route::Fail(self.last.as_ref().map_or(default, |last| last.error().clone()))
     }
@@ -113,9 +116,9 @@ impl Attempts {
 /// Which server answers a request, and whether it may be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
-    /// May be repeated.
+    /// A read, which may be repeated.
     Read(Consistency),
-    /// Goes to the leader, and is not repeated once it may have arrived.
+    /// A write, which goes to the leader, and is not repeated once it may have arrived.
     Write,
 }
 
@@ -165,7 +168,7 @@ pub(crate) enum Route {
     ToAnyServer,
     /// Wait until the role of this agent changes.
     Wait(LocalRole),
-    /// The same, or until this server may answer from its own state.
+    /// Wait until the role of this agent changes, or until this server may answer from its own state.
     WaitForState(LocalRole),
     Fail(Error),
 }
@@ -200,10 +203,10 @@ pub(crate) fn route(destination: &Destination, kind: RequestKind, origin: Origin
         Destination::RemoteDatacenter { servers: 0, is_relayed: true, .. } => Route::Fail(Error::NoServers),
         Destination::RemoteDatacenter { servers, is_relayed, is_blocking } => {
             let has_answered = attempts.last.as_ref().is_some_and(|last| matches!(last.error(), Error::Remote(_)));
-            // A relay that answers has tried the remote servers itself.
+            // A server of this datacenter that answers with an error has already tried the remote servers itself.
             let are_all_tried = attempts.failures >= servers || (is_relayed && has_answered);
             let is_unanswered_read = kind != RequestKind::Write && !has_answered;
-            // One silent server takes longer than the whole time limit.
+            // One silent server uses up the whole time limit, so a read that got no answer may try a second one.
             let deserves_second_try = attempts.failures == 1 && (is_blocking || is_unanswered_read);
             let is_too_late = attempts.is_time_up && !deserves_second_try;
             if are_all_tried || is_too_late {

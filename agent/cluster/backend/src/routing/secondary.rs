@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::acl::identity::Identity;
 use crate::{Backend, Error};
 
-/// In the WAN pool, on the servers of a secondary. It has the name of the primary.
+/// The WAN gossip tag in which the servers of a secondary datacenter name their primary.
 pub const PRIMARY_TAG: &str = "primary";
 
 /// The datacenter that has the policies, the roles and the global tokens.
@@ -24,7 +24,8 @@ pub struct Primary {
 }
 
 impl Primary {
-    /// Whether this state decides about all tokens. The first copy ends with the anonymous one.
+    /// Whether this state has a complete copy of the primary's tokens, and so decides about all of them. The first
+    /// replication copies the anonymous token last.
     pub(crate) fn is_copied(&self, view: &Store) -> bool {
         self.replicates_tokens && view.acl_token(ANONYMOUS_TOKEN).is_some()
     }
@@ -35,17 +36,17 @@ impl Primary {
 pub enum AnsweredBy<'a> {
     ThisDatacenter,
     Primary,
-    /// The primary until the tokens are replicated, and then this datacenter.
+    /// Answered by the primary until the tokens are replicated, and then by this datacenter.
     Tokens,
     /// As [`Self::Tokens`], for the read of the token with this secret.
     Secret(&'a str),
-    /// This datacenter if the token with this accessor is local, and otherwise the primary.
+    /// Answered here if the token with this accessor is local, and otherwise by the primary.
     Accessor(Uuid),
     /// As [`Self::Accessor`], for the token with this secret.
     Logout(&'a str),
-    /// This datacenter. Refused until the tokens are replicated.
+    /// A request about a local token. It is answered here, and refused until the tokens are replicated.
     LocalToken,
-    /// This datacenter. Refused without `acl.enable_token_replication`.
+    /// A request about logins. It is answered here, and refused without `acl.enable_token_replication`.
     Logins,
 }
 
@@ -57,7 +58,8 @@ pub(crate) fn keeping_replicated_acls(command: &Command, view: &Store) -> Option
         }
         Command::Acl(command) => {
             let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
-            // Without such tokens, servers of format 4 can apply it too.
+            // If the auth method has no global tokens, the plain command is kept, which servers of format 4 can apply
+            // too.
             let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
             has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() }.into())
         }
@@ -126,7 +128,8 @@ impl Backend {
             .is_some_and(|(primary, server)| !primary.is_copied(&server.store()))
     }
 
-    /// The same backend for the primary. Refuses one that is a secondary itself, which could send the request back.
+    /// Returns a backend whose requests go to the primary datacenter. Refuses a primary that is a secondary itself,
+    /// which could send the request back.
     pub fn in_primary(&self) -> Result<Self, Error> {
         let name = self.access.primary().map_or(self.datacenter(), |primary| &primary.name);
         match self.federation().and_then(|federation| federation.common_tag(name, PRIMARY_TAG)) {
@@ -137,11 +140,14 @@ impl Backend {
 
     /// The name of the primary, if this is a secondary that leaves the request to it.
     pub(crate) fn answering_primary(&self, answered_by: AnsweredBy<'_>) -> Result<Option<&str>, Error> {
-        let Some(primary) = self.primary().filter(|_| !self.is_agent()) else { return Ok(None) };
+        if self.is_agent() {
+            return Ok(None);
+        }
+        let Some(primary) = self.primary() else { return Ok(None) };
         let Some(server) = &self.local else { return Ok(None) };
         let view = server.store();
         let is_copied = primary.is_copied(&view);
-        // A follower may lag behind the leader that has just created the token.
+        // A follower treats an unknown token as local and so asks its leader, which may have just created the token.
         let has = |token: Option<AclTokenRow>| {
             is_copied && token.map_or_else(|| !self.is_leader(), |it| it.token.fields.is_local)
         };
@@ -176,7 +182,7 @@ impl Backend {
         Ok(Resolved { own: self.permissions_at_primary(&self.secret()).await?, delegated })
     }
 
-    /// None: this server's state decides.
+    /// Has the primary resolve a token that this server lacks. None: this server's own state decides.
     pub(crate) async fn permissions_at_primary(&self, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
         if self.lacks_tokens() { self.access.resolve_by_servers(self, secret).await.map(Some) } else { Ok(None) }
     }

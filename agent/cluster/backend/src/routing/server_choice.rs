@@ -1,6 +1,7 @@
 //! Moves a client from a server with an outdated state, or without a leader, to the one with the most recent state.
 //!
-//! It leaves only for a server that has answered: without a leader, its own may be the last one that has the state.
+//! A client moves only to a server that has answered: without a leader, its own server may be the last one that has the
+//! state.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,9 +25,11 @@ use crate::{ANONYMOUS_SECRET, Options, ReadOptions, Reply, ServerPool};
 
 /// The shortest time between two surveys from one server, and the time limit of each.
 const SURVEY_INTERVAL: Duration = NETWORK_TIME_MAX;
-/// Outdated replies wait for a survey until it has run for this long. Far below the time-out of resolvers.
+/// An outdated reply is held back for at most this long after the start of a survey, in case that finds a better
+/// server. The time is far below the time-out of DNS resolvers.
 const REPLY_DELAY_MAX: Duration = Duration::from_millis(250);
-/// Servers that lost the same leader differ by less, and a client stays with its own.
+/// A client moves only to a server whose state is newer by at least this much. The states of servers that have lost the
+/// same leader differ by less.
 const GAIN_MIN: Duration = Duration::from_secs(2);
 
 /// Asks all servers for the age of their states.
@@ -37,7 +40,7 @@ pub(super) struct Surveys {
 
 #[derive(Clone)]
 struct Survey {
-    /// The server that the client used at the beginning.
+    /// The server that the client used when the survey began.
     own: SocketAddr,
     began_at: Moment,
     ended: CancellationToken,
@@ -87,7 +90,8 @@ pub(super) async fn is_current(servers: &ServerPool, address: SocketAddr) -> boo
 }
 
 async fn prefer_most_recent(servers: &ServerPool, own: SocketAddr) {
-    // Without a state, a server refuses the read; one of an earlier version holds it.
+    // The wait for the own server is limited: without a state, it refuses the read, but a server of an earlier version
+    // holds it.
     let own_reply = timeout(SURVEY_INTERVAL / 2, ask(servers, own)).await.ok().flatten();
     let mut best = own_reply.as_ref().map_or(Duration::MAX, age);
     let others = servers.addresses_for(CALL_FORMAT).into_iter().filter(|address| *address != own);
@@ -113,10 +117,11 @@ fn age(reply: &Reply<()>) -> Duration {
     Duration::from_millis(reply.last_contact_ms)
 }
 
-/// Any reply has the age of the state. This read needs no token, and no rate limit counts it.
+/// Sends a server a cheap stale read, only to learn the age of its state from the reply. This read needs no token, and
+/// no rate limit counts it.
 async fn ask(servers: &ServerPool, address: SocketAddr) -> Option<Reply<()>> {
     let call = ResolveToken { secret: ANONYMOUS_SECRET.into(), datacenter: servers.datacenter().to_owned() };
-    let mut reading = Reading::new(&call, ReadOptions::STALE, None);
+    let mut reading = Reading::new(&call, ReadOptions::STALE);
     let request = reading.request(CALL_FORMAT);
     servers.send(address, Origin::Client, request, &mut reading, None, &Options::default()).await.ok()?;
     Some(reading.into_reply().map(drop))

@@ -13,6 +13,7 @@ use std::time::Duration;
 use agent_rpc::{Priority, Service};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{bulk, clock, conditions};
+use agent_store::FORMAT;
 use agent_store::command::CLUSTER_ID_FORMAT;
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
@@ -58,7 +59,7 @@ const LOSS_WINDOW: Duration = Duration::from_secs(30);
 const REBALANCE_EVERY: Duration = Duration::from_secs(120);
 const REBALANCE_STAGGER: Duration = Duration::from_secs(60);
 
-/// Clones share one list of servers.
+/// The servers of this datacenter, and the sending of requests to them. Clones share one list of servers.
 #[derive(Clone)]
 pub struct ServerPool(Arc<Inner>);
 
@@ -78,12 +79,14 @@ struct Inner {
     /// Limits the requests of a client agent.
     rate: Mutex<TokenBucket>,
     call_limits: Mutex<CallLimits>,
-    /// Until then, requests wait for the first server.
+    /// The time until which requests wait for a first server to be known.
     first_until: OnceLock<Moment>,
-    /// Set on a client with `use_streaming_backend`.
+    /// The source of views. Set only on a client with `use_streaming_backend`.
     view_source: OnceLock<Box<dyn ViewSource>>,
-    /// Kept here, because each request would pay for one more `Arc` in the backend.
+    /// The counts of callers. They are kept here, because each request would pay for one more `Arc` in the backend.
     traffic: Traffic,
+    /// Kept, because looking a metric up takes a lock and an allocation. Only clients register it.
+    rpc_counter: OnceLock<metrics::Counter>,
 }
 
 impl ServerPool {
@@ -114,6 +117,7 @@ impl ServerPool {
             first_until: OnceLock::new(),
             view_source: OnceLock::new(),
             traffic: Traffic::default(),
+            rpc_counter: OnceLock::new(),
         }));
         let updated = servers.clone();
         let token = tasks.token();
@@ -158,8 +162,9 @@ impl ServerPool {
         if let Some(wait) = exchange.wait().map(|wait| options.wait(*wait)) {
             return hold + wait + wait / crate::JITTER_FRACTION;
         }
-        // Operations such as a restore keep their time.
-        let configured = self.call_limits().timeout.filter(|_| exchange.is_limited());
+        // `limits.rpc_client_timeout` applies only to ordinary reads and writes. Operations such as a restore keep
+        // their own time limits.
+        let configured = if exchange.is_limited() { self.call_limits().timeout } else { None };
         let queued = if exchange.is_scan() { agent_runtime::bulk::WAIT_MAX } else { Duration::ZERO };
         configured.unwrap_or(hold + if exchange.is_slow() { WRITE_TIME_MAX } else { queued })
     }
@@ -201,8 +206,12 @@ impl ServerPool {
     }
 
     pub(crate) fn count_request(&self) -> Result<(), Error> {
-        metrics::counter!("consul.client.rpc").increment(1);
+        self.count_rpc();
         self.check_rate_limit()
+    }
+
+    pub(crate) fn count_rpc(&self) {
+        self.0.rpc_counter.get_or_init(|| metrics::counter!("consul.client.rpc")).increment(1);
     }
 
     fn check_rate_limit(&self) -> Result<(), Error> {
@@ -271,17 +280,15 @@ impl ServerPool {
         self.lock().known.iter().all(|server| server.format >= format)
     }
 
-    /// Sends the request to the first server of the rotation that understands it. Moves that to the end if it does not
-    /// answer, and looks for a better one if it has no leader or an outdated state.
+    /// Sends the request to the first server of the rotation that understands it. Moves that server to the end if it
+    /// does not answer, and searches for a better one if it has no leader or an outdated state.
     pub(crate) async fn send_to_any(
         &self,
         exchange: &mut dyn Exchange,
         credentials: Option<Credentials>,
         options: &Options,
     ) -> Result<(), AttemptError> {
-        let format_min = exchange.request(1).map_or(1, |request| request.format());
-        let server = self.lock().first_for(format_min).cloned();
-        let Some(server) = server else {
+        let Some(server) = self.first_for(exchange) else {
             conditions::recur(Kind::ServerUnreachable, "", || Error::NoServers.to_string());
             return Err(AttemptError::NotApplied(Error::NoServers));
         };
@@ -302,8 +309,9 @@ impl ServerPool {
             self.on_failure(&server, failure, kind).boxed().await;
         } else if exchange.state_age() > STATE_AGE_MAX {
             self.0.surveys.find_better(self, server.address).boxed().await;
-            let has_moved = self.lock().first_for(format_min).is_some_and(|first| *first != server);
-            // A blocking query may have no time left. Its caller asks again.
+            let has_moved = self.first_for(exchange).is_some_and(|first| first != server);
+            // The read is repeated at the better server. A blocking query is not, since it may have no time left; its
+            // caller asks again.
             if has_moved && exchange.wait().is_none() {
                 metrics::counter!("quorate.backend.outdated_replies").increment(1);
                 exchange.discard_reply();
@@ -313,6 +321,18 @@ impl ServerPool {
         response
     }
 
+    /// Returns the first server of the rotation that understands the request, or else the first one.
+    fn first_for(&self, exchange: &dyn Exchange) -> Option<ServerEntry> {
+        match self.first() {
+            // A current server understands every request, which therefore need not be encoded twice.
+            Some(server) if server.format >= FORMAT => Some(server),
+            _ => {
+                let format_min = exchange.request(1).map_or(1, |request| request.format());
+                self.lock().first_for(format_min).cloned()
+            }
+        }
+    }
+
     async fn on_failure(&self, server: &ServerEntry, failure: &AttemptError, kind: RequestKind) {
         if let AttemptError::Permanent(error) = failure {
             if error.is_throttled_by_one() {
@@ -320,7 +340,8 @@ impl ServerPool {
             }
             return;
         }
-        // A server without a state refuses each of the many attempts of a stale read.
+        // These refusals are not logged, because a server without a state refuses each of the many attempts of a stale
+        // read.
         let is_refusal = failure.is_leaderless_server() && kind == RequestKind::Read(Consistency::Stale);
         if !is_refusal {
             tracing::error!(
@@ -392,11 +413,13 @@ impl ServerPool {
             tokio::time::sleep(wait).await;
             return exchange.accept(response).map_err(AttemptError::Permanent);
         }
-        let request = match credentials.filter(|_| format >= TOKEN_FORMAT) {
-            Some(Credentials { secret, execution, .. }) => request.with_token(&secret, execution, format),
-            None => request,
+        let request = match credentials {
+            Some(Credentials { secret, execution, .. }) if format >= TOKEN_FORMAT => {
+                request.with_token(&secret, execution, format)
+            }
+            _ => request,
         };
-        let cluster = connections.cluster_id().filter(|_| format >= CLUSTER_ID_FORMAT);
+        let cluster = if format >= CLUSTER_ID_FORMAT { connections.cluster_id() } else { None };
         let from_console = is_of_console && cluster.is_some();
         let from_cache = is_of_cache && cluster.is_some();
         let from_server = origin == Origin::Server;
@@ -427,12 +450,13 @@ impl ServerPool {
     fn check_format(&self, address: SocketAddr, request: &Request, needs_token: bool) -> Result<u32, AttemptError> {
         let rotation = self.lock();
         let Some(server) = rotation.at(address, needs_token) else {
-            // Any server decodes requests of the first format. For others, gossip will report this one, or a successor.
+            // Gossip does not know this server, but any server decodes requests of format 1. Other requests are retried
+            // until gossip reports this server, or a successor.
             let is_enough = !needs_token && !request.depends_on_format();
             return if is_enough { Ok(1) } else { Err(AttemptError::NotApplied(Error::NoLeader)) };
         };
         let has_response = server.format >= request.format() || compatibility::empty_response(request).is_some();
-        // It would execute what the token may not do.
+        // A server that reads no tokens would execute what the token may not do.
         let has_response = has_response && (!needs_token || server.format >= TOKEN_FORMAT);
         if has_response {
             Ok(server.format)
@@ -530,7 +554,8 @@ pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
     }
 }
 
-/// Random, so that agents started together do not change servers together.
+/// The time until the next change of server. It is random, so that agents started together do not change servers
+/// together.
 fn rebalance_after() -> Duration {
     REBALANCE_EVERY + REBALANCE_STAGGER.mul_f64(SmallRng::from_os_rng().random())
 }
@@ -591,6 +616,7 @@ mod tests {
             known_leader: age_ms == 0,
             last_contact_ms: age_ms,
             is_filtered: false,
+            etag: None,
         };
         let reply = agent_rpc::payload::encode(&reply);
         let handler: agent_rpc::Handler = Arc::new(move |_| std::future::ready(Ok(reply.clone())).boxed());

@@ -45,7 +45,7 @@ impl Backend {
         let call = async move {
             let never_sent = |why| agent_rpc::Error::NeverSent { address, reason: Unsent::Dial(why) };
             let connection = connections.open_unpooled(address).await.map_err(never_sent)?;
-            let cluster = connections.cluster_id().filter(|_| server.tags.state_format >= CLUSTER_ID_FORMAT);
+            let cluster = if server.tags.state_format >= CLUSTER_ID_FORMAT { connections.cluster_id() } else { None };
             let payload =
                 Envelope { from_server: true, cluster, from_console: false, from_cache: false, request }.encode();
             connection.call(Service::Backend, payload, clock::now() + limit).await.map(drop)
@@ -62,15 +62,16 @@ impl Backend {
         .boxed()
     }
 
-    /// A client reads its node, since its cache keeps a deleted token for a while.
+    /// Checks that the servers accept the token. A client makes a real read of its node, since its token cache keeps a
+    /// deleted token for a while.
     async fn try_token(&self) -> Result<(), Error> {
         if self.is_server() {
             return self.authorizer().await.map(drop);
         }
         let server = self.servers.first().ok_or(Error::NoServers)?;
         let call = NodeInfo { node: self.access.node_name().to_owned() };
-        let mut reading = Reading::new(&call, ReadOptions::STALE, None);
-        let request = reading.request(server.format).filter(|_| server.is_quorate);
+        let mut reading = Reading::new(&call, ReadOptions::STALE);
+        let request = if server.is_quorate { reading.request(server.format) } else { None };
         let credentials = Some(self.credentials());
         let sending =
             self.servers.send(server.address, Origin::Client, request, &mut reading, credentials, &self.options);

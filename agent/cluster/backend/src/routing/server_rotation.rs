@@ -15,14 +15,14 @@ pub(crate) struct ServerEntry {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
-    /// The newest format of the replicated state that it reads.
+    /// The newest format of the replicated state that the server reads.
     pub(crate) format: u32,
-    /// False: it runs HashiCorp's Consul, for which requests are translated.
+    /// False if the server runs HashiCorp's Consul, for which requests are translated.
     pub(crate) is_quorate: bool,
 }
 
 impl ServerEntry {
-    /// Whether a survey can ask it for the age of its state.
+    /// Whether a survey can ask this server for the age of its state.
     pub(super) fn reports_age(&self) -> bool {
         self.is_quorate && self.format >= CALL_FORMAT
     }
@@ -59,7 +59,7 @@ impl Rotation {
 
     /// The server of Quorate at an address. Gossip may call the leader failed while it still answers.
     pub(crate) fn at(&self, address: SocketAddr, is_alive: bool) -> Option<&ServerEntry> {
-        let failed = self.known.iter().filter(|_| !is_alive);
+        let failed = if is_alive { &[] } else { self.known.as_slice() };
         let alive = self.order.iter().filter(|server| server.is_quorate);
         alive.chain(failed).find(|server| server.address == address)
     }
@@ -88,7 +88,7 @@ impl Rotation {
         self.order != before
     }
 
-    /// The servers in another order with each call. The rotation keeps its own.
+    /// Returns the servers in another order with each call. The order of the rotation stays as it is.
     pub(crate) fn shuffled(&mut self) -> Vec<ServerEntry> {
         self.round += 1;
         let mut order = self.order.clone();

@@ -1,19 +1,14 @@
 //! `translate_wan_addrs`: nodes and services of other datacenters are shown with their WAN addresses.
 
-use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use agent_store::query::{InstanceHealth, Node, Service};
+use shared_api::wan_address::{WAN, wan_tag};
 
 use crate::Backend;
 
-/// The tags of WAN addresses, each with its counterpart for the LAN.
-const WAN: (&str, &str) = ("wan", "lan");
-const WAN_IPV4: (&str, &str) = ("wan_ipv4", "lan_ipv4");
-const WAN_IPV6: (&str, &str) = ("wan_ipv6", "lan_ipv6");
-
 impl Backend {
-    /// The same backend for an edge that translates addresses, or does not.
+    /// Returns a backend that translates the addresses of other datacenters, or one that does not.
     #[must_use]
     pub fn translating(self, is_translating: bool) -> Self {
         Self { is_translating, ..self }
@@ -24,7 +19,8 @@ impl Backend {
         self.is_translating && datacenter != self.servers.datacenter()
     }
 
-    /// Translates the instances of a datacenter that no call has read.
+    /// Gives instances of `datacenter` their WAN addresses, if this backend translates them. For instances that did not
+    /// come from a call, which translates its own reply.
     pub fn translate(&self, datacenter: &str, found: &mut [InstanceHealth]) {
         if self.translates(datacenter) {
             instances(found);
@@ -36,19 +32,6 @@ impl Backend {
         let tagged = |tag: &str| node.fields.tagged_addresses.get(tag).map(String::as_str);
         tagged(wan_tag(&node.fields.address, tagged)?)
     }
-}
-
-/// Chooses the tag with the WAN address of a node or service whose address is `own`.
-///
-/// An agent fills the WAN tags that nobody has set with copies of LAN addresses, so a tag that is no copy wins. Among
-/// those, the tag of the address's IP family overrides `wan`, and that of the other family comes last.
-fn wan_tag<'a>(own: &'a str, tagged: impl Fn(&str) -> Option<&'a str>) -> Option<&'static str> {
-    let address = |tag: &str| tagged(tag).filter(|address| !address.is_empty());
-    let is_ipv6 = address(WAN.0).unwrap_or(own).parse::<Ipv6Addr>().is_ok();
-    let order = if is_ipv6 { [WAN_IPV6, WAN, WAN_IPV4] } else { [WAN_IPV4, WAN, WAN_IPV6] };
-    let is_no_copy = |&(wan, lan): &(&str, &str)| address(wan).is_some_and(|it| it != own && Some(it) != address(lan));
-    let (tag, _) = order.into_iter().find(is_no_copy).unwrap_or(WAN);
-    address(tag).and(Some(tag))
 }
 
 pub(crate) fn node(node: &mut Arc<Node>) {

@@ -43,7 +43,7 @@ impl AuthorQuota {
 
     fn count(&mut self, accessor: &str, now: Moment) -> u32 {
         if now.since(self.period_start) >= PERIOD {
-            // With a new hasher, no token shares the quota of a busy one for long.
+            // Each period has a new hasher, so that no token shares the quota of a busy one for long.
             *self = Self::new(now);
         }
         let writes = &mut self.writes[self.hasher.hash_one(accessor) as usize % QUOTAS];

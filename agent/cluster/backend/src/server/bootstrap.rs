@@ -1,4 +1,4 @@
-//! The first token of a cluster, and the ACLs of a restored archive.
+//! Bootstraps ACLs, which creates the first token of a cluster, and gives access to the ACLs of a restored archive.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -10,11 +10,11 @@ use crate::server::LocalServer;
 use crate::writes::Written;
 use crate::{ACL_DISABLED, AttemptError, Backend};
 
-/// The file in which the operator of the leader permits another first token.
+/// The file in the leader's data directory by which an operator permits another ACL bootstrap.
 const RESET_FILE: &str = "acl-bootstrap-reset";
 
 impl Backend {
-    /// Reads the file that permits another first token from this directory.
+    /// Sets the directory that has the file which permits another ACL bootstrap.
     #[must_use]
     pub fn with_data_dir(self, path: &Path) -> Self {
         if let Some(server) = &self.local {
@@ -35,7 +35,7 @@ impl Backend {
 }
 
 impl LocalServer {
-    /// Creates the first token. Creates another one if the file has the index of the last one.
+    /// Creates the first token. Bootstraps again if the reset file has the index of the last bootstrap.
     pub(crate) async fn bootstrap(
         &self,
         accessor: Uuid,
@@ -47,11 +47,11 @@ impl LocalServer {
                 target: "agent.server.acl",
                 "ACL bootstrap refused: primary_datacenter names another datacenter, which has the first token"
             );
-            // Consul: the text.
+            // Consul refuses with this text, as if ACLs were disabled.
             return Err(AttemptError::refused(ACL_DISABLED));
         }
         let expected = self.store().acl_bootstrap_index();
-        let path = self.data_dir().map(|dir| dir.join(RESET_FILE)).filter(|_| expected > 0);
+        let path = if expected > 0 { self.data_dir().map(|dir| dir.join(RESET_FILE)) } else { None };
         let reset_index = match &path {
             Some(path) => read_index(path).await,
             None => 0,
@@ -73,7 +73,8 @@ impl LocalServer {
     }
 }
 
-/// The index in the file. Consul: a file without one counts as missing, so that the caller learns the right index.
+/// Reads the index in the reset file. Consul: a file without an index counts as missing, so that the error tells the
+/// caller the right index.
 async fn read_index(path: &Path) -> u64 {
     let error = match tokio::fs::read(path).await.map(|bytes| first_number(&String::from_utf8_lossy(&bytes))) {
         Ok(Some(index)) => return index,

@@ -2,31 +2,36 @@
 
 use shared_time::WallTime;
 
-/// Above the difference between synchronized clocks, plus the time in which a follower sees an entry.
+/// The largest difference that counts as agreement. It is above the difference between synchronized clocks, plus the
+/// time in which a follower sees an entry.
 const DIFFERENCE_MICROS_MAX: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ClockWatch {
-    /// The time of the last entry at the previous look, if the state was current then.
+    /// The time of the last entry at the previous sample, if the state was current then.
     last_entry: Option<WallTime>,
-    /// The last term in which this server has seen a new entry arrive, and whether any had the time of its own clock.
+    /// The last term in which this server has seen a new entry arrive, and whether the time of any such entry agreed
+    /// with its own clock.
     followed: Option<(u64, bool)>,
-    /// Stays until a tick has reported it.
+    /// Set when the log's time has jumped, until a tick has reported that to the history of keys.
     pub(super) has_time_jumped: bool,
 }
 
 impl ClockWatch {
-    /// `last_entry` is None while the state is not current: entries are old when they arrive then.
+    /// Compares the time of a follower's last entry with its wall clock. `last_entry` is None while the state is not
+    /// current, because entries are then old when they arrive.
     pub(super) fn follow(&mut self, term: u64, last_entry: Option<WallTime>, wall: WallTime) {
         let before = std::mem::replace(&mut self.last_entry, last_entry);
-        if let Some(new) = last_entry.filter(|_| before.is_some() && before != last_entry) {
-            // An entry can be late, so one that is in time decides.
+        if let (Some(before), Some(new)) = (before, last_entry)
+            && new != before
+        {
+            // An entry can arrive late, so a single one that agrees with the clock settles the matter for the term.
             let has_agreed = self.followed == Some((term, true));
             self.followed = Some((term, has_agreed || agree(new, wall)));
         }
     }
 
-    /// `next_entry` is the time that an entry would get now.
+    /// Compares the log's time with the leader's wall clock. `next_entry` is the time that an entry would get now.
     pub(super) fn lead(&mut self, next_entry: WallTime, wall: WallTime) {
         let differs_from_predecessor = matches!(self.followed.take(), Some((_, false)));
         self.last_entry = None;
@@ -42,12 +47,12 @@ fn agree(one: WallTime, other: WallTime) -> bool {
 mod tests {
     use super::*;
 
-    /// In seconds: the last entry and the wall clock at each look of a follower, then the offset of its own entries.
+    /// In seconds: the last entry and the wall clock at each sample of a follower, then the offset of its own entries.
     #[track_caller]
-    fn check(looks: &[(Option<i64>, i64)], offset: i64, expected: bool) {
+    fn check(samples: &[(Option<i64>, i64)], offset: i64, expected: bool) {
         let time = |seconds: i64| WallTime::from_micros(seconds * 1_000_000);
         let mut watch = ClockWatch::default();
-        looks.iter().for_each(|(entry, wall)| watch.follow(1, entry.map(time), time(*wall)));
+        samples.iter().for_each(|(entry, wall)| watch.follow(1, entry.map(time), time(*wall)));
         watch.lead(time(500 + offset), time(500));
         assert_eq!(watch.has_time_jumped, expected);
     }

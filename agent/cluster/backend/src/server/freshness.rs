@@ -5,18 +5,21 @@ use std::time::Duration;
 use agent_raft::Lag;
 use shared_time::Moment;
 
-/// An older state is outdated. Longer than an election, which must not make all clients change their server.
+/// A state that is older than this is outdated. The time is longer than an election, which must not make all clients
+/// change their server.
 pub const STATE_AGE_MAX: Duration = Duration::from_secs(3);
-/// While a leader is known, a lower age is only the time between two heartbeats, and counts as 0.
+/// While a leader is known, an age below this is only the time between two heartbeats, and counts as 0.
 const AGE_RESOLUTION: Duration = Duration::from_millis(250);
 
-/// Whether a server may answer from its own state.
+/// How stale a server's state is, which decides whether the server may answer from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Staleness {
     Current,
-    /// The state is outdated, and no leader with a better one is in reach. It answers, and replies have its age.
+    /// The state is outdated, and no leader with a better one is in reach. The server answers, and its replies state
+    /// the age.
     Outdated,
-    /// The leader has a better state. It resolves tokens, and answers the reads that do not ask for this replica.
+    /// The leader has a better state. The leader therefore resolves tokens, and answers the stale reads that do not ask
+    /// for this very replica.
     Behind,
     /// Nothing may be read from the state.
     Unusable,
@@ -24,7 +27,7 @@ pub(crate) enum Standing {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Freshness {
-    pub(crate) standing: Standing,
+    pub(crate) staleness: Staleness,
     pub(crate) knows_leader: bool,
     /// The time since the state was known to have all commits.
     pub(crate) age: Duration,
@@ -36,7 +39,7 @@ pub(super) enum Leader {
     /// A quorum confirms this server.
     ThisServer,
     Other,
-    /// None is known. Has the time of the last contact, or of this server's start.
+    /// No leader is known. Has the time of the last contact with one, or of this server's start.
     LostAt(Moment),
 }
 
@@ -54,15 +57,15 @@ impl Evidence {
     pub(super) fn judge(&self, now: Moment) -> Freshness {
         let knows_leader = matches!(self.leader, Leader::ThisServer | Leader::Other);
         let age = self.age(now);
-        let standing = if self.lag.current_at.is_some() && age <= STATE_AGE_MAX {
-            Standing::Current
+        let staleness = if self.lag.current_at.is_some() && age <= STATE_AGE_MAX {
+            Staleness::Current
         } else if self.expects_better_state(now) {
-            Standing::Behind
+            Staleness::Behind
         } else {
-            Standing::Outdated
+            Staleness::Outdated
         };
         let is_negligible = knows_leader && age < AGE_RESOLUTION;
-        Freshness { standing, knows_leader, age: if is_negligible { Duration::ZERO } else { age } }
+        Freshness { staleness, knows_leader, age: if is_negligible { Duration::ZERO } else { age } }
     }
 
     fn age(&self, now: Moment) -> Duration {
@@ -78,10 +81,12 @@ impl Evidence {
         let is_starting = !has_caught_up && now.since(self.started_at) < STATE_AGE_MAX;
         let lacks_commits = is_starting || self.lag.pending_since.is_some();
         match self.leader {
-            // A leader acknowledges only what it has applied.
+            // Once a leader has caught up, no server has a better state, since a leader acknowledges only what it has
+            // applied.
             Leader::ThisServer => lacks_commits && !has_caught_up,
             Leader::Other => lacks_commits,
-            // An election must not bring back a deleted token.
+            // During an election, a server that lacks commits waits for the next leader: its own state could bring back
+            // a deleted token.
             Leader::LostAt(at) => lacks_commits && now.since(at) < STATE_AGE_MAX,
         }
     }
@@ -89,7 +94,7 @@ impl Evidence {
 
 #[cfg(test)]
 mod tests {
-    use super::Standing::{Behind, Current, Outdated};
+    use super::Staleness::{Behind, Current, Outdated};
     use super::*;
 
     fn at(ms: u64) -> Moment {
@@ -98,10 +103,10 @@ mod tests {
 
     /// In milliseconds since the start, at which the state was a minute old.
     #[track_caller]
-    fn check(leader: Leader, current: Option<u64>, pending: Option<u64>, now: u64, expected: (Standing, u128)) {
+    fn check(leader: Leader, current: Option<u64>, pending: Option<u64>, now: u64, expected: (Staleness, u128)) {
         let lag = Lag { current_at: current.map(at), pending_since: pending.map(at) };
         let found = Evidence { leader, lag, started_at: at(0), age_at_start: Duration::from_secs(60) }.judge(at(now));
-        assert_eq!((found.standing, found.age.as_millis()), expected);
+        assert_eq!((found.staleness, found.age.as_millis()), expected);
     }
 
     #[test]

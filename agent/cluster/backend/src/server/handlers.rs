@@ -35,12 +35,12 @@ pub trait LoginValidator: Send + Sync {
 #[derive(Clone, Copy)]
 pub struct Invocation<'a> {
     pub server: &'a LocalServer,
-    /// None: everything is allowed.
+    /// The permissions of the request's token. None: everything is allowed.
     pub token: Option<&'a Authorizer>,
     pub is_secondary: bool,
     /// `acl.enable_key_list_policy`
     pub(super) needs_list: bool,
-    /// The deadline for a leader.
+    /// The deadline for finding a leader.
     pub(super) hold_until: Moment,
 }
 
@@ -51,7 +51,8 @@ impl<'a> Invocation<'a> {
     }
 }
 
-/// Each value is an `Arc<dyn BoxedHandler<O>>` for the operation of its key.
+/// The handlers of operations, by the type of the operation. Each value is an `Arc<dyn BoxedHandler<O>>` for the
+/// operation of its key.
 #[derive(Default)]
 pub(super) struct Handlers(RwLock<HashMap<TypeId, Box<dyn Any + Send + Sync>>>);
 
@@ -66,13 +67,13 @@ impl<O: Operation, H: Handler<O>> BoxedHandler<O> for H {
 }
 
 impl LocalServer {
-    /// Replaces an earlier handler of the operation.
+    /// Sets the handler of an operation, in place of any earlier one.
     pub fn set_handler<O: Operation>(&self, handler: impl Handler<O>) {
         let handler: Arc<dyn BoxedHandler<O>> = Arc::new(handler);
         self.handlers.0.write().insert(TypeId::of::<O>(), Box::new(handler));
     }
 
-    /// Without one, the commands of auth methods and binding rules are refused.
+    /// Sets the validator of auth methods and binding rules. Without one, their commands are refused.
     pub fn set_login_validator(&self, validator: Box<dyn LoginValidator>) {
         self.login_validator.get_or_init(|| validator);
     }

@@ -1,4 +1,4 @@
-//! The leader's part in the history of keys: it names the authors, and knows the wall clock.
+//! The leader's part in the history of keys: it names the author of each change, and supplies the wall clock's time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,10 @@ use super::LocalServer;
 use crate::AttemptError;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
-/// A change of the leader delays the ageing of versions by up to this time.
+/// The longest time between two ticks while keys have versions. A change of the leader delays the ageing of versions by
+/// up to this time.
 const TICK_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// The description of the author is copied into each entry of the log.
+/// The description of an author is cut to this length, because it is copied into each entry of the log.
 const DESCRIPTION_CHARS_MAX: usize = 256;
 
 pub(super) fn authored(token: &TokenInfo, command: Command) -> Command {
@@ -44,7 +45,8 @@ impl LocalServer {
         });
     }
 
-    /// Returns whether a jump has yet to be reported.
+    /// Compares the log's time with the wall clock, and returns whether a jump has yet to be reported to the history of
+    /// keys.
     fn watch_clock(&self) -> bool {
         let store = self.store();
         let mut watch = self.clock_watch.lock();
@@ -59,7 +61,8 @@ impl LocalServer {
         watch.has_time_jumped
     }
 
-    /// Tells the histories of a jump of the time, and lets their versions age by `elapsed`. False: that can wait.
+    /// Tells the histories of keys of a jump of the time, and lets their versions age by `elapsed`. Returns false if no
+    /// tick was needed yet, so that `elapsed` is still to be reported.
     pub async fn tick_history(&self, elapsed: Duration) -> Result<bool, AttemptError> {
         let has_time_jumped = self.watch_clock();
         let micros = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
@@ -77,7 +80,7 @@ impl LocalServer {
         Ok(is_due || has_news || !has_versions)
     }
 
-    /// Precedes a restore by time, so that the history knows of the latest jump.
+    /// Reports a pending jump of the time before a restore by time, so that the history knows of it.
     pub(super) async fn check_log_time(&self) -> Result<(), AttemptError> {
         self.tick_history(Duration::ZERO).await?;
         if self.watch_clock() {

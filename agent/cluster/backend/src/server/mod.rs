@@ -5,6 +5,7 @@
 mod author_quota;
 mod bootstrap;
 mod clock_watch;
+mod etags;
 pub(crate) mod freshness;
 mod handlers;
 mod kv_history;
@@ -43,6 +44,7 @@ use crate::conditions::Collector;
 use crate::routing::federation::Federation;
 use crate::routing::route::LocalRole;
 use crate::server::author_quota::AuthorQuota;
+use crate::server::etags::ETags;
 use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
 use crate::server::read_gate::ReadGate;
@@ -51,7 +53,7 @@ use crate::{AttemptError, Consistency, Error, Options, Status, Watches};
 
 pub use self::handlers::{Handler, Invocation, LoginValidator};
 
-/// Writes of clients that one server has in progress. Thousands at once would keep Raft from its heartbeats.
+/// The most writes of clients that one server has in progress. Thousands at once would delay Raft's heartbeats.
 const WRITES_MAX: usize = 256;
 
 pub struct LocalServer {
@@ -59,6 +61,7 @@ pub struct LocalServer {
     state: watch::Receiver<RaftState>,
     watches: Watches,
     gate: ReadGate,
+    etags: ETags,
     clock_watch: Mutex<clock_watch::ClockWatch>,
     author_quota: Mutex<AuthorQuota>,
     servers: crate::ServerPool,
@@ -90,6 +93,7 @@ impl LocalServer {
         let is_restored = !store.is_new() && !raft.has_only_seed();
         let server = Self {
             gate: ReadGate::new(is_restored.then_some(&store)),
+            etags: ETags::default(),
             clock_watch: Mutex::default(),
             author_quota: Mutex::new(AuthorQuota::new(clock::now())),
             raft,
@@ -115,7 +119,7 @@ impl LocalServer {
         server
     }
 
-    /// None with `-dev`.
+    /// The data directory. None with `-dev`.
     pub fn data_dir(&self) -> Option<&Path> {
         self.data_dir.get().map(PathBuf::as_path)
     }
@@ -158,14 +162,15 @@ impl LocalServer {
 
     fn role_in(&self, state: &RaftState) -> LocalRole {
         match (state.role, &state.leader_id) {
-            // Requests wait for its successor.
+            // A quarantined leader counts as a follower without a leader, so that requests wait for its successor.
             (Role::Leader, _) if self.raft.is_quarantined() => LocalRole::Follower { leader: None },
             (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
             (_, leader) => LocalRole::Follower { leader: leader.clone() },
         }
     }
 
-    /// Gossip learns of a server's new address before the Raft configuration does.
+    /// Returns the RPC address of the leader. Gossip is preferred, because it learns of a server's new address before
+    /// the Raft configuration does.
     pub(crate) fn leader_address(&self, id: &str) -> Option<SocketAddr> {
         let configured = || self.state.borrow().peers.iter().find(|peer| peer.id == id)?.address.parse().ok();
         self.servers.address_of(id).or_else(configured)
@@ -233,7 +238,8 @@ fn too_large(error: TooLarge) -> AttemptError {
     AttemptError::refused(error)
 }
 
-/// A leader that lost its quorum still has the role of one, so its own claim counts only when confirmed.
+/// Whether this server knows a leader. A leader that has lost its quorum still has the role of one, so its own claim
+/// counts only when a quorum has confirmed it.
 fn knows_leader(state: &RaftState) -> bool {
     state.leader_id.is_some() && (state.role != Role::Leader || state.confirmed)
 }

@@ -77,7 +77,7 @@ impl LocalServer {
     pub(crate) fn raft_peers(&self) -> RaftPeers {
         let Status { raft, leader, .. } = self.status();
         let (peers, leader_id) = raft.map(|raft| (raft.peers, raft.leader_id)).unwrap_or_default();
-        let leader_id = leader_id.filter(|_| !leader.is_empty());
+        let leader_id = if leader.is_empty() { None } else { leader_id };
         let peer = |peer: RaftPeer| Peer {
             is_leader: leader_id.as_ref() == Some(&peer.id),
             id: peer.id,

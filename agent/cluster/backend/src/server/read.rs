@@ -8,21 +8,24 @@ use agent_runtime::{bulk, clock};
 use agent_store::{Store, Topic};
 use futures_util::FutureExt;
 use rand::Rng;
-use shared_acl::ReadFilter;
+use shared_acl::Authorizer;
+use shared_api::prepared_query::ServiceQuery;
 use shared_time::{Moment, millis};
 use tokio::time::timeout;
 
 use super::too_large;
 use crate::acl::identity::{Grant, Permissions};
-use crate::acl::permission::Permission;
 use crate::calls::Read;
 use crate::server::LocalServer;
-use crate::server::freshness::{Freshness, Standing};
+use crate::server::etags::Tagged;
+use crate::server::freshness::{Freshness, Staleness};
 use crate::{
-    AttemptError, Consistency, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX, Waiter,
+    AttemptError, Consistency, ETag, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX,
+    Waiter,
 };
 
-/// The longest wait of a stale query on a state that is not current. The reply tells its caller to look elsewhere.
+/// The longest wait of a stale blocking query on a state that is not current. The age in the reply then tells the
+/// caller to try another server.
 const OUTDATED_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl LocalServer {
@@ -38,17 +41,18 @@ impl LocalServer {
     ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
         let grant = |view: &Store| permissions.grant(view, call.permission()).map_err(AttemptError::Permanent);
         if let Err(error) = call.check_size(&self.store()) {
-            // An unknown token learns nothing of the state.
+            // The token is checked first, so that an unknown one does not learn from this error how large the state is.
             grant(&self.store())?;
             return Err(too_large(error));
         }
         if options.min_index > 0 {
-            // Refuses a blocking query before it waits.
+            // A blocking query with a refused token fails before it waits.
             grant(&self.store())?;
         }
         self.until_consistent(options.consistency, hold_until).await?;
         if options.min_index > 0 && !call.has_changed(&self.store(), options.min_index) {
-            // In any other state than the caller's, the entry may have been created or deleted since.
+            // Absence counts only if the state is still the one that the caller has seen. In any other state, the entry
+            // may have been created and deleted since.
             let was_absent = {
                 let store = self.store();
                 call.is_absent(&store) && call.index(&store) == options.min_index
@@ -62,28 +66,45 @@ impl LocalServer {
         let view = self.store();
         let (known_leader, last_contact_ms) = self.contact();
         let index = call.index(&view);
-        // Asked after the wait: a token may have lost its permissions meanwhile.
-        let (answer, is_filtered) = match grant(&view)? {
-            Grant::Whole => (LazyAnswer::Pending { view, call: call.clone() }, false),
+        // The token is checked after the wait, since it may have lost its permissions meanwhile.
+        let (answer, Tagged { etag, is_filtered }) = match grant(&view)? {
+            Grant::Whole => {
+                (LazyAnswer::Pending { view, call: call.clone(), token: None }, self.etags.of_whole(call, index))
+            }
+            Grant::Part { token, selection: None } if let Some(tagged) = self.etags.recall(call, index, &token) => {
+                (LazyAnswer::Pending { view, call: call.clone(), token: Some(token) }, tagged)
+            }
             Grant::Part { token, selection } => {
+                let reading = || self.read_part(call, &view, &token, selection.as_deref());
                 let weight = call.weight(&view);
-                let filtered = bulk::try_run(weight, || {
-                    let filter = ReadFilter::new(&token);
-                    call.filter(&view, &filter).map(|part| (part, filter.is_filtered()))
-                });
-                let filtered = filtered.await.map_err(Error::from).flatten();
-                let (mut part, is_filtered) = filtered.map_err(AttemptError::Permanent)?;
-                if let Some(selection) = selection {
-                    R::select(&mut part, &selection);
-                }
-                call.drop_expired(&mut part, clock::wall());
-                (LazyAnswer::Ready { answer: part, weight }, is_filtered)
+                let part = bulk::try_run(weight, reading).await.map_err(Error::from).flatten();
+                let (answer, tagged) = part.map_err(AttemptError::Permanent)?;
+                (LazyAnswer::Ready { answer, weight }, tagged)
             }
         };
-        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
+        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
     }
 
-    /// Returns once the reply of a blocking query has changed, or its wait is over. Fails when the standing of this
+    /// Runs a call for a limited token. `selection` is that of the prepared query which delegates the token.
+    fn read_part<R: Read>(
+        &self,
+        call: &R,
+        view: &Store,
+        token: &Arc<Authorizer>,
+        selection: Option<&ServiceQuery>,
+    ) -> Result<(R::Reply, Tagged), Error> {
+        let (mut part, mut tagged) =
+            self.etags.record(call, call.index(view), token, |filter| call.filter(view, filter))?;
+        if let Some(selection) = selection {
+            R::select(&mut part, selection);
+            // A selected part gets no tag, because the tag stands for all instances that the token may read.
+            tagged.etag = None;
+        }
+        call.drop_expired(&mut part, clock::wall());
+        Ok((part, tagged))
+    }
+
+    /// Returns once the reply of a blocking query has changed, or its wait is over. Fails when the staleness of this
     /// server changes, so that the query is routed again.
     async fn until_changed(
         &self,
@@ -96,10 +117,10 @@ impl LocalServer {
         let watch = self.watches.watch(topic, waiter);
         let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
         let is_stale = options.consistency == Consistency::Stale;
-        let admitted = self.freshness().standing;
-        let check_standing = || {
-            let standing = self.freshness().standing;
-            if standing == admitted || (standing == Standing::Current && !is_stale) {
+        let admitted = self.freshness().staleness;
+        let check_staleness = || {
+            let staleness = self.freshness().staleness;
+            if staleness == admitted || (staleness == Staleness::Current && !is_stale) {
                 return Ok(());
             }
             shared.into_iter().for_each(|shared| shared.leave());
@@ -109,7 +130,7 @@ impl LocalServer {
             loop {
                 // Subscribed before the state is read, so that no change between the two is missed.
                 let changed = watch.changed();
-                check_standing()?;
+                check_staleness()?;
                 let followed = shared.filter(|shared| Arc::clone(shared).follows_another());
                 if has_changed() {
                     shared.into_iter().for_each(|shared| shared.on_change());
@@ -121,21 +142,25 @@ impl LocalServer {
                 }
             }
         };
-        let limit = if is_stale && admitted != Standing::Current { OUTDATED_WAIT_MAX } else { Duration::MAX };
+        let limit = if is_stale && admitted != Staleness::Current { OUTDATED_WAIT_MAX } else { Duration::MAX };
         let wait = self.with_jitter(self.options.wait(options.wait).min(limit));
         // A blocking query whose wait is over returns the current answer.
-        timeout(wait, change).await.unwrap_or_else(|_| check_standing())
+        timeout(wait, change).await.unwrap_or_else(|_| check_staleness())
     }
 
-    pub(crate) fn revalidate(&self, call: &impl Read, index: u64, permissions: Permissions<'_>) -> Option<u64> {
-        let Freshness { standing, age, .. } = self.freshness();
-        let is_same = !standing.defers_to_leader() && call.index(&self.store()) == index;
-        (is_same && self.reads_whole(call.permission(), permissions)).then(|| millis(age))
-    }
-
-    /// Whether the token may read the whole answer, as the agent itself does.
-    pub(crate) fn reads_whole(&self, permission: Permission<'_>, permissions: Permissions<'_>) -> bool {
-        matches!(permissions.grant(&self.store(), permission), Ok(Grant::Whole))
+    pub(crate) fn revalidate(&self, call: &impl Read, etag: ETag, permissions: Permissions<'_>) -> Option<u64> {
+        let Freshness { staleness, age, .. } = self.freshness();
+        if staleness.defers_to_leader() {
+            return None;
+        }
+        let view = self.store();
+        let index = call.index(&view);
+        let current = match permissions.grant(&view, call.permission()).ok()? {
+            Grant::Whole => self.etags.of_whole(call, index),
+            Grant::Part { token, selection: None } => self.etags.recall(call, index, &token)?,
+            Grant::Part { selection: Some(_), .. } => return None,
+        };
+        (current.etag == Some(etag)).then(|| millis(age))
     }
 
     fn with_jitter(&self, wait: Duration) -> Duration {

@@ -1,6 +1,7 @@
 //! The one gate before this server's own state, for reads, streams and tokens.
 //!
-//! It gathers the evidence for `freshness`. Its task wakes the blocking queries when the standing changes.
+//! The gate gathers the evidence that `freshness` judges. Its task wakes the blocking queries when the staleness
+//! changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +13,11 @@ use shared_events::Role;
 use shared_time::{Moment, backoff, millis};
 use tokio::time::sleep;
 
-use super::freshness::{Evidence, Freshness, Leader, Standing};
+use super::freshness::{Evidence, Freshness, Leader, Staleness};
 use super::{LocalServer, knows_leader};
 use crate::{Backend, Error};
 
-/// A state ages without any event, so the task looks at it this often.
+/// How often the gate's task checks the staleness. It has to poll, because a state ages without any event.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pauses of a request that waits at the gate.
 const POLL_FIRST: Duration = Duration::from_millis(1);
@@ -24,12 +25,12 @@ const POLL_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct ReadGate {
     started_at: Moment,
-    /// None: the server started without a state.
+    /// The age of the state that the server has started with. None if it has started without one.
     age_at_start: Option<Duration>,
 }
 
 impl ReadGate {
-    /// `restored` is the state from this server's disk.
+    /// Creates the gate at the server's start. `restored` is the state from this server's disk.
     pub(super) fn new(restored: Option<&Store>) -> Self {
         let started_at = clock::now();
         let age_at_start = restored.map(|state| Duration::from_micros(clock::wall().micros_since(state.time())));
@@ -40,11 +41,11 @@ impl ReadGate {
 impl Backend {
     /// Whether this is a server that passes stale reads on, because it may not answer them from its own state.
     pub fn defers_to_leader(&self) -> bool {
-        self.local.as_ref().is_some_and(|server| server.freshness().standing.defers_to_leader())
+        self.local.as_ref().is_some_and(|server| server.freshness().staleness.defers_to_leader())
     }
 }
 
-impl Standing {
+impl Staleness {
     pub(crate) fn defers_to_leader(self) -> bool {
         matches!(self, Self::Behind | Self::Unusable)
     }
@@ -65,7 +66,7 @@ impl LocalServer {
             age_at_start: self.gate.age_at_start.unwrap_or_default(),
         };
         let freshness = evidence.judge(clock::now());
-        if self.is_unusable() { Freshness { standing: Standing::Unusable, ..freshness } } else { freshness }
+        if self.is_unusable() { Freshness { staleness: Staleness::Unusable, ..freshness } } else { freshness }
     }
 
     /// Whether no read of any consistency may be answered from the state. Every reason for that belongs here.
@@ -73,16 +74,17 @@ impl LocalServer {
         self.awaits_first_state() || self.raft.is_quarantined()
     }
 
-    /// Whether another server may have a usable state while this one has none. Servers that start from a snapshot file
-    /// all wait for the same election.
+    /// Whether this server has no usable state while another one may have one. That is not so for servers that start
+    /// from a snapshot file, which all wait for the same election.
     pub(crate) fn leaves_stale_reads_to_others(&self) -> bool {
         self.is_unusable() && !self.raft.has_only_seed() && self.servers.count() > 1
     }
 
-    /// Whether tokens are resolved by this server's state. Before it is part of a cluster, there is no other.
+    /// Whether this server resolves tokens by its own state. It also does so before it is part of a cluster, since
+    /// there is no leader to ask.
     pub(crate) fn resolves_tokens(&self) -> bool {
-        let Freshness { standing, knows_leader, .. } = self.freshness();
-        !standing.defers_to_leader() || (self.awaits_first_state() && !knows_leader)
+        let Freshness { staleness, knows_leader, .. } = self.freshness();
+        !staleness.defers_to_leader() || (self.awaits_first_state() && !knows_leader)
     }
 
     /// Returns once `is_met`, or fails at `until`.
@@ -101,11 +103,12 @@ impl LocalServer {
     pub(crate) fn start_read_gate(self: Arc<Self>, tasks: &Tasks) {
         let end = tasks.token();
         tasks.spawn("read gate", async move {
-            end.run_until_cancelled(self.watch_standing()).await;
+            end.run_until_cancelled(self.watch_staleness()).await;
         });
     }
 
-    /// A new server passes through the empty state and the whole history. Consul answers stale reads from those.
+    /// Whether this server is new and has not caught up yet. Its state then passes through the empty state and the
+    /// whole history, and must not be read. Consul answers stale reads from such states.
     fn awaits_first_state(&self) -> bool {
         let is_new = self.gate.age_at_start.is_none() && self.raft.lag().current_at.is_none();
         self.raft.has_only_seed() || (is_new && self.leader() != Leader::ThisServer)
@@ -122,17 +125,17 @@ impl LocalServer {
         }
     }
 
-    async fn watch_standing(&self) {
-        let mut before = self.freshness().standing;
+    async fn watch_staleness(&self) {
+        let mut before = self.freshness().staleness;
         let mut has_warned = false;
         loop {
             sleep(CHECK_INTERVAL).await;
-            let Freshness { standing, age, .. } = self.freshness();
-            if standing == std::mem::replace(&mut before, standing) {
+            let Freshness { staleness, age, .. } = self.freshness();
+            if staleness == std::mem::replace(&mut before, staleness) {
                 continue;
             }
             self.watches.wake_all();
-            if standing == Standing::Behind {
+            if staleness == Staleness::Behind {
                 has_warned = true;
                 metrics::counter!("quorate.raft.fell_behind").increment(1);
                 tracing::warn!(
@@ -140,7 +143,7 @@ impl LocalServer {
                     "this server's state trails the leader's, which answers in its place: if that lasts, check this \
                      server's disk and network"
                 );
-            } else if standing == Standing::Current && std::mem::take(&mut has_warned) {
+            } else if staleness == Staleness::Current && std::mem::take(&mut has_warned) {
                 tracing::info!(target: "agent.server", "this server's state is current again");
             }
         }

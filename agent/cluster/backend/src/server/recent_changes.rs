@@ -1,6 +1,7 @@
 //! Keeps the changes that this server applied in the last hour, and serves them as far as a token may see them.
 //!
-//! They are no part of the state. After a restart, a server has those of the log entries since its last snapshot.
+//! The changes are no part of the replicated state. After a restart, a server has those of the log entries since its
+//! last snapshot.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::operations::Attempted;
 use crate::operations::changes::ListChanges;
 use crate::server::{Handler, Invocation};
 
-/// Clones share the changes.
+/// Records the changes that this server applies. Clones share them.
 #[derive(Clone, Default)]
 pub(super) struct ChangeRecorder(Arc<Mutex<Recorded>>);
 
@@ -62,7 +63,8 @@ impl Handler<ListChanges> for ChangeRecorder {
     }
 }
 
-/// `key_access` is the permission for the name of a key.
+/// Removes the changes and authors that the token may not read. `key_access` is the access that it needs to see the
+/// name of a key.
 fn filter(recent: &mut RecentChanges, token: &Authorizer, key_access: Access) {
     let reads_acls = token.allows_scope(Scope::Acl, Access::Read);
     let is_visible = |Object { kind, id, name, node }: &Object| match kind {
@@ -74,7 +76,8 @@ fn filter(recent: &mut RecentChanges, token: &Authorizer, key_access: Access) {
         Kind::Token | Kind::Policy | Kind::Role => reads_acls,
     };
     recent.changes.retain(|change| is_visible(&change.object));
-    // The flag follows from the rules alone, so that it says nothing about hidden objects.
+    // The flag `filtered` follows from the token's rules alone, so that it does not reveal whether hidden objects have
+    // changed.
     let reads_catalog = token.reads_all(Resource::Node) && token.reads_all(Resource::Service);
     recent.filtered = !(reads_acls && reads_catalog && token.allows_all_below(Resource::Key, "", key_access));
     if !reads_acls {

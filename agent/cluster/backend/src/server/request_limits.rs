@@ -15,7 +15,7 @@ use crate::{RateLimit, Throttled, TokenBucket};
 /// Consul: after a pause, the requests of this many seconds may come at once.
 const BURST_SECONDS: f64 = 10.0;
 
-/// Rates are per second. None: no limit.
+/// The limits on a server's reads and writes, in requests per second. A rate of None is no limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RequestLimits {
     /// False: requests beyond the limits are only counted.
@@ -24,16 +24,16 @@ pub struct RequestLimits {
     pub write_rate: Option<f64>,
 }
 
-/// Clones share the limits.
+/// Applies the request limits of a server. Clones share the limits.
 #[derive(Clone, Default)]
 pub(crate) struct Limiter(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// Spares a server without limits the lock.
+    /// Whether there are limits, so that a server without any need not take the lock.
     is_on: AtomicBool,
     log_throttle: LogThrottle,
-    /// With the buckets of reads and of writes.
+    /// The limits, with the token buckets of reads and of writes.
     limits: Mutex<Option<(RequestLimits, [TokenBucket; 2])>>,
 }
 

@@ -1,10 +1,10 @@
-//! The time from which tokens expire, when the log's time is not that of the wall clock.
+//! Gives new tokens the wall clock's time to count their expiry from, when the log's time is ahead of it.
 
 use agent_store::Store;
 use agent_store::command::{AclCommand, Command, LoginCommand};
 use shared_time::WallTime;
 
-/// Less is the usual difference between the clocks of servers.
+/// The log counts as ahead of the wall clock beyond this difference. Less is usual between the clocks of servers.
 const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 
 /// The state counts the lifetime of a token from the log's time, and agents compare the result with their wall clocks.

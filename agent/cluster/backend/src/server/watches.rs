@@ -35,24 +35,24 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The party that waits for a blocking query. Each has a limit of its own, so that none can starve another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiter {
-    /// The sender of a request, or a duty of the agent.
+    /// The sender of a request, or one of the agent's own tasks.
     Caller,
     /// The background refresh of an entry of an agent cache.
     Cache,
-    /// The subscribers of a service. The limit on subscriptions applies instead.
+    /// The query that the subscribers of a service share. The limit on subscriptions applies to it instead.
     Feed,
 }
 
-/// Clones share one registry.
+/// The registry of the watches of blocking queries. Clones share it.
 #[derive(Clone, Default)]
 pub struct Watches(Arc<Registry>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchCounts {
-    /// Blocking queries that wait now.
+    /// The number of blocking queries that wait now.
     pub waiting: usize,
     pub woken_total: u64,
-    /// Refused because [`WAITING_MAX`] queries waited.
+    /// The number of blocking queries that were refused because [`WAITING_MAX`] were waiting.
     pub refused_total: u64,
 }
 
@@ -62,14 +62,14 @@ struct Registry {
     /// How many watched prefixes have each length in bytes.
     prefix_lengths: Mutex<BTreeMap<usize, usize>>,
     waiting: AtomicUsize,
-    /// Indexed by [`Waiter`].
+    /// The number of waiting queries for each kind of [`Waiter`].
     by_waiter: [AtomicUsize; 3],
     warned_at: Mutex<Option<Moment>>,
     woken: AtomicU64,
     refused: AtomicU64,
     observers: Mutex<Vec<OnApplied>>,
     acl_changes: watch::Sender<()>,
-    /// Unlike the observers, it exists before Raft replays its log.
+    /// Records recent changes. It is no ordinary observer, because it must exist before Raft replays its log.
     change_recorder: ChangeRecorder,
 }
 
@@ -129,7 +129,7 @@ impl Watches {
         self.0.acl_changes.subscribe()
     }
 
-    /// Has all blocking queries and watchers of ACLs look again.
+    /// Wakes all blocking queries and watchers of ACLs, so that they check their conditions again.
     pub(crate) fn wake_all(&self) {
         self.0.acl_changes.send_replace(());
         self.0.wake(&Changes::everything());

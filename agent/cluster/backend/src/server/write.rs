@@ -26,7 +26,8 @@ use crate::{AttemptError, Error, Throttled};
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
 
 impl LocalServer {
-    /// The log gets a copy of the command, never the sender's bytes: these may have fields that only later versions read.
+    /// Authorizes a command and writes it. The log gets the command encoded anew, never the sender's bytes, which may
+    /// have fields that only later versions read.
     pub(crate) async fn authorize_and_write(
         &self,
         command: &Command,
@@ -148,7 +149,7 @@ impl LocalServer {
         }
     }
 
-    /// The check of a transaction may try its operations.
+    /// Refuses a command that is too large. Checking a transaction may run its operations, so that counts as bulk work.
     fn check_size(&self, command: &Command) -> Result<(), AttemptError> {
         let view = self.store();
         let weight = if matches!(command, Command::Txn(_)) { view.weight_of_command(command) } else { 0 };

@@ -8,7 +8,7 @@ use super::sketch::{Amount, Entry, Label};
 
 /// The part of a caller's weight from which a name or prefix has its own row.
 const SUBJECT_SHARE: f64 = 0.4;
-/// A source with more tokens for one operation has one row for all that stay below [`TOKEN_SHARE`].
+/// If a source uses more tokens than this for one operation, all tokens that stay below [`TOKEN_SHARE`] share one row.
 const TOKENS_MAX: usize = 16;
 const TOKEN_SHARE: f64 = 0.1;
 const SEPARATORS: &[u8] = b"/-_.:";
@@ -27,7 +27,7 @@ pub(super) fn rows(entries: &[Entry]) -> Vec<Entry> {
     rows
 }
 
-/// A heap sorts with a fraction of the code of `sort`.
+/// Sorts the entries by a heap, which adds far less code to the program than `sort`.
 fn sorted(entries: &[Entry]) -> Vec<Entry> {
     let order: BinaryHeap<(&Label, usize)> = entries.iter().map(|entry| &entry.label).zip(0..).collect();
     order.into_sorted_vec().into_iter().map(|(_, at)| entries[at].clone()).collect()

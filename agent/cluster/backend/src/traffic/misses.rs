@@ -1,4 +1,5 @@
-//! Keeps the recent requests that got their callers nothing, or that were slow. The log has only those with an error.
+//! Keeps the recent requests that have failed, found nothing, had no effect or were slow: the `Misses` of the
+//! self-test. The log has only those with an error.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,7 +19,7 @@ use super::{RNG, Sample, Subject};
 use crate::{Backend, Error};
 
 const ENTRIES_MAX: usize = 128;
-/// Longer than the longest wait of a blocking query.
+/// How long a request stays in the list. That is longer than the longest wait of a blocking query.
 const RETENTION: Duration = Duration::from_secs(15 * 60);
 
 /// The `Target` and `Query` of a [`Miss`].
@@ -29,7 +30,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Cuts long texts and secrets.
+    /// Creates a target, with long texts shortened and secrets cut off.
     pub fn new(path: &str, query: &str) -> Self {
         Self { path: without_secret(path), query: without_secret(query) }
     }
@@ -57,9 +58,9 @@ impl Attempt {
 /// The end of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ending {
-    /// `None` for a success.
+    /// How the request has failed. `None` for a success.
     pub outcome: Option<Outcome>,
-    /// Zero for a blocking query that was answered.
+    /// The duration of the request. Zero for a blocking query that was answered, whose wait is intended.
     pub took: Duration,
 }
 
@@ -69,7 +70,8 @@ impl Ending {
     }
 }
 
-/// Has no `Debug`, which would print the token's secret.
+/// A failed, empty or slow request, with the count of its repetitions. Has no `Debug`, which would print the token's
+/// secret.
 #[derive(Clone)]
 struct Entry {
     attempt: Attempt,
@@ -87,12 +89,12 @@ impl Entry {
     }
 }
 
-/// Oldest first.
+/// The failed, empty or slow requests, the oldest first.
 #[derive(Default)]
 pub(super) struct Misses(Vec<Entry>);
 
 impl Misses {
-    /// Returns whether another entry was evicted.
+    /// Adds an entry, and returns whether another one was evicted for it.
     fn add(&mut self, mut entry: Entry) -> bool {
         self.expire(entry.last);
         let is_same =
@@ -120,7 +122,8 @@ impl Misses {
         older_half.find(|(_, known)| known.count < 2.0).or_else(|| with(common).next()).map_or(0, |(at, _)| at)
     }
 
-    /// Delays and time limits come and go, so a quick answer does not end them.
+    /// Removes the entries of a request that has now succeeded. Slow and abandoned ones stay, because delays come and
+    /// go, and one quick answer does not end them.
     fn remove(&mut self, attempt: &Attempt, secret: Option<&str>) {
         let is_of_time = |known: &Entry| matches!(known.outcome, Outcome::Slow | Outcome::Abandoned);
         self.0.retain(|known| is_of_time(known) || !known.is_of(attempt, secret));
@@ -132,10 +135,10 @@ impl Misses {
 }
 
 impl Backend {
-    /// Notes the end of a request that has the token of this backend. `describe` also returns the response code.
+    /// Records the end of a request that has the token of this backend. `describe` also returns the response code.
     ///
-    /// Misses are sampled apart from other requests, so a rare one is kept at a busy agent too. A success is noted only
-    /// if it is in the `sample` of the heaviest callers.
+    /// Failed, empty and slow requests are sampled apart from the others, so that a busy agent keeps a rare one too. A
+    /// success is recorded only if it is in the `sample` of the heaviest callers.
     pub fn note_ending(&self, ending: Ending, sample: Option<Sample>, describe: &dyn Fn() -> (Attempt, String)) {
         let misses = &self.servers.traffic().misses;
         if let Some(outcome) = ending.miss() {
@@ -157,13 +160,14 @@ impl Backend {
         let last = clock::now();
         let Some(count) = RNG.with_borrow_mut(|rng| traffic.miss_sampler.draw(0, last, rng)) else { return };
         let (attempt, code) = describe();
-        let secret = self.counted_secret().filter(|_| has_token);
+        let secret = if has_token { self.counted_secret() } else { None };
         if traffic.misses.lock().add(Entry { attempt, secret, outcome, code, longest: took, count, last }) {
             metrics::counter!("quorate.self_test.misses_evicted").increment(1);
         }
     }
 
-    /// Lists the misses, newest first, with the names that the token may read. The caller checks `agent:read`.
+    /// Lists the failed, empty or slow requests, newest first, with the names that the token may read. The caller
+    /// checks `agent:read`.
     pub fn misses<'a>(&'a self, blocked: &'a [String]) -> BoxFuture<'a, Result<Vec<Miss>, Error>> {
         async move {
             let reader = self.authorizer().await?;
@@ -177,7 +181,8 @@ impl Backend {
             let deadline = Instant::now() + RESOLUTION_TIME_MAX;
             let mut rows = Vec::new();
             for Entry { attempt, secret, outcome, code, longest, count, last } in entries.into_iter().rev() {
-                let token = self.describe_token(secret.as_deref().filter(|_| shows_tokens), deadline).await;
+                let shown = if shows_tokens { secret.as_deref() } else { None };
+                let token = self.describe_token(shown, deadline).await;
                 let (accessor_id, token_description) =
                     token.map(|it| (it.accessor, it.description)).unwrap_or_default();
                 let Target { path, query } = attempt.target_for(&reader, blocked).clone();

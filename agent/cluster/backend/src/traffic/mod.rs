@@ -34,7 +34,7 @@ use crate::wire::sent_change::of_command;
 
 /// A request weighs as much as this many bytes of a body.
 const REQUEST_WEIGHT: f64 = 4096.0;
-/// Longer secrets are cut, and then belong to no token.
+/// Secrets are cut to this length for counting. A cut secret matches no token.
 const SECRET_BYTES_MAX: usize = 128;
 
 thread_local! {
@@ -64,7 +64,7 @@ pub(crate) struct Traffic {
 #[derive(Clone, Copy)]
 pub struct Sample {
     direction: Direction,
-    /// The number of requests that it stands for.
+    /// The number of requests that this sample stands for.
     requests: f64,
 }
 
@@ -78,7 +78,7 @@ pub enum Source {
 
 /// The description of a sampled request.
 pub struct Counted<'a> {
-    /// One of a fixed set of texts, never a caller's own.
+    /// The name of the operation, from a fixed set of texts. A caller never chooses it.
     pub operation: &'a str,
     pub subject: Option<Subject>,
     pub source: Source,
@@ -108,7 +108,7 @@ impl Change {
     }
 
     pub(crate) fn note(command: &Command) {
-        // Fails outside `during`.
+        // `try_with` fails outside `Change::during`, where nobody wants the change.
         let _ = LAST_CHANGE.try_with(|last| last.set(Self::of(command)));
     }
 }

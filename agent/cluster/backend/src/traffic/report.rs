@@ -16,7 +16,7 @@ use super::subject::may_see_tokens;
 use super::{Direction, Source, grouping};
 use crate::{Backend, Error};
 
-/// The limit of writers in a list, and that of readers.
+/// The most writers in a list of callers, and the most readers.
 pub const ROWS_MAX: usize = 20;
 /// A client asks the servers about tokens. After this time, a row names only a token that is known already.
 pub(super) const RESOLUTION_TIME_MAX: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ pub(super) const RESOLUTION_TIME_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Selection {
-    /// At most [`ROWS_MAX`].
+    /// The number of rows that the caller wants, of which at most [`ROWS_MAX`] are listed.
     pub rows: usize,
     /// The `block_endpoints` of the agent that is asked.
     pub blocked: Vec<String>,
@@ -53,7 +53,9 @@ impl Backend {
                 // A common prefix would give away a part of a hidden name, so names are hidden before they are grouped.
                 for Entry { label, .. } in &mut entries {
                     label.subject.take_if(|subject| !subject.is_visible(&token, blocked));
-                    label.secret.take_if(|_| !shows_tokens);
+                    if !shows_tokens {
+                        label.secret = None;
+                    }
                 }
                 top.seconds = window.as_secs();
                 *total = rate(Amount::of(&entries), window);

@@ -12,7 +12,7 @@ use crate::operations::session::RENEW;
 use crate::wire::Request;
 use crate::{Backend, Error, SentChange, calls};
 
-/// A read with longer arguments is counted without its subject.
+/// A read whose arguments are longer than this is counted without its subject.
 const ARGUMENT_BYTES_MAX: usize = 192;
 
 /// A read of one of our clients, which is counted when the size of its reply is known. It copies the arguments, since
@@ -24,7 +24,7 @@ pub(crate) struct SentRead {
 }
 
 impl SentRead {
-    /// None for a write, and for the parts of a request that is counted elsewhere.
+    /// Describes a read for counting. None for a write, and for the parts of a request that is counted elsewhere.
     pub(crate) fn of(request: &Request) -> Option<Self> {
         let method = match request {
             Request::Call { method, .. } if method == ListChanges::METHOD => ListChanges::METHOD,
@@ -72,17 +72,18 @@ impl Backend {
         }
     }
 
-    /// Notes a call of one of our clients that has failed. `read` is missing for the other calls.
+    /// Records a failed call of a Quorate client, if ACLs have refused it. `read` is None for a call that is no read.
     pub(crate) fn note_failed_call(&self, peer: IpAddr, read: Option<&SentRead>, error: &Error) {
         self.note_denial(peer, read.map_or("write", |read| read.method), error);
     }
 
-    /// The same for a call of Consul's RPC, with the token in its arguments.
+    /// Records a failed call of Consul's RPC, if ACLs have refused it. The token is in its arguments.
     pub fn note_failed_consul_call(&self, peer: IpAddr, method: &'static str, arguments: &[u8], error: &Error) {
         self.with_sent_token(&text_at(arguments, "Token").unwrap_or_default()).note_denial(peer, method, error);
     }
 
-    /// Only the client logs a denial, and its log is out of reach when its HTTP API listens on loopback.
+    /// Records a call that ACLs have refused, for this server's self-test. Only the client logs a denial, and its log
+    /// is out of reach when its HTTP API listens on loopback.
     fn note_denial(&self, peer: IpAddr, method: &str, error: &Error) {
         let code = match error.origin() {
             Error::AclNotFound(_) => crate::error::ACL_NOT_FOUND,

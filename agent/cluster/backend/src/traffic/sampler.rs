@@ -14,7 +14,8 @@ use super::REQUEST_WEIGHT;
 const SAMPLES_PER_HALVING: u64 = 32;
 const HALVINGS_MAX: u64 = 40;
 
-/// Only a sample writes to it, and it has a cache line of its own. A race changes the number of samples, not the sums.
+/// Decides which requests are counted. Only a picked request writes to the sampler, which has a cache line of its own.
+/// A race between threads changes the number of samples, but not their sums.
 #[derive(Default)]
 #[repr(align(64))]
 pub(super) struct Sampler {

@@ -11,18 +11,19 @@ use shared_time::Moment;
 
 use super::{REQUEST_WEIGHT, Source, Subject};
 
-/// The limit of each period.
+/// The most entries that a sketch keeps for each period.
 pub(super) const ENTRIES_MAX: usize = 256;
-/// The current period, and the complete ones before it.
+/// The number of periods that are kept: the current one, and the complete ones before it.
 pub(super) const PERIODS: usize = 3;
 const PERIOD_MICROS: u64 = 5_000_000;
 
-/// `grouping` relies on the order of the fields. The secret is the reason against `Debug`.
+/// The caller, operation and subject of counted requests. `grouping` relies on the order of the fields. The type has no
+/// `Debug`, which would print the token's secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Label {
     pub(super) source: Source,
     pub(super) operation: Box<str>,
-    /// Empty for the anonymous token.
+    /// The secret of the token; empty for the anonymous token.
     pub(super) secret: Option<Box<str>>,
     pub(super) subject: Option<Subject>,
 }
@@ -68,7 +69,7 @@ impl Amount {
 }
 
 impl Sketch {
-    /// Returns whether a label was evicted.
+    /// Adds an entry, and returns whether a label was evicted for it.
     pub(super) fn add(&mut self, entry: Entry, now: Moment, rng: &mut SmallRng) -> bool {
         let number = now.micros() / PERIOD_MICROS;
         let period = &mut self.0[number as usize % PERIODS];

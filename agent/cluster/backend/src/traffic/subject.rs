@@ -25,7 +25,7 @@ const CONSUL_FIELDS: [(&str, SubjectKind, &str); 11] = [
     ("PreparedQuery.", Query, "QueryIDOrName"),
     ("Internal.EventFire", Event, "Name"),
 ];
-/// The same for the arguments of all our calls.
+/// The fields that are subjects in the arguments of all calls between Quorate agents.
 const OWN_FIELDS: [(SubjectKind, &str); 4] =
     [(Key, "Key Prefix"), (Service, "service"), (Node, "Node"), (Query, "id_or_name")];
 
@@ -49,7 +49,7 @@ impl SubjectKind {
 pub struct Subject {
     pub(super) kind: SubjectKind,
     pub(super) name: Box<str>,
-    /// The name is only the start of longer ones.
+    /// Whether `name` is a prefix that stands for longer names.
     pub(super) is_prefix: bool,
 }
 
@@ -81,7 +81,7 @@ impl Subject {
         paths.split(' ').find_map(|path| text_at(arguments, path)).map(|name| Self::new(kind, &name))
     }
 
-    /// Whether the token may read it, and `block_endpoints` does not cover the path that reads it.
+    /// Whether the token may read the subject, and `block_endpoints` does not cover the path that reads it.
     pub(super) fn is_visible(&self, token: &Authorizer, blocked: &[String]) -> bool {
         let (resource, endpoint) = match self.kind {
             Key => (Resource::Key, "/v1/kv/"),
@@ -100,8 +100,8 @@ pub(super) fn may_see_tokens(token: &Authorizer, blocked: &[String]) -> bool {
     token.allows_scope(Scope::Acl, Access::Read) && !is_blocked("/v1/acl/tokens", blocked)
 }
 
-/// Cuts a name before a stray token, and before a UUID: the keys of a semaphore have the IDs of sessions, and that of a
-/// query is a secret.
+/// Cuts a name before a stray token, and before a UUID. The keys of a semaphore contain the IDs of sessions, and the ID
+/// of a prepared query is a secret.
 fn before_secret(name: &str) -> &str {
     let start = super::cut(name, NAME_BYTES_MAX);
     let fits = |(byte, shape): (&u8, &u8)| if *shape == b'x' { byte.is_ascii_hexdigit() } else { byte == shape };
@@ -109,7 +109,7 @@ fn before_secret(name: &str) -> &str {
     &start[..uuid.into_iter().chain(stray_tokens::find(start)).min().unwrap_or(start.len())]
 }
 
-/// The same, with `*` for what was cut.
+/// Cuts a name as [`before_secret`] does, and puts `*` in place of the rest.
 pub(super) fn without_secret(name: &str) -> String {
     let kept = before_secret(name);
     [kept, if kept.len() < name.len() { "*" } else { "" }].concat()
@@ -119,7 +119,7 @@ fn is_blocked(path: &str, blocked: &[String]) -> bool {
     blocked.iter().any(|prefix| path.starts_with(prefix))
 }
 
-/// In the path, `0` is the first item of a list.
+/// Returns the text at a dotted path in a MessagePack map. In the path, `0` is the first item of a list.
 pub(super) fn text_at(map: &[u8], path: &str) -> Option<String> {
     let step = |value, name| if name == "0" { items(value)?.first().copied() } else { field(value, name) };
     decode::<String>(path.split('.').try_fold(map, step)?).ok().filter(|text| !text.is_empty())

@@ -14,14 +14,15 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
-use crate::Reply;
 use crate::calls::health::{ConnectHealth, ServiceHealth};
+use crate::{ETag, Reply};
 
 /// The gRPC method.
 pub const SUBSCRIBE_VIEW: &str = "/quorate.Health/Subscribe";
-/// One byte that tells whether the message is compressed, four of length.
+/// The header of a gRPC frame: one byte that tells whether the message is compressed, and four of length.
 const HEADER_BYTES: usize = 5;
-/// Larger updates are compressed, once for all subscribers. The instances of a service are much alike.
+/// Updates above this size are compressed, once for all subscribers. That pays because the instances of a service are
+/// much alike.
 const PLAIN_BYTES_MAX: usize = 8 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -55,9 +56,9 @@ impl HealthQuery {
 #[derive(Serialize, Deserialize)]
 pub struct ViewRequest {
     pub query: HealthQuery,
-    /// Empty: the anonymous token.
+    /// The secret of the token. Empty: the anonymous token.
     pub token: String,
-    /// That of the client, which must be the server's.
+    /// The datacenter of the client, which must be that of the server.
     pub datacenter: String,
 }
 
@@ -78,7 +79,7 @@ pub struct ViewUpdate {
     pub known_leader: bool,
     pub last_contact_ms: u64,
     pub is_filtered: bool,
-    /// In the order of the instances.
+    /// The edits that build the next reply, in the order of its instances.
     pub edits: Vec<Edit>,
 }
 
@@ -96,7 +97,7 @@ impl ViewUpdate {
             return frame(false, &message);
         }
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
-        // A vector takes all bytes.
+        // Writing to a vector cannot fail.
         frame(true, &gzip.write_all(&message).and_then(|()| gzip.finish()).expect("written to memory"))
     }
 
@@ -135,7 +136,7 @@ impl ViewUpdate {
                 Edit::Insert(instance) => answer.push(instance),
             }
         }
-        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
+        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag: Some(ETag::unique()) })
     }
 }
 

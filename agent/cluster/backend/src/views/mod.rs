@@ -27,7 +27,8 @@ pub use self::message::{Edit, HealthQuery, MessageError, SUBSCRIBE_VIEW, ViewReq
 /// Servers that read this format of the state serve [`SUBSCRIBE_VIEW`].
 const VIEW_FORMAT: u32 = 5;
 
-/// A view leaves its server before it is this old. Until then it does not learn the age of that server's state.
+/// The greatest age that a view's state can have. A view does not learn the age of its server's state, but leaves a
+/// server before that state is this old.
 pub const VIEW_AGE_MAX: Duration = STATE_AGE_MAX.saturating_add(Duration::from_secs(2));
 
 /// The views of an agent.
@@ -42,21 +43,17 @@ pub struct FromView<R: Read> {
     pub answer: fn(&R, Vec<InstanceHealth>) -> R::Reply,
 }
 
-/// The content of a view between two updates.
-pub struct ViewState {
-    /// Unique among all views of this agent, and growing. The index is not: tokens get different answers at one index.
-    pub version: u64,
-    pub reply: Reply<Vec<InstanceHealth>>,
-}
-
-impl ViewState {
-    pub fn reply_to<R: Read>(&self, call: &R, from_view: &FromView<R>) -> Reply<R::Reply> {
-        self.reply.clone().map(|instances| (from_view.answer)(call, instances))
+impl<R: Read> FromView<R> {
+    pub fn reply(&self, call: &R, state: &ViewState) -> Reply<R::Reply> {
+        state.clone().map(|instances| (self.answer)(call, instances))
     }
 }
 
-/// A reader's handle, which keeps the view from expiring. It has no state while no server confirms one, and closes when
-/// the view ends.
+/// The content of a view between two updates. Each state has a tag of its own.
+pub type ViewState = Reply<Vec<InstanceHealth>>;
+
+/// A reader's handle of a view, which keeps the view from expiring. The handle has no state while no server confirms
+/// one, and closes when the view ends.
 pub struct View(pub watch::Receiver<Option<Arc<ViewState>>>);
 
 /// The outcome of a blocking query on a view.
@@ -83,20 +80,20 @@ impl View {
         }
         match self.0.borrow().clone() {
             // A follower may lag behind the index that the caller has from the leader.
-            Some(state) if state.reply.known_leader && state.reply.index >= options.min_index => Viewed::Answer(state),
+            Some(state) if state.known_leader && state.index >= options.min_index => Viewed::Answer(state),
             _ => Viewed::AskServers { wait: PROBE_WAIT },
         }
     }
 
-    /// None: the view has ended, or may never reach the index.
+    /// Waits until the view has passed `min_index`. None if the view has ended, or may never reach that index.
     async fn until_changed(&mut self, backend: &Backend, min_index: u64) -> Option<()> {
-        let first = self.current().await?.reply.index;
+        let first = self.current().await?.index;
         if first < min_index && backend.older_state_wait().is_some() {
             return None;
         }
         // The index goes back when servers with an older state take over.
         let unchanged = first..=min_index;
-        while unchanged.contains(&self.current().await?.reply.index) {
+        while unchanged.contains(&self.current().await?.index) {
             self.0.changed().await.ok()?;
         }
         Some(())
@@ -109,10 +106,15 @@ impl Backend {
         let _ = self.servers.view_source().set(source);
     }
 
-    /// None: a blocking query has to watch.
+    /// Returns the view for a query and the token of this backend. None if there is no view, so that the caller sends a
+    /// blocking query instead.
     pub fn view(&self, query: HealthQuery) -> Option<View> {
-        // Whole replies would cross the WAN all the same, and nothing signals the change of a token there.
-        self.servers.view_source().get().filter(|_| !self.is_remote())?.open(self, query)
+        // Other datacenters have no views: whole replies would cross the WAN anyway, and nothing signals the change of
+        // a token there.
+        if self.is_remote() {
+            return None;
+        }
+        self.servers.view_source().get()?.open(self, query)
     }
 
     /// The servers to subscribe at, in the order of the rotation.
@@ -120,7 +122,7 @@ impl Backend {
         self.servers.addresses_for(VIEW_FORMAT)
     }
 
-    /// Lets requests try the other servers first.
+    /// Moves a server to the end of the rotation, so that requests try the other servers first.
     pub fn demote_server(&self, address: SocketAddr) {
         self.servers.demote(address);
     }

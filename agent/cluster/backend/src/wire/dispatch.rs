@@ -49,7 +49,7 @@ impl Backend {
         if from_cache {
             self.waiter = Waiter::Cache;
         }
-        // A server has counted the request that it forwards, and nobody counts those of the console.
+        // A forwarded request was counted by the first server already, and requests of the console are never counted.
         let is_counted = from_server && may_be_server || from_console;
         let read = if is_counted { None } else { SentRead::of(&request) };
         if !is_counted && read.is_none() {
@@ -90,12 +90,12 @@ impl Backend {
             Request::Call { method, arguments, consistency, .. } if method == Report::METHOD => {
                 (RequestKind::Read(consistency), std::future::ready(self.serve_report(&arguments)).boxed())
             }
-            Request::Call { method, arguments, consistency, min_index, wait_ms } => {
+            Request::Call { method, arguments, consistency, min_index, wait_ms, known } => {
                 let Some(row) = calls::find(&method) else {
                     return refusal(format!("a server runs an earlier version without {method}: upgrade it"));
                 };
                 let options = super::options(consistency, min_index, wait_ms);
-                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options))
+                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options, known))
             }
             Request::Read { query, consistency, min_index, wait_ms } => {
                 let options = super::options(consistency, min_index, wait_ms);

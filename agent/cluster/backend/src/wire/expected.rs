@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use agent_rpc::payload;
 use agent_store::command::{AclOutcome, Outcome, TxnOutcome};
 use agent_store::query::{AclPolicy, AclRoleRow, AclTokenRow, Session};
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use crate::calls::Read;
 use crate::operations::snapshot::OpenedSnapshot;
 use crate::wire::{Response, released};
 use crate::writes::acl::{AlreadyBootstrapped, Bootstrapped};
-use crate::{Error, RaftPeers, Reply};
+use crate::{Error, LazyAnswer, RaftPeers, Reply};
 
 /// A reply that one variant of the wire's enum `W` carries.
 pub trait Expected<W>: Sized {
@@ -24,16 +23,14 @@ pub trait Expected<W>: Sized {
 }
 
 /// The reply to a call.
-pub(crate) fn reply<R: Read>(response: Response) -> Result<Reply<R::Reply>, Error> {
+pub(crate) fn reply<R: Read>(response: Response) -> Result<Reply<LazyAnswer<R>>, Error> {
     match response {
-        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered } => {
-            let invalid = |error| Error::Unreachable(format!("decode the reply to {}: {error}", R::METHOD));
-            let answer = payload::decode(&answer).map_err(invalid)?;
-            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
+        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } => {
+            Ok(Reply { index, answer: LazyAnswer::Encoded(answer), known_leader, last_contact_ms, is_filtered, etag })
         }
         Response::Read { index, answer, known_leader, last_contact_ms } => {
-            let answer = released::reply(answer).ok_or_else(mismatch)?;
-            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered: false })
+            let answer = LazyAnswer::Ready { answer: released::reply(answer).ok_or_else(mismatch)?, weight: 0 };
+            Ok(Reply { index, known_leader, last_contact_ms, ..Reply::without_index(answer) })
         }
         _ => Err(mismatch()),
     }
@@ -66,7 +63,7 @@ expected!(Response {
     Reply<OpenedSnapshot> {
         Response::SnapshotOpened { server, id, index, known_leader, last_contact_ms } => {
             let answer = OpenedSnapshot { server, id, close: None };
-            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered: false })
+            Ok(Reply { index, known_leader, last_contact_ms, ..Reply::without_index(answer) })
         }
     }
 });

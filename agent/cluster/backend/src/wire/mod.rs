@@ -27,7 +27,7 @@ use uuid::Uuid;
 use crate::acl::credentials::Execution;
 use crate::error::HOPS_MAX;
 use crate::wire::released::{Answer, Query};
-use crate::{Consistency, Error, PeerSelector, RaftPeers, ReadOptions, Reply, Throttled};
+use crate::{Consistency, ETag, Error, PeerSelector, RaftPeers, ReadOptions, Reply, Throttled};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(crate) const TOKEN_FORMAT: u32 = 3;
@@ -45,10 +45,12 @@ pub(crate) struct Envelope {
     /// The sender's cluster. Another cluster's server may have taken over an address before gossip reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<Uuid>,
-    /// The request is the console's, and is not counted. Only with `cluster`, since older servers cannot skip a field.
+    /// The request comes from the console, and is not counted. Sent only together with `cluster`, since older servers
+    /// cannot skip an unknown field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) from_console: bool,
-    /// The request refreshes an entry of the agent cache. Only with `cluster` too.
+    /// The request refreshes an entry of the agent cache. Sent only together with `cluster`, since older servers cannot
+    /// skip an unknown field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) from_cache: bool,
     pub(crate) request: Request,
@@ -63,7 +65,8 @@ pub(crate) enum Request {
         wait_ms: u64,
     },
     Write(EncodedCommand),
-    /// The leader and the members of the Raft configuration, as the leader knows them. Stale: as any server does.
+    /// Reads the leader and the members of the Raft configuration, as the leader knows them. Any server answers a stale
+    /// read.
     RaftPeers {
         stale: bool,
     },
@@ -75,7 +78,7 @@ pub(crate) enum Request {
     Health,
     /// Starts the TTL of a session again, which the leader counts.
     RenewSession(Uuid),
-    /// Starts to read the archive of the state. Stale: of any server.
+    /// Starts to read an archive of the leader's state, or with `stale` of any server's.
     OpenSnapshot {
         stale: bool,
     },
@@ -84,10 +87,11 @@ pub(crate) enum Request {
         id: Uuid,
         number: u32,
     },
-    /// A request with the permissions of a token. Empty: the anonymous one. To servers of format 3.
+    /// Wraps a request with the token whose permissions it has; an empty one is the anonymous token. Only for servers
+    /// that read format 3.
     WithToken {
         token: Secret,
-        /// The prepared query that this is a part of.
+        /// The prepared query whose execution this request is a part of.
         executes: Option<Uuid>,
         request: Box<Self>,
         /// The name under which that query is executed. Servers before [`CALL_FORMAT`] read it in `token` instead.
@@ -102,8 +106,11 @@ pub(crate) enum Request {
         consistency: Consistency,
         min_index: u64,
         wait_ms: u64,
+        /// The tags of the answers that the sender has, like `If-None-Match`. Earlier releases ignore them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        known: Vec<ETag>,
     },
-    /// Answered with the token as its outcome.
+    /// A login, which is answered with the new token as its outcome.
     Login(Box<Login>),
     Ca(CaRequest),
     /// The state of the replication from the primary datacenter.
@@ -137,7 +144,8 @@ pub(crate) enum Response {
         /// The cause of a denial, or the longer text of `AclNotFound`.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         cause: String,
-        /// Beside its text in `error`, which earlier releases read.
+        /// The kind of rate limit that has refused the request. Its text is in `error` too, where earlier releases read
+        /// it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         throttled: Option<Throttled>,
     },
@@ -145,26 +153,28 @@ pub(crate) enum Response {
     #[serde(rename = "Operated")]
     Text(String),
     Health(OperatorHealth),
-    /// None when the session does not exist.
+    /// A renewed session. None if the session does not exist.
     Session(Option<Arc<Session>>),
     SnapshotOpened {
-        /// The ID of the server that has it.
+        /// The ID of the server that has opened the archive.
         server: Uuid,
         id: Uuid,
         index: u64,
         known_leader: bool,
         last_contact_ms: u64,
     },
-    /// None at the end.
+    /// The next chunk of an archive. None at its end.
     SnapshotChunk(Option<Bytes>),
     Reply {
         index: u64,
-        /// The reply of the call, encoded like a message.
+        /// The reply of the call, encoded like a message. Empty if the request has `etag` among its known tags.
         answer: Bytes,
         known_leader: bool,
         last_contact_ms: u64,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_filtered: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        etag: Option<ETag>,
     },
     Issued(Box<IssuedCert>),
     Replication(Box<Replication>),
@@ -191,7 +201,12 @@ impl Envelope {
 }
 
 impl Response {
-    /// Separates the error of a server that reads this format of the state.
+    /// The reply of an operation that travels as a call, and is read from no replica.
+    pub(crate) fn of_operation(index: u64, answer: Bytes, is_filtered: bool) -> Self {
+        Self::Reply { index, answer, known_leader: false, last_contact_ms: 0, is_filtered, etag: None }
+    }
+
+    /// Turns a `Failed` response into its error. `format` is the format of the state that the answering server reads.
     pub(crate) fn into_result(self, format: u32) -> Result<Self, Error> {
         let Self::Failed { hops, error, cause, throttled } = self else { return Ok(self) };
         let throttled = match &error {
@@ -207,7 +222,7 @@ impl Response {
 }
 
 impl Request {
-    /// The format of the replicated state that a server must read to answer it.
+    /// The format of the replicated state that a server must read to answer this request.
     pub(crate) fn format(&self) -> u32 {
         match self {
             Self::Write(command) => command.format(),
@@ -219,8 +234,8 @@ impl Request {
         }
     }
 
-    /// Whether the response depends on the newest format that the server reads. That of a key has its lock since
-    /// format 2.
+    /// Whether the response depends on the newest format that the server reads. For example, a key comes with its lock
+    /// since format 2.
     pub(crate) fn depends_on_format(&self) -> bool {
         self.format() > 1 || matches!(self, Self::Read { query: Query::KvGet { .. } | Query::KvList { .. }, .. })
     }
@@ -252,12 +267,17 @@ impl Request {
     }
 
     pub(crate) fn call(method: &str, arguments: Bytes, options: ReadOptions) -> Self {
+        Self::conditional_call(method, arguments, options, &[])
+    }
+
+    pub(crate) fn conditional_call(method: &str, arguments: Bytes, options: ReadOptions, known: &[ETag]) -> Self {
         let ReadOptions { consistency, min_index, wait } = options;
-        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms: to_millis(wait) }
+        let wait_ms = to_millis(wait);
+        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms, known: known.to_vec() }
     }
 }
 
-/// Rounds up, since 0 would mean the default.
+/// Converts a wait to milliseconds. Rounds up, since 0 would mean the default wait.
 fn to_millis(wait: Duration) -> u64 {
     u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
@@ -297,7 +317,8 @@ impl From<Error> for Response {
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied(_) => WireError::PermissionDenied,
             Error::AclNotFound(_) => WireError::AclNotFound,
-            // The loop above unwrapped every `Remote`. Only clients have a limit, and they answer no requests.
+            // Neither of the last two occurs here: the loop above has unwrapped every `Remote`, and only clients exceed
+            // a rate, but they answer no requests.
             Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
         };
         Self::Failed { hops: hops.min(HOPS_MAX), error, cause, throttled }

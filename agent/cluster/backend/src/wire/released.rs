@@ -118,7 +118,7 @@ pub(crate) enum Answer {
     AclRoles(Vec<AclRoleRow>),
 }
 
-/// The query that stands for a call. None: these releases do not have it.
+/// Returns the query that stands for a call in the releases up to format 3. None if those releases lack the call.
 pub(crate) fn query(call: &dyn Any) -> Option<Query> {
     let is_later = |read: &TxnRead| matches!(read, TxnRead::GetOrEmpty { .. });
     if call.downcast_ref::<ReadOnlyTxn>().is_some_and(|txn| txn.reads.iter().any(is_later))
@@ -190,7 +190,7 @@ pub(crate) fn reply<R: 'static>(answer: Answer) -> Option<R> {
     fn whole<T: 'static>(value: T) -> Box<dyn Any> {
         Box::new(value)
     }
-    /// These releases answer a read of one row with a list.
+    /// Converts rows to a reply. The releases up to format 3 answer even a read of one row with a list.
     fn rows<T: 'static, R: 'static>(rows: Vec<T>) -> Box<dyn Any> {
         if TypeId::of::<R>() == TypeId::of::<Option<T>>() { whole(rows.into_iter().next()) } else { whole(rows) }
     }
@@ -218,7 +218,7 @@ pub(crate) fn reply<R: 'static>(answer: Answer) -> Option<R> {
     reply.downcast().ok().map(|reply| *reply)
 }
 
-/// A read by an agent of these releases.
+/// Serves a read of an agent whose release has format 3 or lower.
 pub(crate) struct Reader {
     pub(crate) backend: Backend,
     pub(crate) origin: Origin,

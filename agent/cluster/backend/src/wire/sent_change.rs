@@ -20,7 +20,7 @@ pub struct SentChange {
 }
 
 impl SentChange {
-    /// None unless the message asks for a change or a snapshot.
+    /// Decodes the change in a request of a Quorate agent. None unless the message asks for a change or a snapshot.
     pub fn of(message: &[u8]) -> Option<Self> {
         let (request, token, _) = payload::decode_untrusted::<Envelope>(message).ok()?.request.split_token();
         let MethodCall { method, arguments } = match request {
@@ -49,7 +49,7 @@ impl SentChange {
         Some(Self { token, method, arguments })
     }
 
-    /// Reads this server's response. True: it was a transaction that failed.
+    /// Decodes this server's response to a change, and returns whether it was a transaction that failed.
     pub fn is_rolled_back(response: &[u8]) -> Result<bool, Error> {
         let response = Response::decode(response).map_err(|error| Error::Unreachable(error.to_string()))?;
         Ok(

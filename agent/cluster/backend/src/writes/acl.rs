@@ -65,7 +65,8 @@ impl Write for AclSet<AclRoleDraft> {
     }
 }
 
-/// Creates the first token of a cluster. The leader adds the index from the file of its operator.
+/// Creates the first token of a cluster. To permit a further bootstrap, the leader adds the index from its file
+/// `acl-bootstrap-reset`.
 pub struct Bootstrap {
     accessor: Uuid,
     secret: String,
@@ -76,7 +77,7 @@ pub struct Bootstrap {
 pub struct InvalidSecret;
 
 impl Bootstrap {
-    /// An empty secret stands for a random one.
+    /// Creates the request for a first token with this secret, or with a random one if `secret` is empty.
     pub fn new(secret: &str) -> Result<Self, InvalidSecret> {
         let secret = match secret {
             "" => Uuid::new_v4().to_string(),
@@ -92,7 +93,7 @@ pub type Bootstrapped = Result<AclTokenRow, AlreadyBootstrapped>;
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("ACL bootstrap no longer allowed (reset index: {reset_index})")]
 pub struct AlreadyBootstrapped {
-    /// Permits another first token, from a file of the leader.
+    /// The index that permits another bootstrap, if an operator writes it to the leader's reset file.
     pub reset_index: u64,
 }
 
@@ -108,7 +109,7 @@ impl Change for AclCommand {
     fn authorize(&self, store: &Store, token: &Authorizer) -> Decision {
         match self {
             Self::Login(command) => command.authorize(store, token),
-            // Works only while there is no token that could permit it.
+            // A bootstrap needs no permission, since it works only while there is no token that could grant one.
             Self::Bootstrap { .. } => Decision::Allowed,
             Self::ExpireTokens { .. }
             | Self::AddBuiltin(_)
@@ -132,12 +133,13 @@ impl Change for AclCommand {
         let (method, out) = match self {
             Self::Login(command) => return command.consul_call(caller),
             Self::CreateToken(draft) => (SET_TOKEN, out.field("ACLToken", &token(draft)).field("Create", &true)),
-            // Consul: a change without a time keeps the token's. Ours lacks the nanoseconds and would be refused.
+            // The expiry is left out, so Consul keeps that of the token. The time here lacks the nanoseconds, and
+            // Consul would refuse it as a change.
             Self::UpdateToken(draft) => {
                 (SET_TOKEN, out.field("ACLToken", &Token { expiration_time: None, ..token(draft) }))
             }
             Self::DeleteToken { accessor } => (DELETE_TOKEN, out.field("TokenID", &accessor.to_string())),
-            // The server chooses the IDs of new policies and roles.
+            // A HashiCorp server chooses the IDs of new policies and roles.
             Self::CreatePolicy(fields) => {
                 (SET_POLICY, out.field("Policy", &Policy { id: String::new(), ..policy(fields) }))
             }
@@ -173,7 +175,7 @@ impl Change for AclCommand {
         Ok(Outcome::Acl(Box::new(outcome)))
     }
 
-    /// Consul: only this error has the index that permits another first token.
+    /// Turns Consul's refusal of a second bootstrap into an outcome. Only the text of that error has the reset index.
     fn outcome_for_error(&self, text: &str) -> Option<Outcome> {
         let Self::Bootstrap { .. } = self else { return None };
         let index = text.strip_prefix("ACL bootstrap no longer allowed (reset index: ")?.strip_suffix(')')?;

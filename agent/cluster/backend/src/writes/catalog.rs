@@ -107,7 +107,7 @@ impl Change for Deregistration {
         Ok(Outcome::Done)
     }
 
-    /// Consul, with access control: what does not exist cannot be deregistered.
+    /// Counts the deregistration of an unknown service or check as done. With ACLs, Consul refuses it.
     fn outcome_for_error(&self, text: &str) -> Option<Outcome> {
         crate::error::names_unknown_entry(text).then_some(Outcome::Done)
     }
@@ -127,7 +127,7 @@ pub(super) fn writes_on_node(resource: Resource, name: &str, view: &Store, token
     view.node_name(name).map_or(Ok(()), may_write)
 }
 
-/// A node replaces the one that has its ID.
+/// Checks that the token may write a node, and also the node with the same ID, which the registration would replace.
 pub(super) fn may_put_node(node: &NodeFields, view: &Store, token: &Authorizer) -> Result<(), Denial> {
     let may_write = |name: &str| writes_on_node(Resource::Node, name, view, token);
     may_write(&node.name)?;
@@ -142,7 +142,8 @@ pub(super) fn may_replace_check(node: &str, id: &str, view: &Store, token: &Auth
     if is_free { Ok(()) } else { writes_on_node(Resource::Node, node, view, token) }
 }
 
-/// A service replaces the one that has its ID, and a proxy receives the requests of its destination.
+/// Checks that the token may write a service, the service with the same ID that it replaces, and the destination of a
+/// proxy, whose requests the proxy receives.
 pub(super) fn may_put_service(
     node: Option<&NodeHealth>,
     service: &ServiceFields,
@@ -158,7 +159,7 @@ pub(crate) fn to_node(fields: &NodeFields) -> api::Node {
     (&Node { fields: fields.clone(), ..Node::default() }).into()
 }
 
-/// The server adds the name and the tags of the check's service.
+/// Converts a check to Consul's form. The server adds the name and the tags of the check's service.
 pub(crate) fn to_check(node: &str, fields: &CheckFields) -> HealthCheck {
     (&Check { node: node.to_owned(), fields: fields.clone(), ..Check::default() }).into()
 }

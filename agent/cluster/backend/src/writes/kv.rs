@@ -15,7 +15,8 @@ use crate::writes::Decision;
 pub const APPLY: &str = "KVS.Apply";
 
 impl Write for KvCommand {
-    /// Whether its condition was met, or the key was locked or unlocked. None for an unconditional write.
+    /// Whether the condition of a check-and-set was met, or the key was locked or unlocked. None for an unconditional
+    /// write.
     type Reply = Option<bool>;
 
     fn into_command(self) -> Command {

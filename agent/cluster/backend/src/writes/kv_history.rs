@@ -12,7 +12,7 @@ use crate::calls::kv_history::{needs_our_servers, require};
 use crate::consul::{Caller, MethodCall, ReplyError};
 
 impl Write for HistoryCommand {
-    /// The changes, if it is a restore.
+    /// The changes of a restore. None for the other commands of the history.
     type Reply = Option<RestorePlan>;
 
     fn into_command(self) -> Command {
@@ -21,7 +21,7 @@ impl Write for HistoryCommand {
 }
 
 impl Change for HistoryCommand {
-    /// A token that may delete keys must not also be enough to destroy their history.
+    /// Checks the token. The permission to delete keys must not also be enough to destroy their history.
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
         let operates = token.require_scope(Scope::Operator, Access::Write);
         let writes = |keys: &Selection| require(token, keys, Access::Write);

@@ -61,7 +61,7 @@ impl Change for LoginCommand {
         let (method, out) = match self {
             Self::SetMethod(method) => (SET_METHOD, out.field("AuthMethod", method)),
             Self::DeleteMethod { name } => (DELETE_METHOD, out.field("AuthMethodName", name)),
-            // The server chooses the ID.
+            // A HashiCorp server chooses the ID of a new binding rule.
             Self::CreateRule(rule) => {
                 (SET_RULE, out.field("BindingRule", &BindingRule { id: String::new(), ..rule.clone() }))
             }

@@ -42,14 +42,14 @@ pub type Written = (u64, Outcome);
 pub(crate) enum Decision {
     Allowed,
     Denied(Denial),
-    /// The permissions depend on something that does not exist.
+    /// The permissions cannot be checked, because they depend on something that does not exist.
     Refused(String),
     /// Nothing is written, and this is the outcome.
     Outcome(Outcome),
 }
 
 impl Decision {
-    /// For the commands that only the leader proposes, for itself.
+    /// Denies every token. For the commands that only the leader proposes, for itself.
     pub(crate) fn internal() -> Self {
         Self::Denied(Denial::default())
     }
@@ -61,9 +61,9 @@ impl From<Result<(), Denial>> for Decision {
     }
 }
 
-/// The parts of a kind of command.
+/// The permissions of a kind of command, and its form for HashiCorp's servers.
 pub(crate) trait Change: Sync {
-    /// The leader asks before it writes, whoever forwarded the command.
+    /// Checks the token. The leader does so before it writes, whoever has forwarded the command.
     fn authorize(&self, store: &Store, token: &Authorizer) -> Decision;
 
     /// Removes from the outcome what the token may not read.
@@ -74,15 +74,15 @@ pub(crate) trait Change: Sync {
     /// The method of HashiCorp's servers, with its arguments.
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error>;
 
-    /// Decodes their reply.
+    /// Decodes the reply of one of HashiCorp's servers.
     fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError>;
 
-    /// The outcome that one of their error texts stands for.
+    /// The outcome that an error text of one of HashiCorp's servers stands for, if any.
     fn outcome_for_error(&self, _text: &str) -> Option<Outcome> {
         None
     }
 
-    /// The outcome for which they are not asked.
+    /// The outcome of the command if it is known without asking one of HashiCorp's servers.
     fn known_outcome(&self) -> Option<Outcome> {
         None
     }

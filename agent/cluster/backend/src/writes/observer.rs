@@ -18,7 +18,7 @@ pub fn observe_changes<'a, T: 'a>(observer: Observer, work: BoxFuture<'a, T>) ->
     OBSERVER.scope(observer, work).boxed()
 }
 
-/// For a change that another task will write. `command` is called only under an observer.
+/// Shows the observer a change that another task will write. `command` is called only under an observer.
 pub fn note_change(command: impl FnOnce() -> Command) {
     if OBSERVER.try_with(|_| ()).is_ok() {
         note(&command());
@@ -26,6 +26,6 @@ pub fn note_change(command: impl FnOnce() -> Command) {
 }
 
 pub(super) fn note(command: &Command) {
-    // Fails without an observer.
+    // `try_with` fails if there is no observer, and nothing is to be done then.
     let _ = OBSERVER.try_with(|observer| of_command(command).inspect(|call| observer(call.method, &call.arguments)));
 }

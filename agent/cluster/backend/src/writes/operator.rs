@@ -15,7 +15,7 @@ use crate::writes::Decision;
 pub const SET_AUTOPILOT: &str = "Operator.AutopilotSetConfiguration";
 
 impl Write for AutopilotCommand {
-    /// Whether its condition was met. None for an unconditional write.
+    /// Whether the condition of a check-and-set was met. None for an unconditional write.
     type Reply = Option<bool>;
 
     fn into_command(self) -> Command {
@@ -47,12 +47,12 @@ impl Change for AutopilotCommand {
 }
 
 impl Change for RestoreCommand {
-    /// An archive replaces all tokens.
+    /// A restore needs `acl:write`, because an archive replaces all tokens.
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
         token.require_scope(Scope::Acl, Access::Write).into()
     }
 
-    /// They take the archive as a whole.
+    /// HashiCorp's servers have no method for the steps of a restore: they take the archive as a whole.
     fn consul_call(&self, _: Caller<'_>) -> Result<MethodCall, Error> {
         Err(unsupported("restoring a snapshot through a client"))
     }
@@ -62,7 +62,7 @@ impl Change for RestoreCommand {
     }
 }
 
-/// Only the leader proposes these, for the requests in `authority`.
+/// Only the leader proposes this command, so no token may send it.
 impl Change for AssignClusterId {
     fn authorize(&self, _: &Store, _: &Authorizer) -> Decision {
         Decision::internal()

@@ -41,7 +41,7 @@ impl Change for PreparedQueryCommand {
             api::PreparedQuery::from(&PreparedQuery { fields: fields.clone(), ..PreparedQuery::default() })
         };
         let (op, query) = match self {
-            // The server chooses the ID.
+            // A HashiCorp server chooses the ID of a new query.
             Self::Create(fields) => ("create", api::PreparedQuery { id: String::new(), ..to_consul(fields) }),
             Self::Update(fields) => ("update", to_consul(fields)),
             Self::Delete { id } => ("delete", api::PreparedQuery { id: id.to_string(), ..Default::default() }),

@@ -37,7 +37,7 @@ impl Change for SessionCommand {
         let (op, session) = match self {
             Self::Create(fields) => {
                 let session = Session { fields: (**fields).clone(), ..Session::default() };
-                // The server chooses the ID.
+                // A HashiCorp server chooses the ID of a new session.
                 ("create", api::Session { id: String::new(), ..(&session).into() })
             }
             Self::Destroy { id } => ("destroy", api::Session { id: id.to_string(), ..api::Session::default() }),
@@ -51,7 +51,8 @@ impl Change for SessionCommand {
     }
 }
 
-/// A session that does not exist is not changed.
+/// Checks that the token may write a session. Any token passes for a session that does not exist, since nothing changes
+/// then.
 pub(crate) fn may_change(view: &Store, id: Uuid, token: &Authorizer) -> Result<(), Denial> {
     view.session(id).map_or(Ok(()), |session| token.require(Resource::Session, &session.fields.node, Access::Write))
 }

@@ -50,7 +50,8 @@ impl Change for Vec<TxnOp> {
     }
 }
 
-/// Whether one of the operations registers this service. That one needs the permissions for it.
+/// Whether one of the operations registers this service. The permissions for the service are then checked with that
+/// operation.
 fn registers(operations: &[TxnOp], name: &str, id: &str) -> bool {
     operations.iter().any(|operation| match operation {
         TxnOp::Service { node, service, .. } => is_same_name(node, name) && is_same_name(&service.id, id),

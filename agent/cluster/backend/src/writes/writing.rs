@@ -52,7 +52,7 @@ impl Exchange for Writing {
         !matches!(*self.command, Command::Autopilot(_) | Command::Restore(_))
     }
 
-    /// A bootstrap works only while nobody has a token that could permit it.
+    /// A bootstrap is public, since it works only while nobody has a token that could permit it.
     fn is_public(&self) -> bool {
         matches!(&*self.command, Command::Acl(command) if matches!(**command, AclCommand::Bootstrap { .. }))
     }
@@ -91,7 +91,7 @@ impl Exchange for Writing {
 
     fn execute_by_consul_rpc<'a>(&'a mut self, server: &'a Server<'_>, _: &'a Options) -> Attempting<'a> {
         Box::pin(async move {
-            // Consul's servers do not tell the index.
+            // The index is 0, because Consul's servers do not report the index of a write.
             self.reply = Some((0, server.write(change(&self.command)).await?));
             Ok(())
         })

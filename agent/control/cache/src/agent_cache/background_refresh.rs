@@ -1,10 +1,11 @@
 //! Entries of the agent cache that a view, or a blocking query in the background, keeps current.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::views::{View, ViewState};
-use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket, Waiter};
+use agent_backend::{Backend, ETag, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket, Waiter};
 use agent_runtime::clock;
 use shared_time::Moment;
 use tokio::sync::watch;
@@ -18,21 +19,24 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// How often a refresh that `cache.entry_fetch_rate` holds back asks again.
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The entry has a receiver of it. The refresh ends when no receiver is left.
+/// The content of a cache entry, which its refresh task sends on a watch channel. The entry holds a receiver, and the
+/// refresh ends when no receiver is left.
 struct State<T> {
-    reply: Reply<T>,
-    /// Refreshes have failed since then.
+    /// The cached reply. It always has a tag, under which its readers share one rendering.
+    reply: Reply<Arc<T>>,
+    /// The time since which refreshes have failed.
     failing_since: Option<Moment>,
     is_streamed: bool,
 }
 
 impl<T> State<T> {
     fn fetched(reply: Reply<T>) -> Self {
-        Self { reply, failing_since: None, is_streamed: false }
+        let etag = Some(reply.etag.unwrap_or_else(ETag::unique));
+        Self { reply: Reply { etag, ..reply.map(Arc::new) }, failing_since: None, is_streamed: false }
     }
 
     fn streamed(reply: Reply<T>) -> Self {
-        Self { reply, failing_since: None, is_streamed: true }
+        Self { is_streamed: true, ..Self::fetched(reply) }
     }
 
     fn mark_failing(&mut self) {
@@ -42,12 +46,12 @@ impl<T> State<T> {
 
 impl AgentCache {
     /// Reads from the agent cache, and adds the call to it. Consul: such a read is always stale.
-    pub async fn call<C: Call<Reply: Clone + Sync>>(
+    pub async fn call<C: Call<Reply: Sync>>(
         &self,
         backend: &Backend,
         call: &C,
         options: ReadOptions,
-    ) -> Result<Cached<C::Reply>, Error> {
+    ) -> Result<Cached<Arc<C::Reply>>, Error> {
         let slot = self.slot(backend, &(C::METHOD, call)).await?;
         let found = slot.get();
         let mut is_hit = found.is_some();
@@ -60,7 +64,7 @@ impl AgentCache {
             is_hit = false;
             // The index goes back when servers with an older state take over.
             let changed = states.wait_for(|state| !(index..=options.min_index).contains(&state.reply.index));
-            let limit = backend.older_state_wait().filter(|_| index < options.min_index);
+            let limit = if index < options.min_index { backend.older_state_wait() } else { None };
             let wait = backend.options().wait(options.wait).min(limit.unwrap_or(Duration::MAX));
             let until = clock::now() + wait;
             let has_ended = timeout(wait, changed).await.is_ok_and(|it| it.is_err());
@@ -68,7 +72,7 @@ impl AgentCache {
                 // A wait of 0 would stand for the default.
                 let wait = until.since(clock::now()).max(Duration::from_millis(1));
                 let rest = ReadOptions { min_index: options.min_index, wait, ..ReadOptions::STALE };
-                return Ok(Cached::new(backend.call(call.clone(), rest).await?, None));
+                return Ok(Cached::new(backend.call(call.clone(), rest).await?.map(Arc::new), None));
             }
             // The token may have been deleted meanwhile.
             local_authorizer(backend).await?;
@@ -89,7 +93,7 @@ async fn start_refresh<C: Call<Reply: Sync>>(
         && let Some(mut view) = backend.view((from_view.query)(&call))
         && let Some(state) = view.current().await
     {
-        State::streamed(state.reply_to(&call, &from_view))
+        State::streamed(from_view.reply(&call, &state))
     } else {
         State::fetched(backend.call(call.clone(), ReadOptions::STALE).await?)
     };
@@ -107,15 +111,19 @@ async fn start_refresh<C: Call<Reply: Sync>>(
     Ok(states)
 }
 
-/// Returns when the entry may no longer be served.
+/// Keeps a cache entry current. Returns when the entry may no longer be served.
 async fn refresh<C: Call<Reply: Sync>>(
     backend: &Backend,
     call: C,
     slot: &Slot,
     states: &watch::Sender<State<C::Reply>>,
 ) {
-    // Only its replies tell that a remote datacenter still accepts the token.
-    let token_ttl = backend.acl_settings().filter(|_| backend.is_remote()).map(|it| it.ttl.max(FAILURE_PAUSE));
+    // An entry of a remote datacenter is refreshed at least once in the token's TTL, because only a reply shows that
+    // the token is still accepted there.
+    let token_ttl = match backend.acl_settings() {
+        Some(settings) if backend.is_remote() => Some(settings.ttl.max(FAILURE_PAUSE)),
+        _ => None,
+    };
     let wait = token_ttl.unwrap_or_default();
     // The next server may have another history, in which the same index stands for another reply. So a blocking
     // query is not retried, and a read that does not block follows each failure.
@@ -127,7 +135,7 @@ async fn refresh<C: Call<Reply: Sync>>(
             && let Some(view) = backend.view((from_view.query)(&call))
         {
             let publish = |state: Option<&ViewState>| match state {
-                Some(state) => drop(states.send_replace(State::streamed(state.reply_to(&call, &from_view)))),
+                Some(state) => drop(states.send_replace(State::streamed(from_view.reply(&call, state)))),
                 None => states.send_modify(State::mark_failing),
             };
             follow(view, &publish).await;

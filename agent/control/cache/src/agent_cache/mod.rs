@@ -11,7 +11,9 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::calls::Read;
 use agent_backend::{Backend, Error, Reply};
+use agent_runtime::clock;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -19,8 +21,11 @@ use shared_acl::{Authorizer, DownPolicy};
 
 pub use self::revalidation::CacheControl;
 
-/// Each may hold a blocking query on a server. Beyond it, the least recently used one is dropped.
+/// The most entries of the agent cache, each of which may hold a blocking query on a server. Beyond it, the least
+/// recently used one is dropped.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not 0");
+/// An entry that was read within this time is in use, and [`AgentCache::admits`] no other one in its place.
+const IN_USE_TIME: Duration = Duration::from_secs(60);
 /// An entry that nobody has read for this long is dropped, which ends its refresh.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 
@@ -29,7 +34,7 @@ pub struct Cached<T> {
     pub reply: Reply<T>,
     /// The time since the entry was known to be current. None: it was not in the cache.
     pub age: Option<Duration>,
-    /// It came from a view.
+    /// Whether the reply came from a view.
     pub is_streamed: bool,
 }
 
@@ -40,7 +45,7 @@ impl<T> Cached<T> {
     }
 }
 
-/// Clones share the entries.
+/// The agent cache, which serves `?cached` and DNS with `use_cache`. Clones share the entries.
 #[derive(Clone)]
 pub struct AgentCache(SharedCache<Key, Entry>);
 
@@ -48,7 +53,8 @@ pub struct AgentCache(SharedCache<Key, Entry>);
 type Key = [u8; 32];
 
 struct Entry {
-    /// None: only the remote datacenter of the request knows the token.
+    /// The permissions with which the entry was read. None if only the remote datacenter of the request knows the
+    /// token.
     authorizer: Option<Arc<Authorizer>>,
     value: Box<dyn Any + Send>,
 }
@@ -72,7 +78,8 @@ struct Slot {
     authorizer: Option<Arc<Authorizer>>,
     /// The token may read everything, such as by `acl.down_policy = "allow"`.
     is_unrestricted: bool,
-    /// Only the replies of a remote datacenter confirm the token, and `acl.down_policy` is `deny`.
+    /// Set if the entry may not be served without a fresh reply: only a remote datacenter can confirm the token, and
+    /// `acl.down_policy` is `deny`.
     needs_servers: bool,
 }
 
@@ -103,12 +110,28 @@ impl Slot {
 }
 
 impl AgentCache {
+    /// Whether a call is in the cache, or may enter it. While all entries are in use, a further call is better read from
+    /// the servers: each eviction ends one subscription and begins another, which costs several times as much as a read.
+    pub fn admits<C: Read>(&self, backend: &Backend, call: &C) -> bool {
+        let victim_used_at = self.0.lock().victim_used_at();
+        let is_victim_in_use = victim_used_at.is_some_and(|at| clock::now().since(at) < IN_USE_TIME);
+        if !is_victim_in_use {
+            return true;
+        }
+        let key = key(backend, &(C::METHOD, call));
+        let is_cached = self.0.lock().get(&key).is_some();
+        if !is_cached {
+            metrics::counter!("quorate.cache.over_limit").increment(1);
+        }
+        is_cached
+    }
+
     async fn slot(&self, backend: &Backend, request: &(impl Serialize + Sync)) -> Result<Slot, Error> {
         let authorizer = local_authorizer(backend).await?;
         let down_policy = backend.acl_settings().map(|settings| settings.down_policy);
         Ok(Slot {
             cache: self.clone(),
-            key: Sha256::digest(agent_codec::encode(&(request, &*backend.secret(), backend.datacenter()))).into(),
+            key: key(backend, request),
             is_unrestricted: authorizer.as_ref().is_some_and(|it| backend.is_unrestricted(it)),
             needs_servers: backend.is_remote() && down_policy == Some(DownPolicy::Deny),
             authorizer,
@@ -116,12 +139,16 @@ impl AgentCache {
     }
 }
 
-/// The permissions in this datacenter, so that a revocation counts also while a remote one is down.
+/// Resolves the token in this agent's datacenter, so that a revocation counts also while a remote datacenter is down.
 async fn local_authorizer(backend: &Backend) -> Result<Option<Arc<Authorizer>>, Error> {
     if !backend.is_remote() {
         return backend.authorizer().await.map(Some);
     }
     Ok(backend.in_own_datacenter().authorizer().await.ok())
+}
+
+fn key(backend: &Backend, request: &impl Serialize) -> Key {
+    Sha256::digest(agent_codec::encode(&(request, &*backend.secret(), backend.datacenter()))).into()
 }
 
 fn count_read(is_hit: bool) {

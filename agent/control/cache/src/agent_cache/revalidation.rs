@@ -17,15 +17,16 @@ use tokio::time::timeout;
 
 use super::{AgentCache, Cached, Slot, count_fetch_error, count_read};
 
-/// The wait for servers while the last result could be served. Below the shortest time-out of resolvers, 1 s.
+/// How long a request waits for the servers if its last result could be served instead. The time is below the shortest
+/// time-out of DNS resolvers, 1 s.
 const SERVER_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The directives of the header `Cache-Control`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheControl {
-    /// A younger result is served without a request.
+    /// A cached result younger than this is served without a request.
     pub max_age: Duration,
-    /// A younger result is served if the request fails or is late.
+    /// A cached result younger than this is served if the request fails or is late.
     pub stale_if_error: Duration,
 }
 
@@ -33,7 +34,7 @@ pub struct CacheControl {
 struct LastResult<T> {
     value: T,
     fetched_at: Moment,
-    /// Its one permit belongs to a late request that goes on in the background.
+    /// Has one permit, so that at most one late request for this entry goes on in the background.
     late_request: Arc<Semaphore>,
 }
 
@@ -48,7 +49,10 @@ impl AgentCache {
     ) -> Result<Cached<T>, Error> {
         let slot = self.slot(backend, request).await?;
         let mut fetching = fetch_into(slot.clone(), fetch).boxed();
-        let Some(last) = slot.get::<LastResult<T>>().filter(|_| !slot.needs_servers) else { return fetching.await };
+        let last = match slot.get::<LastResult<T>>() {
+            Some(last) if !slot.needs_servers => last,
+            _ => return fetching.await,
+        };
         let age = clock::now().since(last.fetched_at);
         // Only a reply tells that a token of the remote datacenter still exists.
         let is_token_due = slot.authorizer.is_none() && backend.acl_settings().is_some_and(|acl| age >= acl.ttl);

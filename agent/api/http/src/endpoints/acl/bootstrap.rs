@@ -9,7 +9,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Far above the size of a secret.
+/// The size limit of a request body, far above the size of a secret.
 const BODY_BYTES_MAX: usize = 4 << 10;
 
 static BODY: Struct = Struct {
@@ -19,7 +19,8 @@ static BODY: Struct = Struct {
     fields: &[field("BootstrapSecret", TEXT)],
 };
 
-/// `/v1/acl/bootstrap`. Needs no token. The leader adds the index from the file of its operator.
+/// `/v1/acl/bootstrap`, which needs no token. To permit a further bootstrap, the leader reads the index from its file
+/// `acl-bootstrap-reset`.
 pub(crate) async fn bootstrap(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let body = request.take_json(BODY_BYTES_MAX).await?;
     let fields = (!body.trim_ascii().is_empty()).then(|| unmarshal::parse(&body, &BODY)).transpose()?;

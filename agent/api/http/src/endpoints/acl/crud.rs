@@ -19,7 +19,7 @@ use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
 use crate::handler::uuid_param;
 
-/// Far above the size of a policy.
+/// The size limit of a request body, far above the size of a policy.
 pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const LINKS: GoType = GoType::List("[]structs.ACLTokenPolicyLink", &GoType::Struct(&LINK));
@@ -99,7 +99,7 @@ pub(super) async fn require_write(request: &ApiRequest) -> Result<(), ErrorRespo
     Ok(is_allowed.map_err(|error| request.as_leader_error(error))?)
 }
 
-/// Consul: the errors of reads have the query headers.
+/// Refuses a token without `acl:read`. Consul: the errors of reads have the query headers.
 pub(super) async fn require_read(request: &ApiRequest) -> Result<(), ErrorResponse> {
     request.require_scope(Scope::Acl, Access::Read).await.map_err(|error| request.server_error(error))
 }

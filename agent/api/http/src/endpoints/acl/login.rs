@@ -17,7 +17,8 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
-/// A login needs no token. This is above the limits of its fields.
+/// The size limit of a login's body, which anybody may send without a token. It is above the limits of the login's
+/// fields.
 const LOGIN_BYTES_MAX: usize = 128 << 10;
 
 const MISSING_METHOD: (StatusCode, &str) =

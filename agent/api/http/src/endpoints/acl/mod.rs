@@ -1,6 +1,7 @@
 //! `/v1/acl/…`: tokens, policies, roles and logins, and the first token of a cluster.
 //!
-//! Consul checks the form of a request first, then the token, then the contents. The state checks the contents.
+//! Consul checks the form of a request first, then the token, then the contents. Here the replicated state checks the
+//! contents.
 
 mod bootstrap;
 mod crud;

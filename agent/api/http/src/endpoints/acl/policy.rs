@@ -1,4 +1,4 @@
-//! Policies.
+//! The endpoints of ACL policies.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Roles.
+//! The endpoints of ACL roles.
 
 use agent_backend::Reply;
 use agent_backend::calls::acl::{RoleList, RoleRead};

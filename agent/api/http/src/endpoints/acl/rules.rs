@@ -11,7 +11,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Consul's limit.
+/// The most permissions that one request to `/v1/internal/acl/authorize` may ask about, as in Consul.
 const QUESTIONS_MAX: usize = 64;
 
 static QUESTION: Struct = Struct {
@@ -52,7 +52,7 @@ pub(crate) async fn authorize(mut request: ApiRequest) -> Result<Response, Error
         return Err(Error::BadRequest(text).into());
     }
     if questions.is_empty() {
-        // Consul: needs no token.
+        // Consul answers an empty list of questions without checking the token.
         return response::json(&request, &[(); 0]);
     }
     let authorizer = request.authorizer().await?;

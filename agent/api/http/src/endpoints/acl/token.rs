@@ -1,4 +1,4 @@
-//! Tokens.
+//! The endpoints of ACL tokens.
 
 use agent_backend::ReadOptions;
 use agent_backend::calls::acl::{TokenList, TokenRead, has_service_identity};
@@ -85,12 +85,12 @@ pub(crate) async fn token(mut request: ApiRequest) -> Result<Response, ErrorResp
         Method::GET => {
             let reply = read_by_id(&request, "token", TokenRead::Accessor).await?;
             let is_expanded = request.params.get("expanded").is_some_and(|value| parse_bool(value) != Ok(false));
-            let expansion = match reply.answer.as_ref().filter(|_| is_expanded) {
-                Some(row) => {
+            let expansion = match &reply.answer {
+                Some(row) if is_expanded => {
                     let options = ReadOptions { min_index: 0, ..request.read_params()?.to_options() };
                     Some(request.backend.expand(row, options).await?)
                 }
-                None => None,
+                _ => None,
             };
             one(&request, &reply, MISSING, |row| Expanded { expansion, token: row.into() })
         }

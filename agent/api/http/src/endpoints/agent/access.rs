@@ -1,5 +1,5 @@
-//! The permissions that changes of this agent's services and checks need. Consul: an unknown token is
-//! refused before an unknown ID.
+//! The permissions that changes of this agent's services and checks need. Consul: an unknown token is refused before an
+//! unknown ID.
 
 use agent_config::service_definition::ServiceDefinition;
 use agent_store::command::CheckFields;
@@ -10,7 +10,8 @@ use crate::handler::error::Error;
 use crate::handler::request::ApiRequest;
 
 impl ApiRequest {
-    /// Refuses to register a service unless the token may write it, what it and its checks replace, and its destination.
+    /// Refuses to register a service unless the token may write that service, the service and checks that the
+    /// registration replaces, and the destination of a proxy.
     pub(super) async fn check_new_service(&self, definition: &ServiceDefinition) -> Result<(), Error> {
         if !self.backend.has_access_control() {
             return Ok(());
@@ -44,8 +45,8 @@ impl ApiRequest {
         check_write(&token, Resource::Service, &service.name)
     }
 
-    /// Refuses to register a check unless the token may write its service or the node, and the same of the check that
-    /// it replaces.
+    /// Refuses to register a check unless the token may write its owner (its service, or else the node), and also the
+    /// owner of a check that it replaces.
     pub(super) async fn check_new_check(&self, id: &str, service_id: &str) -> Result<(), Error> {
         if !self.backend.has_access_control() {
             return Ok(());
@@ -67,7 +68,8 @@ impl ApiRequest {
         self.check_owner(&token, &check.service_id)
     }
 
-    /// A check belongs to its service, or to the node. One of an unknown service is refused later.
+    /// Requires write access to the service of a check, or to the node if this agent has no such service. A check for
+    /// an unknown service is refused later.
     fn check_owner(&self, token: &Authorizer, service_id: &str) -> Result<(), Error> {
         match self.context.local.service(service_id) {
             Some(service) => check_write(token, Resource::Service, &service.name),

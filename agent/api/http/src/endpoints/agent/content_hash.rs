@@ -40,7 +40,7 @@ pub(super) fn compute(service: &AgentService) -> String {
     format!("{:x}", struct_hash("AgentService", &fields))
 }
 
-/// The hash of other types than these is not Consul's.
+/// Hashes the value of an option. Only the hashes of booleans and strings equal Consul's.
 fn option(value: &Value) -> u64 {
     match value {
         Value::Bool(is_set) => bytes(&[u8::from(*is_set)]),
@@ -56,7 +56,8 @@ fn address(address: &ServiceAddress) -> u64 {
     )
 }
 
-/// Absent settings are nil pointers, which hash like the number 0. The hash of others is not Consul's.
+/// Hashes settings of the service mesh. In Consul, absent settings are nil pointers, which hash like the number 0. The
+/// hash of present settings differs from Consul's.
 fn mesh_settings(settings: Option<&Value>) -> u64 {
     settings.map_or_else(|| integer(0), |settings| text(&settings.to_string()))
 }

@@ -1,4 +1,4 @@
-//! The permissions behind the event stream and the stream of the log, for as long as they last.
+//! Decides what the token of an event stream or log stream may read, and checks the token again while the stream lasts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::handler::request::ApiRequest;
 /// How often a stream asks again what its token may do.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The permissions behind a stream. It ends when its token may no longer read the agent.
+/// The permissions of a stream's token. The stream ends when its token may no longer read the agent.
 pub(super) struct StreamAccess {
     backend: Backend,
     node_name: String,
@@ -23,7 +23,7 @@ pub(super) struct StreamAccess {
 }
 
 impl ApiRequest {
-    /// The permissions of a response that does not end.
+    /// Resolves the token of a request whose response is an endless stream.
     pub(super) async fn stream_access(&self) -> Result<StreamAccess, Error> {
         let token = self.authorizer().await?;
         Ok(StreamAccess::new(self.backend.clone(), self.context.node.name.clone(), token))
@@ -36,7 +36,7 @@ impl StreamAccess {
         Self { backend, node_name, token, next_check: Instant::now() + RECHECK_INTERVAL }
     }
 
-    /// Whether the stream may go on. Asks at most once in [`RECHECK_INTERVAL`].
+    /// Whether the stream may go on. Resolves its token again at most once in [`RECHECK_INTERVAL`].
     pub(super) async fn is_valid(&mut self) -> bool {
         if Instant::now() < self.next_check {
             return true;
@@ -48,7 +48,7 @@ impl StreamAccess {
         self.token.allows(Resource::Agent, &self.node_name, Access::Read)
     }
 
-    /// When [`Self::is_valid`] asks again.
+    /// The time at which [`Self::is_valid`] resolves the token again.
     pub(super) fn next_check(&self) -> Instant {
         self.next_check
     }
@@ -78,7 +78,7 @@ pub fn may_read(event: &Event, token: &Authorizer) -> bool {
             LockEvent::Acquired { key, .. } | LockEvent::Released { key, .. } | LockEvent::Invalidated { key, .. },
         ) => reads(Resource::Key, key),
         Body::User(UserEvent::Fired { name, .. } | UserEvent::Asked { name, .. }) => reads(Resource::Event, name),
-        // The state of the servers, and of the agent that is asked.
+        // These events describe the servers or the agent that is asked, so `agent:read` is enough for them.
         Body::Raft(_) | Body::Election(_) | Body::Replication(_) | Body::Agent(_) | Body::Log(_) => true,
     }
 }

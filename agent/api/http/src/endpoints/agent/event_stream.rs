@@ -89,7 +89,8 @@ impl EventStream {
         if let Some(frame) = self.backlog.find(|frame| access.may_read(frame)) {
             return Some(frame);
         }
-        // Also while every event is left out.
+        // The deadline is set outside the loop, so that a keep-alive is also sent while the token may read none of the
+        // events.
         let keep_alive = Instant::now() + KEEP_ALIVE;
         loop {
             if !self.access.is_valid().await {

@@ -257,7 +257,8 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
     } else {
         tracing::info!(target: "agent", lan_addresses = %format_args!("[{address}]"), "(LAN) joining");
         let Context { lan, node, control, .. } = &*request.context;
-        // An operator's join would make another -dev server start over. The root decides which of the two does.
+        // An operator's kind of join would make another `-dev` server start over. Between two `-dev` servers,
+        // `merge_dev_clusters` decides which one does.
         let joining =
             if node.is_dev_server { lan.join(vec![address.clone()]) } else { lan.join_by_operator(address.clone()) };
         let joined = joining.await;
@@ -301,8 +302,10 @@ pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorRe
 /// Removes a member of this datacenter from the pools that have it.
 async fn force_leave_pools(context: &Context, name: &str, prune: bool) -> Result<ForceLeaveOutcome, ForceLeaveError> {
     let in_lan = context.lan.force_leave(name.to_owned(), prune).await;
-    let is_alive = matches!(in_lan, Ok(ForceLeaveOutcome::StillAlive));
-    let Some(wan) = context.wan.as_ref().filter(|_| !is_alive) else { return in_lan };
+    if matches!(in_lan, Ok(ForceLeaveOutcome::StillAlive)) {
+        return in_lan;
+    }
+    let Some(wan) = &context.wan else { return in_lan };
     let suffix = format!(".{}", context.node.datacenter);
     let is_wan_name = in_lan.is_err() && name.ends_with(&suffix);
     let wan_name = if is_wan_name { name.to_owned() } else { format!("{name}{suffix}") };

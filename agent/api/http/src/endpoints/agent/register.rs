@@ -14,7 +14,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Size limit of a request body. Definitions are far smaller; every server stores them.
+/// The size limit of a request body. Real definitions are far smaller, and every server has to store them.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 static CHECK_UPDATE: Struct = Struct {
@@ -94,7 +94,7 @@ async fn set_maintenance(
 pub(crate) async fn register_check(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = request.take_fields(BODY_BYTES_MAX, &AGENT_CHECK).await?;
     definition::check_name(&fields)?;
-    // Consul: as for a service.
+    // Consul refuses an unknown token before it validates the rest of the check.
     request.authorizer().await?;
     let mut check = definition::standalone_check(&fields)?;
     note_registration(&request, None, std::slice::from_ref(&check));
@@ -151,7 +151,8 @@ async fn update_ttl(request: &ApiRequest, status: CheckStatus, output: String) -
     synced(request).await
 }
 
-/// For the audit log: the names are in the body, and anti-entropy makes the write.
+/// Tells the audit log which service and checks a request registers. It would not learn them otherwise: they are named
+/// in the body, and anti-entropy makes the write.
 fn note_registration(request: &ApiRequest, service: Option<&ServiceFields>, checks: &[Check]) {
     agent_backend::note_change(|| {
         let checks = checks.iter().map(Check::fields).collect();

@@ -9,7 +9,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Far above the size of a token.
+/// The size limit of a request body, far above the size of a token.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 static BODY: Struct = Struct {
@@ -25,7 +25,8 @@ pub(crate) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
     }
     let body = request.take_fields(BODY_BYTES_MAX, &BODY).await;
     let kind = TokenKind::parse(&request.tail);
-    // The caller may lack `node:write`, which the new token has.
+    // A client without its certificate tries to fetch one with the new token, since the caller's token may lack
+    // `node:write`.
     if let (Ok(body), Some(TokenKind::Agent | TokenKind::Default)) = (&body, kind) {
         request.backend.offer_token(&body.text("Token")).await;
     }

@@ -81,7 +81,7 @@ async fn or_stale<'a, T>(
     read(ReadParams { consistency: ConsistencyMode::Stale, ..params }).await
 }
 
-/// Consul: an empty list is null.
+/// A set of names. Consul encodes an empty list as null.
 type Names<'a> = Option<BTreeSet<&'a str>>;
 
 #[derive(Default, Serialize)]
@@ -100,11 +100,11 @@ struct ServiceSummary<'a> {
     checks_critical: usize,
     connect_native: bool,
     connected_with_proxy: bool,
-    // Without the mesh, these three are empty.
+    // This field and the next two describe the service mesh, and so are always empty.
     connected_with_gateway: bool,
     gateway_config: Map<String, serde_json::Value>,
     transparent_proxy: bool,
-    /// By node and ID: the check of a node counts once for all instances on it.
+    /// The checks that were counted, by node and ID. The check of a node counts once for all instances on it.
     #[serde(skip)]
     counted: BTreeSet<(&'a str, &'a str)>,
 }
@@ -142,7 +142,9 @@ fn summarize(instances: &[InstanceHealth]) -> Vec<ServiceSummary<'_>> {
     for instance in instances {
         let service = &instance.service.fields;
         by_name.entry(service.name.clone()).or_default().add_instance(instance);
-        if let Some(destination) = service.destination().filter(|_| service.kind == "connect-proxy") {
+        if service.kind == "connect-proxy"
+            && let Some(destination) = service.destination()
+        {
             let summary = by_name.entry(destination).or_default();
             summary.connected_with_proxy = true;
             summary.add_checks(&instance.checks);

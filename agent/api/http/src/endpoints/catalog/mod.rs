@@ -33,7 +33,7 @@ impl ApiRequest {
 pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.check_consistency()?;
     if request.is_cached() {
-        // The list is the same for all tokens.
+        // The list of datacenters is the same for all tokens, so the agent's own backend reads it for the cache.
         let anybody = request.context.backend.clone();
         let fetch = async move { anybody.datacenters().await }.boxed();
         let control = request.cache_control()?;

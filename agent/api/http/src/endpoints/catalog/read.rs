@@ -1,15 +1,16 @@
 //! The reads of the catalog and health endpoints, from the parameters to the response body.
 //!
 //! [`ApiRequest::read_rows`] applies `?filter` and `?near`, and lets the endpoint render the rows. Bodies
-//! that do not depend on the client come from the backend's cache of replies.
+//! that do not depend on distances come from the cache of rendered replies.
 
 use std::fmt::{Debug, Write};
 
+use agent_backend::Reply;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
 use agent_backend::views::{FromView, VIEW_AGE_MAX, Viewed};
-use agent_cache::{Cached, Encoded, SharedRow};
+use agent_cache::{Cached, Encoded, Renderings, SharedRow};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
 use agent_store::query::NodeMeta;
@@ -84,7 +85,8 @@ impl RowRenderer {
             if !self.matches(&row) {
                 return Ok::<_, Error>(Vec::new());
             }
-            // As an element, it has its indentation.
+            // The row is encoded inside a list, so that it gets the indentation of an element. The brackets are then
+            // cut off.
             let list = self.layout.encode(&[row])?;
             Ok(list[1..list.len() - close.len()].to_vec())
         };
@@ -114,8 +116,8 @@ impl ApiRequest {
         let filter = match filter.transpose() {
             Ok(filter) => filter,
             Err(error) => {
-                // Consul: a server reports this error, so errors of reaching the server come first. It looks at the
-                // token later, except for the instances of a service.
+                // In Consul a server reports an invalid filter, so errors of reaching the server come first. That
+                // server checks the token after the filter, except for the instances of a service.
                 let is_of_service = [ServiceNodes::METHOD, ServiceHealth::METHOD].contains(&C::METHOD);
                 let read = self.read_catalog(call.clone(), ReadParams { index: 0, ..params }).boxed().await;
                 return Err(match read {
@@ -138,7 +140,7 @@ impl ApiRequest {
     ) -> Result<Response, ErrorResponse> {
         let CatalogRead { view, call, schema, render } = read;
         let renderer = self.renderer(&call, params, schema).await?;
-        // Distances change without a change of the index.
+        // A response sorted by `?near` is not cached, because distances change without a change of the index.
         if renderer.near.is_some() {
             let (meta, answer) = self.read_catalog(call, params).boxed().await?;
             return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes, false));
@@ -146,10 +148,14 @@ impl ApiRequest {
         let is_gzip = response::accepts_gzip(&self.headers);
         let key = self.rendering_key(view, &call, is_gzip);
         let render = |answer, last: Option<&Encoded>| compressed_if(is_gzip, render(answer, &renderer.after(last))?);
-        let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        let replies = &self.context.discovery.replies;
+        // A blocking query sends no tags: it mostly ends with a new answer, and would keep the old renderings in memory
+        // while it waits.
+        let known = if params.index == 0 { replies.known(&key) } else { Renderings::default() };
+        let reply = self.read_lazy(&call, &mut params, &known.etags()).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        let body = self.context.discovery.replies.render(&key, reply, render).await?;
-        Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
+        let body = replies.render(&key, &known, reply, render).await?;
+        Ok(response::json_bytes(meta, body.bytes, is_gzip))
     }
 
     fn rendering_key(&self, view: &str, call: &dyn Debug, is_gzip: bool) -> String {
@@ -179,7 +185,8 @@ impl ApiRequest {
         self.read_rows(params, read).await
     }
 
-    /// Consul has the same conditions, but ignores `?consistent` and `?max_stale`.
+    /// Whether a view may answer this blocking query. Consul has the same conditions for its streaming backend, but
+    /// ignores `?consistent` and `?max_stale`.
     fn may_stream(&self, params: ReadParams) -> bool {
         params.index > 0
             && !self.backend.is_server()
@@ -189,7 +196,7 @@ impl ApiRequest {
             && !self.params.has("merge-central-config")
     }
 
-    /// None: no view answers, and `params` have the rest of the wait.
+    /// Answers a blocking query from a view. None if no view can answer; `params` then have the rest of the wait.
     async fn read_streamed_rows<C: Call>(
         &self,
         params: &mut ReadParams,
@@ -206,14 +213,28 @@ impl ApiRequest {
             }
             None => return Ok(None),
         };
+        let meta = QueryMeta::with_consistency(&state, params.consistency).streamed_if(true);
+        let answer = || from_view.reply(&read.call, &state).answer;
+        Ok(Some(self.respond_with_copy(read, renderer, &state, meta, answer).await?))
+    }
+
+    /// Responds with an answer that this agent keeps, in a view or in the agent cache. Only the first request for a
+    /// `reply` calls `answer` and renders it.
+    async fn respond_with_copy<C: Call, T>(
+        &self,
+        read: &CatalogRead<'_, C>,
+        renderer: RowRenderer,
+        reply: &Reply<T>,
+        meta: QueryMeta,
+        answer: impl FnOnce() -> C::Reply,
+    ) -> Result<Response, Error> {
         let is_gzip = response::accepts_gzip(&self.headers);
         let key = self.rendering_key(read.view, &read.call, is_gzip);
-        let render = |last: Option<&Encoded>| {
-            compressed_if(is_gzip, (read.render)(state.reply_to(&read.call, &from_view).answer, &renderer.after(last))?)
-        };
-        let body = self.context.discovery.replies.cached_or(&key, state.version, render).await?;
-        let meta = QueryMeta::with_consistency(&state.reply, params.consistency).streamed_if(true);
-        Ok(Some(response::json_bytes(meta, body.bytes.clone(), is_gzip)))
+        // A rendering sorted by `?near` is not shared, because distances change without a change of the answer.
+        let etag = if renderer.near.is_some() { None } else { reply.etag };
+        let render = |last: Option<&Encoded>| compressed_if(is_gzip, (read.render)(answer(), &renderer.after(last))?);
+        let body = self.context.discovery.replies.cached_or(&key, reply.index, etag, render).await?;
+        Ok(response::json_bytes(meta, body.bytes, is_gzip))
     }
 
     async fn read_cached_rows<C: Call<Reply: Clone + Sync>>(
@@ -221,15 +242,18 @@ impl ApiRequest {
         params: ReadParams,
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
+        let cache = &self.context.discovery.cache;
+        if !cache.admits(&self.backend, &read.call) {
+            let stale = ReadParams { consistency: ConsistencyMode::Stale, ..params };
+            return Ok(response::from_cache(self.read_rows(stale, read).boxed().await?, None));
+        }
         let renderer = self.renderer(&read.call, params, read.schema).await?;
-        let reading = self
-            .stop
-            .run_until_cancelled(self.context.discovery.cache.call(&self.backend, &read.call, params.to_options()))
-            .await;
+        let reading = self.stop.run_until_cancelled(cache.call(&self.backend, &read.call, params.to_options())).await;
         let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
         let Cached { reply, age, is_streamed } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency).streamed_if(is_streamed);
-        Ok(response::from_cache(response::json_bytes(meta, (read.render)(reply.answer, &renderer)?.bytes, false), age))
+        let answer = || C::Reply::clone(&reply.answer);
+        Ok(response::from_cache(self.respond_with_copy(&read, renderer, &reply, meta, answer).await?, age))
     }
 
     /// The pairs of all `?node-meta=name:value`.
@@ -247,7 +271,7 @@ impl ApiRequest {
         call: C,
         mut params: ReadParams,
     ) -> Result<(QueryMeta, C::Reply), ErrorResponse> {
-        let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        let reply = self.read_lazy(&call, &mut params, &[]).await.map_err(ErrorResponse::with_query_meta)?;
         let reply = reply.evaluate().await.map_err(Error::from)?;
         Ok((QueryMeta::with_consistency(&reply, params.consistency), reply.answer))
     }

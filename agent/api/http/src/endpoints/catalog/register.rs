@@ -13,7 +13,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Far above the size of a node with a service and its checks.
+/// The size limit of a request body, far above the size of a node with a service and its checks.
 const BODY_BYTES_MAX: usize = 512 << 10;
 
 pub(crate) async fn register(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -23,7 +23,8 @@ pub(crate) async fn register(mut request: ApiRequest) -> Result<Response, ErrorR
         Err(DefinitionError::Unsupported(what)) => return Err(Error::NotImplemented(what).into()),
         Err(DefinitionError::Malformed(reason)) => return Err(Error::DecodeBody(reason).into()),
         Err(error) => {
-            // Consul 1.8.7: only the state finds a service or check without a key, after the permissions were checked.
+            // Consul 1.8.7 detects some invalid registrations only in its state store, after it has checked the
+            // permissions. A token without `node:write` therefore gets a denial instead of these errors.
             let may = |token: &Authorizer| match error {
                 DefinitionError::InvalidInState(_) => token.require(Resource::Node, fields.str("Node"), Access::Write),
                 _ => Ok(()),

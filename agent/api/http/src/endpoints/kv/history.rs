@@ -40,7 +40,7 @@ pub(crate) async fn purge(request: ApiRequest) -> Result<Response, ErrorResponse
     write(&request, HistoryCommand::Purge(selection(&request)?)).await
 }
 
-/// GET previews what PUT does.
+/// Restores keys from their history. GET previews the changes that PUT makes.
 pub(crate) async fn restore(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let target = RestoreTarget { keys: selection(&request)?, point: point(&request)? };
     if request.method == Method::PUT {
@@ -113,7 +113,8 @@ fn point(request: &ApiRequest) -> Result<Point, Error> {
     }
 }
 
-/// A limit that is not given stays as it is: a lower default would drop versions.
+/// Parses the limits of a history from the parameters. A limit that is not given keeps its current value, since a lower
+/// default would drop versions.
 async fn limits(request: &ApiRequest) -> Result<Limits, ErrorResponse> {
     let versions = number(request, "max-versions", 1, Limits::VERSIONS_MAX)?;
     let bytes = number(request, "max-bytes", 1 << 10, Limits::BYTES_MAX)?;
@@ -143,7 +144,8 @@ fn invalid(name: &str, expected: &str) -> Error {
     Error::BadRequest(format!("invalid {name}: give {expected}"))
 }
 
-/// Consul's endpoints answer a refusal of the servers with status 500, which clients would retry.
+/// Turns a refusal of the servers into a conflict. Consul's endpoints would answer it with status 500, which clients
+/// retry.
 pub(crate) fn conflict(error: Error) -> Error {
     if let Error::Backend(backend) = &error
         && let agent_backend::Error::Refused(reason) = backend.origin()

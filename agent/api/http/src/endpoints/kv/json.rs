@@ -8,7 +8,7 @@ use std::sync::Arc;
 use agent_store::query::KvEntry;
 use serde::ser::{Serialize, SerializeStruct, Serializer};
 
-/// Only for the encoder of `shared_go`, which writes bytes as base64.
+/// Serializes a key. It works only with the encoder of `shared_go`, which writes bytes as base64.
 pub(super) struct KvJson(pub(super) Arc<KvEntry>);
 
 impl Serialize for KvJson {

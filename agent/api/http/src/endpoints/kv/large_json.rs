@@ -16,7 +16,7 @@ use crate::handler::request::ApiRequest;
 use crate::handler::response;
 use crate::transport::response_body::{EstimatedBytes, Pieces};
 
-/// The JSON of a key without its name and value.
+/// The approximate size of a key's JSON without its name and value.
 const KV_PAIR_BYTES: usize = 128;
 /// A piece ends with the item that takes it beyond this size.
 const PIECE_BYTES: usize = 64 << 10;
@@ -44,7 +44,7 @@ pub(crate) async fn respond<I: Send + Sync + 'static, T: Serialize>(
     }
     metrics::counter!("quorate.http.rendered_in_pieces").increment(1);
     let pieces = bulk::run(items.weight, || in_pieces(items, bytes_of, render)).await;
-    // A client that reads quickly would keep the worker to itself.
+    // Yields after each piece, since a client that reads quickly would otherwise keep the worker thread to itself.
     let in_turns = futures_util::stream::iter(pieces.render()).then(|piece| async {
         tokio::task::yield_now().await;
         piece
@@ -66,8 +66,8 @@ impl AsRef<[u8]> for Reserved {
     }
 }
 
-/// Renders the document for a few items at a time, and cuts off what surrounds their array, but for the first and the
-/// last piece.
+/// Renders the document for a few items at a time. The text before the array stays only in the first piece, and the
+/// text after it only in the last.
 fn in_pieces<I: Send + Sync + 'static>(
     items: Heavy<Vec<I>>,
     bytes_of: fn(&I) -> usize,

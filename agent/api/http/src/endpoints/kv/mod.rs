@@ -55,7 +55,7 @@ pub(super) fn validate_key(key: &str) -> Result<(), Error> {
 }
 
 async fn keys(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {
-    // Consul: its first spelling still works.
+    // Consul still accepts its original misspelling of this parameter, `seperator`.
     let separator =
         request.params.get("separator").or_else(|| request.params.get("seperator")).unwrap_or_default().to_owned();
     let reply = request.read(KvKeys { prefix: request.tail.clone(), separator }, params).await?;
@@ -130,7 +130,7 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
             Ok(session) if acquire.is_some() => KvCommand::Lock(Box::new(LockFields { key, value, flags, session })),
             Ok(session) => KvCommand::Unlock(Box::new(LockFields { key, value, flags, session })),
             Err(error) if acquire.is_some() => return Err(invalid(&request, &key, error).await),
-            // Consul: no session with such an ID holds the key.
+            // A release with an invalid session ID answers `false`, as in Consul, since no such session holds the key.
             Err(_) => {
                 let is_allowed = request.require(Resource::Key, &key, Access::Write).await;
                 is_allowed.map_err(|error| request.as_leader_error(error))?;
@@ -141,7 +141,7 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     write(&request, command).await
 }
 
-/// The error for an invalid write of a key, for a token that may write it.
+/// Returns `error` for an invalid write of a key, or a denial if the token may not write the key.
 async fn invalid(request: &ApiRequest, key: &str, error: Error) -> ErrorResponse {
     request.invalid_contents(error, |token| token.require(Resource::Key, key, Access::Write)).await.into()
 }

@@ -18,7 +18,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::{ApiRequest, ConsistencyMode};
 use crate::handler::response;
 
-/// Far above the size of any configuration.
+/// The size limit of a request body, far above the size of any autopilot configuration.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 static CONFIGURATION: Struct = Struct {

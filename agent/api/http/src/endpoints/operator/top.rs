@@ -21,7 +21,8 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     let members = request.context.lan.members().borrow().clone();
     let is_other = |member: &MemberState| member.name != node.name && member.status != MemberStatus::Left;
     let mut servers = Vec::new();
-    // A client's own list replaces what the servers have from its address, unless that would hide another client.
+    // A client has its own list of callers, which replaces the requests that the servers have counted for its address.
+    // It does not if another client shares that address, whose requests would then be hidden.
     let mut replaces_forwarded = !node.is_server;
     let own_address = members.iter().find(|member| member.name == node.name).map(|member| &member.address);
     for member in members.iter().filter(|member| is_other(member)) {

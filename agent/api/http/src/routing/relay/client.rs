@@ -66,7 +66,8 @@ pub(crate) async fn send(caller: &Caller, node: &str, path: &str, request: &Part
     Ok(response::finish(response, response::accepts_gzip(&request.headers)).await)
 }
 
-/// Finds a server of any status. Raft still lists one that gossip has reaped, or has not met since a restart.
+/// Finds a server by its node name, whether it is alive or not. Raft still lists a server that gossip has reaped, or
+/// has not met since a restart.
 fn find_server(context: &Context, node: &str) -> Option<Server> {
     let members = context.lan.members().borrow().clone();
     if let Some(member) = members.iter().find(|member| member.name == node) {
@@ -85,7 +86,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
     let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(IN_PROGRESS_MAX))?;
     let hold = caller.api.context.backend.options().rpc_hold_timeout;
     let (connection, head) = match open(pool, server.address, get, hold).await {
-        // A new connection shows whether the process has ended.
+        // After a lost connection, a new one shows whether the server's process has ended.
         Err(failure) if failure.is_lost_connection() => open(pool, server.address, get, hold).await?,
         opened => opened?,
     };
@@ -123,7 +124,7 @@ fn parts(
             call(&connection, &RelayRequest::Read(id), LONG_POLL_WAIT).await.inspect_err(Failure::count)?;
         Ok(Some((part.bytes, (part.rest, connection, permit))))
     });
-    // HTTP/2 clients take many empty frames for an attack.
+    // Empty parts are dropped, because HTTP/2 clients take many empty frames for an attack.
     let has_content = |part: &Result<Bytes, Failure>| std::future::ready(!part.as_ref().is_ok_and(Bytes::is_empty));
     stream::iter([Ok(first.bytes)]).chain(rest).filter(has_content)
 }

@@ -12,7 +12,8 @@ use uuid::Uuid;
 use crate::endpoints::table::{Flag, candidates};
 use crate::handler::params::Params;
 
-/// Requests and streams in progress, in each direction. Half of the readers that an event stream may have.
+/// The most relayed requests and streams in progress, in each direction. This is half of the readers that an event
+/// stream may have.
 pub(super) const IN_PROGRESS_MAX: usize = 128;
 /// How long a read waits for more of a body. An empty part then shows that the server is alive.
 pub(super) const LONG_POLL_WAIT: Duration = Duration::from_secs(1);
@@ -30,10 +31,10 @@ pub(super) struct Get {
     /// The server that is meant. Another one may have its address by now.
     pub(super) node: String,
     pub(super) datacenter: String,
-    /// Decoded, and without the node.
+    /// The decoded path, without the prefix that names the node.
     pub(super) path: String,
     pub(super) query: String,
-    /// Empty: the anonymous token.
+    /// The secret of the token. Empty: the anonymous token.
     pub(super) token: Secret,
     pub(super) headers: Vec<(String, String)>,
 }
@@ -48,11 +49,12 @@ pub(super) struct Head {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) bytes: Bytes,
-    /// The random ID under which the rest is read, once. None at the end.
+    /// The random ID under which the next part of the body can be read, once. None after the last part.
     pub(super) rest: Option<Uuid>,
 }
 
-/// The index of the endpoint of a GET, if that may be relayed. Blocking queries may not: any agent serves them alike.
+/// Returns the index of the endpoint of a GET, if the request may be relayed. Blocking queries are not relayed, because
+/// any agent gives them the same answer.
 pub(super) fn relayed_endpoint(path: &str, params: &Params) -> Option<usize> {
     let (at, endpoint) = candidates(path).find(|(_, endpoint)| endpoint.matches(path))?;
     (endpoint.has(Flag::Relayed) && !params.has("index")).then_some(at)
@@ -69,7 +71,8 @@ pub(super) fn encode_headers(headers: &HeaderMap, is_relayed: fn(&str) -> bool) 
 }
 
 pub(super) fn decode_headers(headers: &[(String, String)], is_relayed: fn(&str) -> bool) -> HeaderMap {
-    /// Far above what a handler sets, and below the size at which a header map panics.
+    /// The most headers of a relayed message: far above what a handler sets, and below the size at which a header map
+    /// panics.
     const HEADERS_MAX: usize = 64;
     let relayed = headers.iter().filter(|(name, _)| is_relayed(name)).take(HEADERS_MAX);
     relayed.filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?))).collect()

@@ -3,7 +3,7 @@
 
 use agent_telemetry::{Series, Snapshot, Summary};
 
-/// Names without `consul.`.
+/// The names of counters, without the prefix `consul.`.
 const COUNTERS: &str = "client.rpc client.rpc.exceeded client.rpc.failed cache.fetch_error cache.hit cache.miss_new \
     dns.stale_queries";
 /// Counters with the label `node`.

@@ -111,7 +111,7 @@ fn usage(context: &Context) -> Vec<(Series, f64)> {
     figures.map(|(name, value)| (Series { name: name.to_owned(), labels: labels.clone() }, value as f64)).to_vec()
 }
 
-/// Autopilot's gauges. Each server has them, so that they show the loss of the leader too.
+/// Autopilot's gauges. Every server has them, and not only the leader, so that they also show the loss of the leader.
 async fn autopilot(context: &Context) -> Vec<(Series, f64)> {
     let report = if context.backend.is_leader() {
         timeout(HEALTH_TIMEOUT, context.backend.health()).await.ok().and_then(Result::ok)

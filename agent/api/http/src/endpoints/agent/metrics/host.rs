@@ -58,7 +58,7 @@ fn record(data_dir: Option<&str>, cpus: &mut BTreeMap<String, Ticks>) {
     }
 }
 
-/// None for other lines, and for the sum of all CPUs.
+/// Parses the line of one CPU in `/proc/stat`. None for other lines, and for the sum of all CPUs.
 fn parse_cpu(line: &str) -> Option<(&str, Ticks)> {
     let mut words = line.split_whitespace();
     let name = words.next().filter(|name| name.starts_with("cpu") && *name != "cpu")?;

@@ -37,7 +37,7 @@ use crate::handler::response;
 const PUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Consul: the interval that a report covers.
 const STREAM_INTERVAL: Duration = Duration::from_secs(10);
-/// Consul: it samples the queues of the gossip pools every 30 seconds.
+/// Consul samples the queues of the gossip pools every 30 seconds.
 const PUSHES_PER_QUEUE_SAMPLE: u64 = 30;
 
 /// Sends the gauges that are not recorded when they change to the servers for metrics.
@@ -87,7 +87,7 @@ pub(crate) async fn stream(request: ApiRequest) -> Result<Response, ErrorRespons
     Ok(response::json_body(Body::from_stream(lines)))
 }
 
-/// `callers_gauges` depend on the token of a request.
+/// Collects all metrics. The caller passes in `callers_gauges`, because they depend on the token of its request.
 async fn snapshot(context: &Context, with_process: bool, callers_gauges: Vec<(Series, f64)>) -> Snapshot {
     gauges::sample_queues(context);
     let mut snapshot = context.monitoring.telemetry.snapshot();

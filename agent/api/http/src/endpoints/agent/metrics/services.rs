@@ -15,10 +15,10 @@ use crate::handler::request::ApiRequest;
 
 const SERVICES_MAX: usize = 2_000;
 const NAME_BYTES_MAX: usize = 256;
-/// In the order of [`Status`].
+/// The values of the gauges' status label, in the order of [`Status`].
 const STATUS_LABELS: [&str; 4] = ["passing", "warning", "critical", "maintenance"];
 
-/// Concurrent scrapes take one core at most.
+/// Lets one scrape count at a time, so that concurrent scrapes take one core at most.
 static COUNTING: Semaphore = Semaphore::const_new(1);
 
 /// An instance has the greatest status among its own checks and those of its node.
@@ -48,7 +48,8 @@ struct ServiceCounts<'a> {
 }
 
 impl ServiceCounts<'_> {
-    /// Orders services that are down before degraded ones, and those before the rest, so that the limit spares alerts.
+    /// Ranks services that are down first, then degraded ones, then the rest. The limit on the number of series thus
+    /// drops healthy services first, and alerts still fire.
     fn rank(&self) -> u8 {
         match self.by_status {
             [0, 0, critical, _] if critical > 0 => 0,
@@ -61,7 +62,10 @@ impl ServiceCounts<'_> {
 /// Returns no series unless this agent leads with a quorum.
 pub(super) async fn read_gauges(request: &ApiRequest) -> Result<Vec<(Series, f64)>, Error> {
     let backend = &request.context.backend;
-    let Some(server) = backend.local_server().filter(|_| backend.is_leader()) else { return Ok(Vec::new()) };
+    if !backend.is_leader() {
+        return Ok(Vec::new());
+    }
+    let Some(server) = backend.local_server() else { return Ok(Vec::new()) };
     let (has_quorum, _) = server.contact();
     if !has_quorum {
         return Ok(Vec::new());

@@ -20,7 +20,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Requests get the last result for this long, which limits the traffic that they cause.
+/// Further requests get the result of the last self-test for this long, which limits the traffic that they cause.
 const REUSE_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) async fn paths(request: ApiRequest) -> Result<Response, ErrorResponse> {

@@ -58,9 +58,10 @@ pub(super) async fn run(context: &Context) -> SelfTest {
     }
 }
 
-/// A file system that hangs gives no names, and a warning.
+/// Lists the configuration files that have changed since they were read. If the file system hangs, returns no names and
+/// logs a warning.
 async fn changed_files(last_read: LastRead) -> Vec<String> {
-    /// Keeps such a file system from blocking a further thread with each self-test.
+    /// Keeps a file system that hangs from blocking a further thread with each self-test.
     static TURN: Semaphore = Semaphore::const_new(1);
 
     let paths = last_read.paths.clone();

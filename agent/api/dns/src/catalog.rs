@@ -1,0 +1,139 @@
+//! Reads the catalog for DNS: through the caches, with the consistency that the settings allow. Reports the services
+//! that ACLs hide.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::calls::Call;
+use agent_backend::calls::health::ServiceHealth;
+use agent_backend::{Backend, ETag, Error, LazyAnswer, ReadOptions, Reply, Reuse};
+use agent_cache::{AgentCache, Cached};
+use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::log_throttle::LogThrottle;
+use futures_util::FutureExt;
+use shared_api::conditions::Kind;
+
+use super::cache::{ServiceCache, ServiceInstances};
+use super::settings::LiveSettings;
+
+/// The condition that ACLs deny DNS stays set for this long after the last denied query, unless a query succeeds or the
+/// token is replaced.
+pub(super) const DENIAL_TIME: Duration = Duration::from_secs(120);
+
+pub(super) struct Catalog {
+    cache: ServiceCache,
+    pub(super) agent_cache: AgentCache,
+    denial_log: LogThrottle,
+}
+
+impl Catalog {
+    pub(super) fn new(is_server: bool) -> Self {
+        Self { cache: ServiceCache::new(is_server), agent_cache: AgentCache::default(), denial_log: LogThrottle::new() }
+    }
+
+    /// Returns the instances of a service that have the tag and that the token of DNS may read.
+    pub(super) async fn service(
+        &self,
+        backend: &Backend,
+        live: &LiveSettings,
+        service: &str,
+        tag: Option<String>,
+    ) -> Result<Arc<ServiceInstances>, Error> {
+        let query = ServiceHealth { tag, ..ServiceHealth::of(service) };
+        let cached = self.cache.get(&query);
+        if live.allow_stale
+            && let Some((etag, found)) = &cached
+            && backend.revalidate(&query, *etag).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
+        {
+            return Ok(Arc::clone(found));
+        }
+        let known = cached.as_ref().map(|(etag, _)| *etag);
+        let reply = read_cacheable(&self.agent_cache, backend, live, &query, known.as_slice()).await?;
+        let Reply { etag, is_filtered, .. } = reply;
+        let (found, new_etag) = match cached {
+            Some((_, found)) if etag == known => (found, None),
+            _ => (Arc::new(ServiceInstances::new(reply.evaluate().await?.answer)), etag),
+        };
+        if live.is_for_client {
+            self.note_denial(backend, &query, found.instances.is_empty(), is_filtered).await;
+            if let Some(etag) = new_etag {
+                self.cache.put(query, etag, &found);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Sets or clears the condition that ACLs hide a service from DNS.
+    async fn note_denial(&self, backend: &Backend, query: &ServiceHealth, is_empty: bool, is_filtered: bool) {
+        let service = query.service.as_str();
+        let is_hidden = is_empty && is_filtered;
+        if is_hidden {
+            self.log_denial(service);
+        }
+        if super::tally::is_of_search_domain(service, query.tag.as_deref()) {
+            return;
+        }
+        let denial = if is_empty { backend.lookup_denial(service).boxed().await } else { None };
+        match denial {
+            Some(denial) => report_denial(service, denial.cause(), is_filtered),
+            None if is_hidden => report_denial(service, "the token of DNS may read none of its nodes", is_filtered),
+            None => conditions::retain(Kind::DnsDenied, |denied| !denied.is_empty() && denied != service),
+        }
+    }
+
+    /// Logs that ACLs hide all instances of a service. The client gets NXDOMAIN, as for a service that does not exist,
+    /// so only this agent can tell the difference.
+    fn log_denial(&self, service: &str) {
+        metrics::counter!("quorate.dns.denied").increment(1);
+        if self.denial_log.admits() {
+            tracing::warn!(name: EXPLAINED, target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
+        }
+    }
+}
+
+/// Sets the condition that ACLs deny DNS this service, and clears the condition of an empty answer, which the denial
+/// explains. Unless the service is known to exist, the query has to recur, since a single one may be a typing error.
+fn report_denial(service: &str, cause: &str, exists: bool) {
+    let evidence = || format!("DNS answers NXDOMAIN: {cause}");
+    if exists {
+        conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, evidence);
+    } else {
+        conditions::recur(Kind::DnsDenied, service, evidence);
+    }
+    conditions::clear(Kind::DnsEmpty, service);
+}
+
+/// Like [`read`], from the agent cache with `use_cache`.
+pub(super) async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
+    cache: &AgentCache,
+    backend: &Backend,
+    live: &LiveSettings,
+    call: &C,
+    known: &[ETag],
+) -> Result<Reply<LazyAnswer<C>>, Error> {
+    if live.uses_cache(backend) {
+        let Cached { reply, age, .. } = cache.call(backend, call, ReadOptions::STALE).boxed().await?;
+        let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
+            return Ok(reply.map(|answer| LazyAnswer::Ready { answer: Arc::unwrap_or_clone(answer), weight: 0 }));
+        }
+    }
+    read(backend, live, call, known).await
+}
+
+/// Reads with the consistency that the settings allow. `known` are the tags of the answers that the caller has.
+pub(super) async fn read<C: Call>(
+    backend: &Backend,
+    live: &LiveSettings,
+    call: &C,
+    known: &[ETag],
+) -> Result<Reply<LazyAnswer<C>>, Error> {
+    if live.allow_stale {
+        let reply = backend.call_lazy(call, ReadOptions::STALE, Reuse::of_cache(known)).await?;
+        if live.allows_age(reply.last_contact_ms) {
+            return Ok(reply);
+        }
+        // Consul: an answer older than `max_stale` is read again from the leader.
+    }
+    backend.call_lazy(call, ReadOptions::default(), Reuse::of_cache(known)).await
+}
