@@ -120,7 +120,7 @@ pub fn blind_spot(conditions: Option<&Conditions>) -> Option<String> {
 pub fn nothing(conditions: Option<&Conditions>) -> String {
     match blind_spot(conditions) {
         Some(reason) => t!("nothing seen, but {reason}", reason),
-        None => t!("nothing: no agent reports a trouble").to_owned(),
+        None => t!("nothing: no agent reports a problem").to_owned(),
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
     fn an_empty_list_says_what_is_unknown() {
         let all = || Conditions { collector: "srv-1".into(), reporting: 3, ..Conditions::default() };
         for (conditions, expected) in [
-            (Some(all()), "nothing: no agent reports a trouble"),
+            (Some(all()), "nothing: no agent reports a problem"),
             (None, "nothing seen, but the agents' own reports are unavailable"),
             (Some(Conditions::default()), "nothing seen, but no server has the agents' own reports"),
             (Some(Conditions { filtered: true, ..all() }), "nothing seen, but ACLs hide some of the agents' reports"),

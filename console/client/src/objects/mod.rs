@@ -2,6 +2,9 @@
 //!
 //! Consul has check-and-set only for config entries. For the others, a consistent read just before the write finds all
 //! changes but those of the moment between the two requests.
+//!
+//! The editor and `console apply` both write through this module. A stored secret is hidden from the model, and put
+//! back into the document before a write.
 
 mod catalog;
 mod intention;

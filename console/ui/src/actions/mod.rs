@@ -1,5 +1,6 @@
 //! The actions that a dialog confirms. Each is one type with its target, effect, confirmation, request, and the sign
 //! that it is done.
+//! The dialog holds one action, and adds the focus, the datacenter and the guards against accidental input.
 //!
 //! A new one needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables here.
 

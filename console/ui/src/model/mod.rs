@@ -2,6 +2,9 @@
 //!
 //! `view` draws it, `keymap` reads which keys are valid, and the loop redraws when [`Model::dirty`] is set. The model
 //! uses no terminal, HTTP or clock: [`Model::now`] is the time of the latest message.
+//!
+//! Each list keeps its filter, order and selection beside its rows in [`Cluster`]. Following a link in the details
+//! pushes the selected object on the trail of [`Place`], so that `esc` finds it again wherever its row has moved.
 
 pub mod agent;
 pub mod cluster;

@@ -77,7 +77,7 @@ pub fn passed_checks(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
 
 fn conditions(facts: &Facts<'_>) -> Option<String> {
     let all = facts.survey.conditions.as_ref().filter(|all| !all.filtered && all.omitted == 0 && all.reporting > 0)?;
-    let line = t!("agents: {count} report no trouble, and room in their data directories", count = all.reporting);
+    let line = t!("agents: {count} report no problem, and room in their data directories", count = all.reporting);
     all.conditions.iter().all(|it| it.severity == Severity::Advice).then_some(line)
 }
 

@@ -44,7 +44,7 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         Kind::MeshRequested => t!("a program asks it for the service mesh, which Quorate does not serve"),
         Kind::RepeatedError => t!("logged again and again"),
         Kind::InstanceRemoved => t!("an instance has gone although nobody asked for that"),
-        Kind::Other => t!("it reports a trouble that this version does not know"),
+        Kind::Other => t!("it reports a condition that this version does not know"),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Keeps the recent requests that have failed, found nothing, had no effect or were slow: the `Misses` of the
 //! self-test. The log has only those with an error.
+//!
+//! These requests have a sampler of their own, so that a rare one survives a flood of successful requests.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,7 @@
 //! `/v1/agent/self-test`: tries the paths that the users of this agent depend on, and changes nothing. Quorate's own.
+//!
+//! The probes bypass routing and failure detection, so a failed probe neither moves a client to another server nor
+//! raises a suspicion.
 
 mod probes;
 
