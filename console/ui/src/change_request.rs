@@ -1,4 +1,5 @@
-//! The possible responses to a [`ChangeRequest`], and the probes that a dialog sends before such a request.
+//! The possible responses to a [`ChangeRequest`](shared_cluster::change_request::ChangeRequest), and the probes that a
+//! dialog sends before such a request.
 //!
 //! Plain data. `actions` creates the requests and `client` sends them.
 

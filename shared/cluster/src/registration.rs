@@ -1,7 +1,7 @@
 //! The clients that have not registered with the servers, as after a change of servers.
 //!
 //! The leader writes each member into the catalog, so an entry does not prove that the client reached the servers. Only
-//! the agent itself writes [`AGENT_METADATA`].
+//! the agent itself writes [`AGENT_METADATA`](shared_api::registration::AGENT_METADATA).
 
 use serde::{Deserialize, Serialize};
 use shared_events::MemberState;

@@ -1,5 +1,5 @@
 //! Times as plain values: [`WallTime`], which events carry as RFC 3339 in UTC with microseconds, the monotonic
-//! [`Moment`], the pauses of a [`backoff`], and the [`Recurrence`] of an event. Never reads a clock.
+//! [`Moment`], the pauses of a [`backoff()`], and the [`Recurrence`] of an event. Never reads a clock.
 //!
 //! Pure packages take these values as arguments, so that tests and simulations can run them on any clock.
 

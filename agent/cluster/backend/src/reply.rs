@@ -33,7 +33,7 @@ pub struct ReadOptions {
     pub consistency: Consistency,
     /// The index that a blocking query has seen. 0: do not block.
     pub min_index: u64,
-    /// How long a blocking query waits. 0 stands for [`Options::default_query_time`].
+    /// How long a blocking query waits. 0 stands for [`crate::Options::default_query_time`].
     pub wait: Duration,
 }
 

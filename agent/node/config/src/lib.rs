@@ -1,7 +1,7 @@
 //! The agent's configuration: flags and files are merged, checked once, and become one immutable [`Config`].
 //!
-//! Precedence, lowest first: defaults, defaults of `-dev`, files in order, flags. The agent calls [`load`]. `table.rs`
-//! lists every key with its type, default and meaning. All files but `files.rs` are pure.
+//! Precedence, lowest first: defaults, defaults of `-dev`, files in order, flags. The agent calls [`load()`].
+//! `table.rs` lists every key with its type, default and meaning. All files but `files.rs` are pure.
 
 mod acl;
 mod addresses;
@@ -125,7 +125,7 @@ impl Interface {
     }
 }
 
-/// A complete and consistent configuration. [`load`] builds it; a reload builds a new one.
+/// A complete and consistent configuration. [`load()`] builds it; a reload builds a new one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     pub node_name: String,

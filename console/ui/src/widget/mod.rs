@@ -47,7 +47,7 @@ pub fn line(buf: &mut Buffer, area: Rect, pieces: &[Piece<'_>], ellipsis: &str) 
     x - area.x
 }
 
-/// As [`line`], but right-aligned. Draws nothing if the pieces do not fit.
+/// As [`line()`], but right-aligned. Draws nothing if the pieces do not fit.
 pub fn line_right(buf: &mut Buffer, area: Rect, pieces: &[Piece<'_>]) -> u16 {
     let width: usize = pieces.iter().map(|(text, _)| text_width::of(&format::clean(text))).sum();
     let Ok(width) = u16::try_from(width) else { return 0 };
