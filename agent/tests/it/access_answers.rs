@@ -75,8 +75,8 @@ fn binding_rule() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Returns the claims to try with a rule. Every literal of a rule ends at a separator, so the runs of words in the
-/// names are all claims that matter.
+/// Returns the JWT claims to try with a binding rule. A rule's fixed text meets its variables only at `-` or `/`, so
+/// only the parts of `LINKED` and `NAMES` between such separators can produce one of those names.
 fn claims(rule: &Value) -> Vec<Value> {
     let mut runs = BTreeSet::from(["other-name", "global-management"]);
     for name in LINKED.into_iter().chain(NAMES) {

@@ -158,7 +158,8 @@ fn logical_path(relative: &str, long_names: &BTreeMap<String, &String>) -> Resul
     }
 }
 
-/// Whether the directory claims this folder. Only keys can be claimed in part; other kinds are claimed as a whole.
+/// Whether the export manages this subfolder. Below `keys/`, it manages only the prefixes in `claim`; of other kinds,
+/// every subfolder.
 fn is_claimed(folder: &str, claim: &Scope) -> bool {
     let logical = file_name::decode(&format!("{folder}/")).unwrap_or_default();
     logical.split_once('/').is_some_and(|(kind, prefix)| kind != folder_name(Kind::Key) || claim.has_key(prefix))

@@ -13,7 +13,7 @@ use shared_client::Settings;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
-/// How long a test waits for a message. It is longer than any timeout of the client.
+/// How long a test waits for a message. It is longer than the client's `REQUEST_TIMEOUT`.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]

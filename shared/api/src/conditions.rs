@@ -19,7 +19,8 @@ pub struct Conditions {
     pub error: String,
     /// The conditions, worst first, then by node.
     pub conditions: Vec<Condition>,
-    /// The number of conditions beyond the limits of agents, server and response.
+    /// The number of conditions left out because an agent's report, the server's table or this response reached its
+    /// size limit.
     pub omitted: usize,
     /// The number of agents whose report is current, with or without conditions.
     pub reporting: usize,

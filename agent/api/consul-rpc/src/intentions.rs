@@ -67,7 +67,8 @@ pub(super) fn to_records(entries: &[Vec<u8>], index: u64, is_for_1_8: bool) -> O
                 .field("SourceNS", "default")
                 .field("DestinationNS", "default")
                 .field("DestinationName", &value::<String>(entry, "Name"))
-                // A secondary copies a record again when its hash differs, so the restore index serves as the hash.
+                // A secondary datacenter copies an intention again when its hash differs. These intentions change only
+                // when a snapshot is restored, so the index of that restore serves as the hash.
                 .field("Hash", &index.to_string());
             records.push(record.finish().into());
         }

@@ -228,7 +228,7 @@ async fn an_election_is_reported_in_order() {
     }
 }
 
-/// All files below `dir`, with their content.
+/// Adds all files below `dir` to `into` with their content, and all directories with none.
 pub(super) fn files(dir: &std::path::Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
     for entry in std::fs::read_dir(dir).expect("a directory") {
         let path = entry.expect("an entry").path();

@@ -7,7 +7,7 @@ use super::codec::{Alive, Message, State, kind, read_member, write_member};
 use super::msgpack::{DecodeError, Reader, Writer};
 use super::packet::{compress, decompress};
 
-/// Limit on a message as it is sent.
+/// The size limit of a TCP message on the wire, before decompression.
 pub const STREAM_BYTES_MAX: usize = 20 << 20;
 /// Limit on a decompressed message.
 const DECOMPRESSED_BYTES_MAX: usize = 40 << 20;

@@ -48,7 +48,8 @@ enum Step {
     Compare {
         is_stale: bool,
     },
-    /// The sync lists its writes. The writes of one batch may be done in any order.
+    /// Anti-entropy lists its pending writes to the catalog. `is_reversed` reverses each batch of them, since a batch
+    /// may be applied in any order.
     List {
         is_reversed: bool,
     },

@@ -20,7 +20,8 @@ use super::resolver::{self, Resolver, WHAT};
 const SERVICES_MAX: usize = 8 * DNS_SERVICES_MAX;
 /// The most mismatches between DNS and catalog that are checked a second time. Further ones are not reported.
 const MISMATCHES_MAX: usize = 16;
-/// The pause before a mismatch is checked again, in which a change of the catalog reaches every server and cache.
+/// The pause before a mismatch between DNS and the catalog is checked again, so that a recent change can reach the
+/// servers and caches.
 const SETTLE: Duration = Duration::from_millis(500);
 /// No further batch of DNS queries begins this long before the end of the survey, which leaves time to check mismatches
 /// again.

@@ -439,7 +439,8 @@ pub(super) fn with_node_meta(out: StructWriter, node_meta: &NodeMeta) -> StructW
     if node_meta.is_empty() { out } else { out.field("NodeMetaFilters", node_meta) }
 }
 
-/// Widens a topic that changes of nodes do not touch, if their metadata decides which rows are included.
+/// Returns the topic that a blocking query watches: `topic`, or the whole catalog if the query filters by node
+/// metadata, since a change of a node then changes the result too.
 pub(super) fn with_nodes(topic: Topic, node_meta: &NodeMeta) -> Topic {
     if node_meta.is_empty() { topic } else { Topic::Catalog }
 }

@@ -55,7 +55,8 @@ pub(crate) enum Effect {
     },
 }
 
-/// Compares successive states. Holds the last one, and times that are not part of a state.
+/// Compares each Raft state of this server with the previous one. Also remembers when the leader was lost, when it was
+/// first seen, and when progress was last reported.
 pub(crate) struct Observer {
     own: ObservedServer,
     state: RaftState,
