@@ -25,6 +25,8 @@ const KEYS_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("not 0");
 const BYTES_MAX: usize = 64 << 20;
 /// The most renderings of one key, for tokens that see different rows and for different servers. The oldest is evicted.
 const RENDERINGS_MAX: usize = 32;
+/// Beyond this size, a key keeps only its newest renderings, and at least one.
+const KEY_BYTES_MAX: usize = BYTES_MAX / 2;
 const EVICTIONS: &str = "quorate.cache.replies.evicted";
 /// An unused key is dropped after this time. That is longer than a blocking query waits, so that the next rendering can
 /// copy rows from the last one.
@@ -77,11 +79,17 @@ impl Renderings {
     /// Adds a rendering, and drops those of older states. Those of newer states stay: `new` may be from a slow request,
     /// or from a server that trails.
     fn with(&self, new: &Rendering) -> Self {
-        let current = self.0.iter().filter(|kept| kept.index >= new.index);
-        if current.clone().count() >= RENDERINGS_MAX {
-            metrics::counter!(EVICTIONS).increment(1);
+        let mut kept = vec![new.clone()];
+        let mut bytes = new.body.weight();
+        for rendering in self.0.iter().filter(|rendering| rendering.index >= new.index) {
+            bytes += rendering.body.weight();
+            if kept.len() < RENDERINGS_MAX && bytes <= KEY_BYTES_MAX {
+                kept.push(rendering.clone());
+            } else {
+                metrics::counter!(EVICTIONS).increment(1);
+            }
         }
-        Self(std::iter::once(new).chain(current).take(RENDERINGS_MAX).cloned().collect())
+        Self(kept.into())
     }
 
     fn weight(&self) -> usize {
@@ -248,6 +256,18 @@ mod tests {
         assert_eq!(get(&cache, "0", version, "new").await, "old");
         get(&cache, "one more", version, "x").await;
         assert_eq!([get(&cache, "0", version, "new").await, get(&cache, "1", version, "new").await], ["old", "new"]);
+    }
+
+    #[tokio::test]
+    async fn large_renderings_for_many_tokens_evict_only_each_other() {
+        let cache = ReplyCache::default();
+        let small = at(1);
+        get(&cache, "small", small, "old").await;
+        for _ in 0..4 {
+            get(&cache, "large", at(1), &"x".repeat(BYTES_MAX / 3)).await;
+        }
+        assert_eq!(cache.known("large").etags().len(), 1);
+        assert_eq!(get(&cache, "small", small, "new").await, "old");
     }
 
     #[tokio::test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use agent_rpc::payload;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
-use shared_acl::{Authorizer, ReadFilter};
+use shared_acl::{Authorizer, Holder, ReadFilter};
 
 use crate::calls::Read;
 use crate::{ETag, Error};
@@ -81,7 +81,13 @@ impl ETags {
         };
         let filter = ReadFilter::fingerprinting(token, &self.key);
         let part = read(&filter)?;
-        let tagged = Tagged { etag: Some(self.etag(index, filter.fingerprint())), is_filtered: filter.is_filtered() };
+        let fingerprint = if *token.holder() == Holder::Anonymous {
+            // An anonymous caller must not learn that rows were hidden, which equal tags of two calls would tell.
+            self.key.hash_one((pair, filter.fingerprint()))
+        } else {
+            filter.fingerprint()
+        };
+        let tagged = Tagged { etag: Some(self.etag(index, fingerprint)), is_filtered: filter.is_filtered() };
         self.of_limited_tokens.lock().insert(pair, Kept { index, tagged, _token: Arc::downgrade(token) }, 0);
         Ok((part, tagged))
     }
@@ -161,6 +167,17 @@ mod tests {
         check(&ListNodes::default());
         check(&ListServices::default());
         check(&NodeDump);
+    }
+
+    #[test]
+    fn tags_do_not_tell_an_anonymous_caller_which_calls_have_hidden_rows() {
+        let (store, etags) = (catalog(), ETags::default());
+        let anonymous = Arc::new(Authorizer::new([], DefaultPolicy::Deny).held_by(Holder::Anonymous));
+        let etag = |service: &str| {
+            let call = ServiceHealth::of(service);
+            etags.record(&call, 7, &anonymous, |filter| call.filter(&store, filter)).expect("no rows").1.etag
+        };
+        assert_ne!(etag("absent"), etag("absent too"));
     }
 
     #[test]
