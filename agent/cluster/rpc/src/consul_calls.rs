@@ -342,7 +342,7 @@ pub async fn read_message(stream: &mut (impl AsyncRead + Unpin), received: &mut 
     let mut scan = Scan::default();
     loop {
         match scan.end(received) {
-            Ok(Some(length)) => return Some(received.split_to(length).freeze()),
+            Ok(Some(length)) => return Some(super::wire::take_message(received, length)),
             Ok(None) if received.len() <= FRAME_BYTES_MAX => {}
             Ok(None) => {
                 metrics::counter!("quorate.rpc.over_limit").increment(1);

@@ -34,6 +34,10 @@ const REFUSAL_TEXT_BYTES_MAX: usize = 1_024;
 /// The most memory reserved for a frame before its bytes arrive, since the length may be forged.
 const RESERVED_BYTES_MAX: usize = 256 << 10;
 
+/// A read buffer is kept for the next message unless it has held a larger one than this.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+const NEW_BUFFER_BYTES: usize = 8 << 10;
+
 const REQUEST: u8 = 0;
 const REPLY: u8 = 1;
 const REFUSAL: u8 = 2;
@@ -94,8 +98,20 @@ impl Decoder for Codec {
             return Ok(None);
         }
         bytes.advance(4);
-        frame(bytes.split_to(length).freeze()).map(Some)
+        frame(take_message(bytes, length)).map(Some)
     }
+}
+
+/// Takes a message from the front of a connection's read buffer. After a large one the buffer is replaced, since it
+/// would keep that memory for as long as the connection lives.
+pub(super) fn take_message(buffer: &mut BytesMut, length: usize) -> Bytes {
+    let message = buffer.split_to(length).freeze();
+    if length > KEPT_BYTES_MAX {
+        let mut rest = BytesMut::with_capacity(buffer.len().max(NEW_BUFFER_BYTES));
+        rest.extend_from_slice(buffer);
+        *buffer = rest;
+    }
+    message
 }
 
 fn frame(mut bytes: Bytes) -> Result<Frame, WireError> {
@@ -246,6 +262,16 @@ mod tests {
         let refusal = Refusal::new(RefusalCode::Busy, "no");
         check_golden(Frame::Refusal { id: 7, refusal }, b"\0\0\0\x0c\x02\0\0\0\0\0\0\0\x07\x02no");
         check_golden(Frame::Cancel { id: 7 }, b"\0\0\0\x09\x03\0\0\0\0\0\0\0\x07");
+    }
+
+    #[test]
+    fn the_read_buffer_does_not_keep_the_memory_of_a_large_message() {
+        for (length, is_released) in [(KEPT_BYTES_MAX, false), (KEPT_BYTES_MAX + 1, true)] {
+            let mut buffer = BytesMut::zeroed(length);
+            buffer.extend_from_slice(b"next");
+            let message = take_message(&mut buffer, length);
+            assert_eq!((message.len(), message.is_unique(), &buffer[..]), (length, is_released, &b"next"[..]));
+        }
     }
 
     #[test]
