@@ -215,8 +215,15 @@ impl Agent {
         prlimit(Some(self.pid()), Resource::Data, limit).expect("a limit is set");
     }
 
+    /// After `STOP`, waits until all threads have stopped: one of them could otherwise still answer the next request.
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
-        rustix::process::kill_process(self.pid(), signal).expect("a signal is sent");
+        use rustix::process::{Signal, WaitId, WaitIdOptions as Options, kill_process, waitid};
+        kill_process(self.pid(), signal).expect("a signal is sent");
+        if signal == Signal::STOP {
+            let options = Options::STOPPED | Options::NOHANG | Options::NOWAIT;
+            let has_stopped = || waitid(WaitId::Pid(self.pid()), options).expect("a child").is_some();
+            eventually("the agent stops", has_stopped, |has_stopped| *has_stopped);
+        }
     }
 
     /// Sets the limit of open file descriptors and returns the previous one.
