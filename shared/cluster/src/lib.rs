@@ -1,4 +1,5 @@
-//! The rules about a cluster, and their words, for every front end that shows one: the console and the agent's pages.
+//! The rules about a cluster, and their words. The console and the agent's web UI share them, so that both reach the
+//! same verdict and say it alike.
 //!
 //! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and
 //! [`server`] has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of
@@ -7,9 +8,6 @@
 //! a lock or lost it, [`registration`] which agents have not registered with the servers. [`service_impact`] and
 //! [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions. [`wording`] has the
 //! words. All of them are pure: time and data are arguments.
-//!
-//! The console and the agent's web UI share this package, so that both reach the same verdict and say it in the same
-//! words.
 
 pub mod attention;
 pub mod change_request;
