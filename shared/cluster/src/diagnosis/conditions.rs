@@ -1,4 +1,4 @@
-//! Turns conditions into findings: those that agents report, and those that the [log](super::log) of others shows.
+//! Turns conditions into findings: those that agents report, and those that the [log] of others shows.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! Groups the lines of an agent's log. Its [symptoms](super::symptoms) become conditions, its other errors findings of
+//! Groups the lines of an agent's log. Its [symptoms] become conditions, its other errors findings of
 //! their own. A line of level `INFO` counts only if it repeats word for word, which shows a loop.
 
 use std::collections::{BTreeMap, BTreeSet};
