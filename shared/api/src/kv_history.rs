@@ -80,7 +80,7 @@ pub struct Version {
     pub deleted: bool,
     /// The value was erased.
     pub purged: bool,
-    /// Who made the write. `None` without ACLs, and for the servers' own writes.
+    /// The author of the write. `None` without ACLs, and for the servers' own writes.
     pub author: Option<Author>,
     /// The keys that the row stands for: more than 1 only in [`View::Writes`].
     pub keys: usize,

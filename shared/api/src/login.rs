@@ -56,7 +56,7 @@ pub struct BindingRule {
 }
 
 impl BindingRule {
-    /// What the rule grants, as a label such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
+    /// The target of the rule, as a label such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
     pub fn target(&self) -> String {
         let variable = self.bind_vars.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
         [self.bind_type.as_str(), &self.bind_name].into_iter().chain(variable).collect::<Vec<_>>().join(":")

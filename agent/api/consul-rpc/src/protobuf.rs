@@ -1,7 +1,7 @@
 //! The protobuf messages of Consul's subscriptions, with their field numbers. An instance is converted from its JSON
 //! form.
 //!
-//! Of a proxy's settings, the messages carry only the destination and the local address. Consul's `int32` is `int64`
+//! The messages carry only two of a proxy's settings: destination and local address. Consul's `int32` is `int64`
 //! here, which has the same encoding and holds every stored number.
 
 use std::collections::BTreeMap;

@@ -135,7 +135,7 @@ pub struct Expiry {
 pub struct OwnCertificateError {
     /// The configured path of the certificate.
     pub file: String,
-    /// What is wrong, as a phrase that continues "the certificate …".
+    /// The fault, as a phrase that continues "the certificate …".
     pub cause: String,
 }
 

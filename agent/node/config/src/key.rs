@@ -64,7 +64,7 @@ pub(super) struct Key {
     pub dev_default: Option<&'static str>,
     /// Whether a changed value takes effect on reload. Other keys need a restart.
     pub is_reloadable: bool,
-    /// What the key does, in one sentence. Empty for keys without effect.
+    /// The effect of the key, in one sentence. Empty for keys without effect.
     pub meaning: &'static str,
 }
 

@@ -25,7 +25,7 @@ pub(super) async fn list<T: DeserializeOwned>(
     format.print(call, all, order, text)
 }
 
-/// What [`select`] prepares for a command that works on one existing object.
+/// The result of [`select`], for a command that works on one existing object.
 pub(super) struct Selected {
     pub(super) format: Format,
     pub(super) client: Client,

@@ -147,7 +147,8 @@ mod tests {
     #[test]
     fn tokens_share_a_tag_only_if_they_get_the_same_answer() {
         fn check<R: Read<Reply: PartialEq + std::fmt::Debug>>(call: &R) {
-            let (store, etags) = (catalog(), ETags::default());
+            let store = catalog();
+            let etags = ETags::default();
             let whole = (call.run(&store), etags.of_whole(call, 7).etag);
             let mut seen = vec![whole];
             for token in tokens() {
@@ -171,7 +172,8 @@ mod tests {
 
     #[test]
     fn tags_do_not_tell_an_anonymous_caller_which_calls_have_hidden_rows() {
-        let (store, etags) = (catalog(), ETags::default());
+        let store = catalog();
+        let etags = ETags::default();
         let anonymous = Arc::new(Authorizer::new([], DefaultPolicy::Deny).held_by(Holder::Anonymous));
         let etag = |service: &str| {
             let call = ServiceHealth::of(service);
@@ -182,7 +184,8 @@ mod tests {
 
     #[test]
     fn a_tag_belongs_to_one_index_and_one_start_of_a_server() {
-        let (first, second) = (ETags::default(), ETags::default());
+        let first = ETags::default();
+        let second = ETags::default();
         let etag = |etags: &ETags, index| etags.of_whole(&NodeDump, index).etag.expect("a tag");
         assert_eq!(etag(&first, 7), etag(&first, 7));
         assert_ne!(etag(&first, 7), etag(&first, 8));

@@ -14,7 +14,7 @@ use crate::membership::peer_directory::PeerDirectory;
 use crate::replica_check::ReplicaCheck;
 use crate::types::{Peer, ServerId};
 
-/// What this server has observed of itself and its peers. Clones share all of it.
+/// This server's observations of itself and its peers. Clones share all of them.
 #[derive(Clone)]
 pub(crate) struct Observations {
     pub(crate) elections: ElectionTracker,

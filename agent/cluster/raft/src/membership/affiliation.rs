@@ -22,7 +22,7 @@ use crate::types::{Config, ServerId, Vote};
 /// The time limit for asking a server: enough for a dial with TLS on a slow link.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a server reports about its cluster. The names of the fields are on the wire.
+/// A server's report about its cluster. The names of the fields are on the wire.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Affiliation {
     pub(crate) cluster: Option<Uuid>,

@@ -112,7 +112,7 @@ proptest! {
         let (early, late) = events.split_at(events.len() * 2 / 3);
         let late = late.iter().filter(|event| !matches!(event, Event::SetClock(_)));
         early.iter().chain([&Event::SetClock(0)]).chain(late).for_each(|event| model.take(event.clone()));
-        // Whatever happened before, a point in a period without clock jumps or restores can be restored.
+        // A point in a period without clock jumps or restores can be restored, whatever happened before.
         model.now += 10 * SECOND;
         model.take(Event::Save);
         let calm = Point::Time(WallTime::from_micros(model.now + SECOND / 2));

@@ -64,7 +64,7 @@ fn entry(event: Event) -> Option<NewEntry> {
     let (mark, text) = event_text::line(&event.body)?;
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
     let (kind, level) = match &event.body {
-        // Of the events of elections, only stepping down is logged, because the stream's snapshot has a row for each
+        // Stepping down is the only election event that is logged, because the stream's snapshot has a row for each
         // election.
         Body::Election(ElectionEvent::SteppedDown { .. }) => (Kind::Raft, level),
         Body::Election(_) | Body::Raft(RaftEvent::LeaderElected { .. } | RaftEvent::LeaderConfirmed { .. }) => {

@@ -35,7 +35,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Access, Error> {
     if let Some(path) = context.written("kubeconfig") {
         return from_file(Path::new(path)).await;
     }
-    // Of several listed files only the first that exists is read, whereas `kubectl` merges them.
+    // Only the first listed file that exists is read, whereas `kubectl` merges them.
     let listed = context.get("kubeconfig").unwrap_or_default().split(':').map(Path::new).find(|path| path.is_file());
     let default = context.in_home(".kube/config").filter(|path| path.is_file());
     match listed.or(default.as_deref()) {
