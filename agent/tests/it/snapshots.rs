@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use crate::support::lan::Lan;
 use crate::support::real_consul::{self, RealConsul, run};
 use crate::support::{Agent, Stream, eventually, own_address, scratch};
 
@@ -73,6 +74,36 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     assert_eq!(client.get("/v1/kv/a?raw").body, "one");
     let names: Vec<_> = std::fs::read_dir(dir.path()).expect("a directory").flatten().map(|e| e.file_name()).collect();
     assert_eq!(names.len(), 4, "no temporary file is left: {names:?}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_client_that_cannot_reach_the_leader_reports_the_failed_save_by_its_status() {
+    let dir = scratch();
+    let lan = Lan::new(3);
+    let start = |place: usize, more: &[&str]| {
+        let host = &lan.hosts[place];
+        let home = dir.path().join(format!("n{place}"));
+        std::fs::create_dir(&home).expect("a directory");
+        let node = format!("-node=n{place}");
+        let data = format!("-data-dir={}", home.join("data").display());
+        let join = format!("-retry-join={}", lan.hosts[0].address);
+        let arguments = [&[&*node, &data, &join, "-retry-interval=1s"], more].concat();
+        let agent = Agent::launch_at(host.address.clone(), Some(host), &home, &arguments);
+        agent.wait_for_http();
+        agent
+    };
+    // The second server never votes, so the first one leads throughout.
+    let _leader = start(0, &["-server", "-bootstrap", r#"-hcl=autopilot { server_stabilization_time = "1h" }"#]);
+    let _follower = start(1, &["-server"]);
+    let client = start(2, &[r#"-hcl=performance { rpc_hold_timeout = "1s" }"#]);
+    eventually("both servers", || client.log(), |log| log.matches("adding server").count() >= 2);
+
+    lan.change_link(0, 2, |link| link.resets = true);
+    eventually("a write through the follower", || client.put("/v1/kv/a", "one").status, |status| *status == 200);
+    let answer = client.get("/v1/snapshot");
+    assert_eq!(answer.status, 500, "{answer:?}");
+    assert!(answer.body.contains(&lan.hosts[0].address), "{answer:?}");
 }
 
 /// Writes what an archive can hold, and returns the ID of the session.

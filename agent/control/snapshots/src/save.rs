@@ -13,7 +13,11 @@ pub fn save(backend: &Backend, consistency: Consistency) -> BoxFuture<'_, Result
             return Ok(backend.perform(DownloadSnapshot { stale }).await?.map(SnapshotReader::Consul));
         }
         let reply = backend.perform(OpenSnapshot { stale }).await?;
-        Ok(reply.map(|opened| SnapshotReader::Quorate(ChunkReader { backend: backend.clone(), opened, number: 0 })))
+        let mut reply = reply.map(|opened| ChunkReader { backend: backend.clone(), opened, number: 0, first: None });
+        // Any server forwards the opening, but chunks come only from the server that writes the archive. Reading one
+        // now reports that server as unreachable before the caller has announced a success.
+        reply.answer.first = reply.answer.next().await?;
+        Ok(reply.map(SnapshotReader::Quorate))
     })
 }
 
@@ -40,12 +44,17 @@ impl SnapshotReader {
 pub struct ChunkReader {
     backend: Backend,
     opened: OpenedSnapshot,
-    /// The number of the next chunk.
+    /// The number of the next chunk to request.
     number: u32,
+    /// The first chunk, from when [`save`] has read it until the caller takes it.
+    first: Option<Bytes>,
 }
 
 impl ChunkReader {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if let Some(first) = self.first.take() {
+            return Ok(Some(first));
+        }
         let read = ReadSnapshot { server: Some(self.opened.server), id: self.opened.id, number: self.number };
         let chunk = self.backend.perform(read).await?;
         self.number += 1;
