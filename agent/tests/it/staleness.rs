@@ -319,7 +319,7 @@ fn a_client_resolves_its_first_token_over_a_slow_link() {
     let client = start(dir, "client", Some((&lan, 1)), &[&join_flag(&server), &tls("client")]);
     eventually("the server", || client.log(), |log| log.contains("adding server"));
     let answer = client.get(&format!("{PASSING}&cached"));
-    assert!(has_instance(&answer) && is_streamed(&answer), "{answer:?}");
+    assert!(has_instance(&answer) && is_streamed(&answer), "{answer:?}\n{}", client.log());
     let configuration = client.get(&format!("/v1/operator/raft/configuration?{ROOT}")).json();
     assert!(configuration["Servers"][0]["LastIndex"].as_u64() > Some(0), "{configuration}");
     assert_eq!(client.get(&format!("/v1/coordinate/nodes?{ROOT}")).header("x-consul-knownleader"), Some("true"));
