@@ -44,7 +44,8 @@ impl DownPolicy {
     }
 }
 
-/// The combined rules of a token. Immutable. An answer takes as long with a thousand policies as with one.
+/// The combined rules of a token. It is immutable, and checking a permission takes no longer with a thousand policies
+/// than with one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
     /// The rules for each kind of resource, in the order of [`Resource`].
@@ -167,7 +168,8 @@ impl Authorizer {
         }
     }
 
-    /// The rules for a kind of resource as Consul before 1.4 has them: exact names count as prefixes.
+    /// The rules for a kind of resource in the form of Consul before 1.4, where every name is a prefix. A rule for an
+    /// exact name therefore becomes a prefix rule.
     pub fn as_prefixes(&self, resource: Resource) -> BTreeMap<&str, Access> {
         let rules = &self.named[resource as usize];
         let mut all = BTreeMap::new();

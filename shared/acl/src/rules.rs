@@ -212,7 +212,7 @@ pub(super) fn parse_json(text: &str) -> Result<Map<String, Value>, SyntaxError> 
 /// Reads a JSON value, and keeps the blocks of a repeated name.
 #[derive(Clone, Copy)]
 struct AllBlocks {
-    /// Whether a name whose later value would replace another string is an error.
+    /// Whether it is an error if a name occurs twice, and its later value would replace a different string.
     refuses_replacement: bool,
 }
 

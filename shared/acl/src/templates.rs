@@ -14,7 +14,7 @@ type Rule = (&'static str, Option<&'static str>, &'static str);
 
 pub struct Template {
     pub name: &'static str,
-    /// The last digit of Consul's ID.
+    /// The last digit of the template's ID, which is the same as in Consul. All other digits are 0.
     number: u8,
     pub description: &'static str,
     rules: &'static [Rule],

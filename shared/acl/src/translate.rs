@@ -1,4 +1,4 @@
-//! Translates rules of before Consul 1.4, in which every name was a prefix.
+//! Translates ACL rules from the syntax of Consul before 1.4, in which every name was a prefix.
 
 use serde_json::{Map, Value};
 

@@ -31,7 +31,8 @@ pub fn validate(text: &str) -> Result<(), InvalidRules> {
 /// The longest rule that [`line_of_rule`] can locate. Its work grows with the square of a rule's length.
 const RULE_LINES_MAX: usize = 50;
 
-/// Parsed rules have no positions, so this parses the rules of HCL one by one until one has the same error.
+/// Finds the line of the rule that causes `error`. Parsed rules have no positions, so the rules are parsed one by one
+/// until one gives the same error. `None` for rules in JSON.
 fn line_of_rule(text: &str, error: &RulesError) -> Option<usize> {
     if text.trim_start().starts_with('{') {
         return None;

@@ -166,7 +166,7 @@ pub struct Policy {
     pub name: String,
     pub description: String,
     pub rules: String,
-    /// 0 is the present syntax of rules, 1 that of before Consul 1.4.
+    /// The syntax of the policy's rules: 0 for the present one, 1 for that of Consul before 1.4.
     #[serde(skip_serializing_if = "is_default")]
     pub syntax: i64,
     /// The datacenters in which the policy is valid. Empty means all.
@@ -241,13 +241,14 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// Whether a secondary has no copy yet, or its last try has failed.
+    /// Whether a secondary datacenter has no copy of the ACLs yet, or its last attempt to replicate them has failed.
     pub fn is_stalled(&self) -> bool {
         let lacks_tokens = self.replication_type == "tokens" && self.replicated_token_index == 0;
         self.replicated_index == 0 || lacks_tokens || self.last_error.micros() > self.last_success.micros()
     }
 
-    /// By how many entries of the primary's log the copy is behind, given the indexes of its lists.
+    /// The number of Raft indexes by which the replicated ACLs are behind. The arguments are the current indexes of the
+    /// primary datacenter's lists of policies, roles and tokens.
     pub fn lag(&self, policies: u64, roles: u64, tokens: u64) -> u64 {
         let tokens = if self.replication_type == "tokens" { tokens } else { 0 };
         let tables = [

@@ -74,8 +74,8 @@ pub fn host(address: &str) -> &str {
     parts(address).host
 }
 
-/// The expected address of an agent on another host: with the same scheme and port, and by ssh as the same user. The
-/// path and the password of a proxy do not apply there.
+/// The address at which the agent of another host is expected. It keeps the scheme and the port of `address`, and for
+/// `ssh://` also the user and the path. A proxy's path and password are dropped, since they do not apply there.
 pub fn at_host(address: &str, host: &str) -> String {
     let address = if address.starts_with("unix://") { ADDRESS_DEFAULT } else { address };
     let Parts { scheme, user, port, path, .. } = parts(address);

@@ -30,7 +30,8 @@ pub const OPTIONS: [&str; 12] = [
     "SkipValidate",
 ];
 
-/// The certificates of a PEM file. Consul and earlier releases store the whole file, which may have the key too.
+/// Returns only the certificates of a PEM file. Consul and earlier releases of Quorate store the whole file, which may
+/// contain a private key too.
 pub fn certificates_only(pem: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
@@ -38,12 +39,13 @@ pub fn certificates_only(pem: &str) -> String {
     bodies.filter(|body| !body.contains('-')).flat_map(|body| [BEGIN, body, END, "\n"]).collect()
 }
 
-/// All that servers keep of the CA. Consul has it as three kinds of records.
+/// Everything that the servers store about the CA: its configuration, its roots and the private key. Consul stores
+/// these as three kinds of records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
     pub config: Configuration,
     pub roots: Vec<Root>,
-    /// The key of the active root. Empty if another provider has it.
+    /// The private key of the active root. Empty if a provider other than the built-in one holds the key.
     pub key: PrivateKey,
 }
 
@@ -100,7 +102,7 @@ pub struct Configuration {
     pub provider: String,
     #[serde(deserialize_with = "null_as_default")]
     pub config: Options,
-    /// The state of other providers.
+    /// The state that a CA provider other than the built-in one has stored.
     pub state: Option<BTreeMap<String, String>>,
     pub force_without_cross_signing: bool,
     pub create_index: u64,
@@ -146,7 +148,7 @@ pub struct Roots {
 }
 
 impl Roots {
-    /// The roots of another server as anybody may see them.
+    /// A copy with only the public parts of each root, for a list of roots that another server has sent.
     #[must_use]
     pub fn public(self) -> Self {
         Self { roots: self.roots.iter().map(Root::public).collect(), ..self }
@@ -193,7 +195,7 @@ impl Root {
     }
 }
 
-/// The key of a root, in an archive.
+/// The private key of a CA root, in the form that Consul's snapshot archives have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProviderState {

@@ -74,7 +74,8 @@ pub struct NodeService {
 }
 
 impl NodeService {
-    /// Repeats the default named port as `Port`, for clients that know only that. Not for anti-entropy or archives.
+    /// Copies the default one of the named ports into `Port`, for clients that do not know named ports. The result is
+    /// meant for responses, and must not be used for anti-entropy or archives.
     #[must_use]
     pub fn with_default_port(self) -> Self {
         Self { port: self.options.default_port().map_or(self.port, i64::from), ..self }

@@ -72,14 +72,14 @@ impl Severity {
     }
 }
 
-/// Defines [`Kind`] by one row for each: its name in the API and in metrics, and its severity.
+/// Defines [`Kind`]. Each row has one kind of condition, its name in the API and in metrics, and its severity.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal, $severity:ident;)*) => {
         /// The kind of a condition. The variants are ordered so that causes come before their effects.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Kind {
             $($(#[$doc])* #[serde(rename = $name)] $kind,)*
-            /// A kind of a later version.
+            /// A kind that this version does not know, reported by a later one.
             #[default]
             #[serde(other, rename = "other")]
             Other,
@@ -106,7 +106,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// Writes to the data directory, which is the subject, fail or are about to.
+    /// Writes to the data directory fail for lack of space, or are about to. The subject is the directory.
     DiskFull = "disk-full", Critical;
     /// The file system of the data directory, which is the subject, has little room.
     DiskNearlyFull = "disk-nearly-full", Warning;
@@ -118,15 +118,18 @@ kinds! {
     CertificateInvalid = "certificate-invalid", Critical;
     /// A certificate expires soon, or its renewal is overdue. The subject is its file.
     CertificateExpiring = "certificate-expiring", Warning;
-    /// The agent's clock differs from those of the others. The collecting server sets it.
+    /// The agent's clock differs from those of the other agents. The server that collects the conditions sets this one.
     ClockSkew = "clock-skew", Warning;
-    /// Gossip cannot be decrypted. The subject is the sender's address; it is empty if the agent's own join failed so.
+    /// Gossip cannot be decrypted. The subject is the sender's address; it is empty if the agent's own join has failed
+    /// for this reason.
     GossipKey = "gossip-key", Warning;
-    /// The subject is a member of another datacenter; it is empty if the agent's own join failed so.
+    /// The subject is a member of another datacenter. It is empty if the agent's own join has failed because the
+    /// datacenters differ.
     WrongDatacenter = "wrong-datacenter", Warning;
-    /// Two agents have one node ID. The subject is the other one; it is empty if the agent's own join failed so.
+    /// Two agents have the same node ID. The subject is the other agent; it is empty if the agent's own join has failed
+    /// because of the conflict.
     NodeIdConflict = "node-id-conflict", Warning;
-    /// Two agents have the name that is the subject.
+    /// Two agents have the same node name. The subject is that name.
     NodeNameConflict = "node-name-conflict", Warning;
     /// The subject is a server of another cluster, which the agent keeps out.
     Stranger = "stranger", Warning;
@@ -136,11 +139,13 @@ kinds! {
     UdpBlocked = "udp-blocked", Warning;
     /// The member that is the subject is not at the address that it advertises.
     WrongAddress = "wrong-address", Warning;
-    /// TLS with the agent that is the subject, by name or IP address, fails on a certificate or on its absence.
+    /// TLS with another agent fails because a certificate is invalid or missing. The subject is that agent's name or IP
+    /// address.
     Tls = "tls", Warning;
     /// Calls to the server that is the subject get no answer. Without a subject, the client knows no server.
     ServerUnreachable = "server-unreachable", Warning;
-    /// The agent is alive in the pool, and does not answer the collecting server, which sets it.
+    /// The agent is alive in the gossip pool, but does not answer the server that collects the conditions. That server
+    /// sets this condition.
     Silent = "silent", Warning;
     /// The servers refuse the agent's own token. The subject is `auto_encrypt` if they refuse it a certificate.
     AgentToken = "agent-token", Warning;
@@ -167,7 +172,8 @@ kinds! {
     Recursor = "recursor", Warning;
     /// The check whose ID is the subject changes its status again and again.
     CheckFlapping = "check-flapping", Warning;
-    /// The running agent lacks changes of its files. The subject is a file, or a setting that waits for a restart.
+    /// The agent's configuration files have changes that are not in effect. The subject is a file, or a setting that
+    /// needs a restart.
     ConfigurationNotApplied = "configuration-not-applied", Warning;
     /// The last run of the watch handler that is the subject has failed.
     WatchFailed = "watch-failed", Warning;
@@ -182,8 +188,8 @@ kinds! {
 }
 
 impl Condition {
-    /// Removes the names of services, checks, callers and files, which never travel by gossip.
-    /// The causes of a broken path to the servers keep their evidence, since only gossip can carry it.
+    /// Clears subject and evidence, which may name services, checks, callers and files, and so must not travel by
+    /// gossip. Conditions that explain a broken path to the servers keep both, since only gossip can deliver them then.
     pub fn withhold_names(&mut self) {
         let is_about_path = matches!(self.kind, Kind::ServerUnreachable | Kind::Tls | Kind::Descriptors | Kind::Silent);
         if !is_about_path {

@@ -10,9 +10,10 @@ pub const DIMENSIONS: usize = 8;
 #[serde(rename_all = "PascalCase")]
 pub struct Coordinate {
     pub vec: [f64; DIMENSIONS],
-    /// The confidence: 1.5 at first, smaller with each accurate estimate.
+    /// The estimated error of the coordinate: 1.5 at first, and smaller with each accurate estimate.
     pub error: f64,
-    /// Half of the average error of the last estimates. The other half belongs to the peers.
+    /// A correction that is added to distances: half of the average error of this node's last estimates. The node at
+    /// the other end adds the other half.
     pub adjustment: f64,
     /// The latency of the node's access link.
     pub height: f64,

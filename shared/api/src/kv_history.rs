@@ -25,7 +25,8 @@ pub struct History {
 }
 
 impl History {
-    /// The largest part of `folder` around `key` that one history records, since a restore cannot span several.
+    /// The largest part of `folder` that contains `key` and lies within one prefix with a history. A restore cannot
+    /// span the histories of several prefixes.
     pub fn recorded_part<'a>(&'a self, folder: &'a str, key: &str) -> &'a str {
         let prefixes = self.prefixes.iter().map(|it| it.prefix.as_str());
         let widest = prefixes.filter(|prefix| key.starts_with(prefix)).min();
@@ -78,11 +79,11 @@ pub struct Version {
     pub value: Bytes,
     pub flags: u64,
     pub deleted: bool,
-    /// The value was erased.
+    /// The value was erased from the history by a purge.
     pub purged: bool,
     /// The author of the write. `None` without ACLs, and for the servers' own writes.
     pub author: Option<Author>,
-    /// The keys that the row stands for: more than 1 only in [`View::Writes`].
+    /// The number of keys that the row stands for. It is above 1 only in [`View::Writes`].
     pub keys: usize,
 }
 
@@ -110,7 +111,7 @@ pub enum Operation {
     Restore,
 }
 
-/// The rows of a [`History`].
+/// Selects which rows a [`History`] has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum View {

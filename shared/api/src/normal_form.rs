@@ -41,7 +41,8 @@ pub fn proxy(given: &Fields, upstream_type: &str) -> Value {
     with_later_fields(proxy, given)
 }
 
-/// Adds the fields of Consul's later releases that are set, be they known here or not.
+/// Adds the fields of `given` that are not empty and that `fields` lacks, sorted by name. These are fields of later
+/// releases of Consul, which are passed on whether or not this version knows them.
 fn with_later_fields(mut fields: Fields, given: &Fields) -> Value {
     let mut later: Vec<_> =
         given.iter().filter(|(name, value)| !fields.contains_key(*name) && !is_blank(value)).collect();

@@ -41,7 +41,7 @@ pub struct BootstrapStatus {
 pub struct ServiceUsage {
     pub services: usize,
     pub service_instances: usize,
-    /// By the kind of the service, and `connect-native`.
+    /// The number of instances in the service mesh, by the kind of their service and under `connect-native`.
     #[serde(deserialize_with = "crate::encoding::null_as_default")]
     pub connect_service_instances: BTreeMap<String, usize>,
     /// Instances that are neither proxies, gateways nor the servers themselves.
@@ -57,7 +57,7 @@ pub struct KeyringResponse {
     pub wan: bool,
     pub datacenter: String,
     pub segment: String,
-    /// Messages by member.
+    /// The messages that members have returned for the keyring operation, by member name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub messages: BTreeMap<String, String>,
     /// The number of members that have each key installed.
@@ -127,6 +127,7 @@ pub struct ServerHealth {
     pub last_index: u64,
     pub healthy: bool,
     pub voter: bool,
-    /// The time of the last change of `healthy`. The year 1 for a server that does not answer.
+    /// The time of the last change of `healthy`. It is Go's zero time, in the year 1, for a server that does not
+    /// answer.
     pub stable_since: String,
 }

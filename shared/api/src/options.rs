@@ -25,7 +25,7 @@ impl Options {
         found.filter(|value| !value.is_null() && *value != "")
     }
 
-    /// Replaces the value under every spelling of the key.
+    /// Replaces the value of an option, in every letter case in which the map has its key.
     pub fn replace(&mut self, key: &str, value: &Value) {
         self.0.iter_mut().filter(|(it, _)| it.eq_ignore_ascii_case(key)).for_each(|(_, old)| old.clone_from(value));
     }

@@ -1,8 +1,9 @@
 //! Node metadata that tells whether the agent of a node has registered with the servers.
 
-/// The metadata that each agent has on its node. Consul: the value is empty without segments.
+/// The key of node metadata that every agent writes for its own node. Consul: the value is empty without network
+/// segments.
 pub const AGENT_METADATA: &str = "consul-network-segment";
-/// The version of Consul whose API the agent of a node offers.
+/// The key of node metadata with the version of Consul whose API the node's agent offers.
 pub const VERSION_METADATA: &str = "consul-version";
 /// Selects the nodes without [`AGENT_METADATA`] in `/v1/catalog/nodes`.
 pub const UNREGISTERED: &str = r#""consul-network-segment" not in Meta"#;

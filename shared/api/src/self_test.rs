@@ -24,7 +24,8 @@ pub const SLOW: Duration = Duration::from_secs(1);
 #[serde(rename_all = "PascalCase", default)]
 pub struct SelfTest {
     pub node: String,
-    /// True since 0.5.0: the agent has [conditions](crate::conditions), and marks the lines of its log.
+    /// Whether the agent keeps [conditions](crate::conditions), and marks the log lines that they explain. True since
+    /// 0.5.0.
     pub keeps_conditions: bool,
     pub probes: Vec<Probe>,
     /// The number of live members beyond the limit of one test.
@@ -73,7 +74,7 @@ pub enum Outcome {
     Empty,
     /// ACLs have removed rows.
     Filtered,
-    /// A DNS answer leads to only some instances, and does not say so.
+    /// A DNS answer has only some of the service's instances, and is not marked as truncated.
     Partial,
     /// A conditional write was answered with `false`.
     NoEffect,
@@ -109,7 +110,7 @@ pub enum Path {
     GossipUdp,
     GossipTcp,
     CatalogSync,
-    /// A path of a later version.
+    /// A kind of network path that this version does not know, reported by a later one.
     #[serde(other)]
     Other,
 }
@@ -122,7 +123,7 @@ pub struct LogLine {
     pub is_error: bool,
     /// `logger: message: key=value`, as in the log.
     pub message: String,
-    /// A condition covers the line, or healthy agents log it too.
+    /// Whether the line needs no report of its own, because a condition covers it or healthy agents log it too.
     pub is_explained: bool,
 }
 

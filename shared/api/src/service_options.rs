@@ -1,5 +1,5 @@
-//! The fields of a service that the agent only passes on: from a request, a configuration file or an archive to the
-//! state, and from there to every response. Each is one row here; `extending.md` has the other steps.
+//! The fields of a service that the agent passes on unchanged: from a request, a configuration file or an archive to
+//! the state, and from there to every response. Each is one row here; `extending.md` has the other steps to add one.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use shared_go::json::is_blank;
 
 use crate::encoding::{is_default, null_as_default};
 
-/// A row has the field, its name in Consul's services, and its name in `/v1/catalog/service/…`.
-/// Its attributes apply to those two forms.
+/// Defines the service options. Each row has a field, its name in Consul's service records, and its name in
+/// `/v1/catalog/service/…`. The row's attributes apply to those two serialized forms.
 macro_rules! service_options {
     ($($(#[$attribute:meta])* $field:ident: $type:ty = $name:literal, $joined_name:literal;)*) => {
         /// Serialized as the state and configuration files have it: by the names of the fields, without defaults.
@@ -19,7 +19,7 @@ macro_rules! service_options {
         #[serde(default)]
         pub struct ServiceOptions {
             $(#[serde(skip_serializing_if = "is_default")] pub $field: $type,)*
-            /// The fields of a later Consul, from its clients and archives.
+            /// The fields that this version does not know, as received from the clients and archives of a later Consul.
             #[serde(skip_serializing_if = "is_default")]
             pub unknown: BTreeMap<String, Value>,
         }
@@ -54,7 +54,8 @@ macro_rules! service_options {
     };
 }
 
-/// Whether an unknown field of a service is stored. Consul sends all its fields, also the unset and the internal ones.
+/// Whether an unknown field of a service is stored. Empty fields and Consul's internal ones are not, although Consul
+/// sends them too.
 pub fn is_kept(name: &str, value: &Value) -> bool {
     !is_blank(value) && !matches!(name, "LocallyRegisteredAsSidecar" | "Namespace" | "Partition")
 }

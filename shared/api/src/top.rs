@@ -13,7 +13,7 @@ pub struct Top {
     pub agents: Vec<String>,
     /// The servers that did not answer.
     pub missing: Vec<String>,
-    /// The total rates, including the requests that no row lists.
+    /// The total rates of writes and of reads, including the requests that no row lists.
     pub writes: Rate,
     pub reads: Rate,
     /// The callers, heaviest first. No request is counted in two rows.

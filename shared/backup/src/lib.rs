@@ -84,11 +84,12 @@ impl Error {
     }
 }
 
-/// The backups of one datacenter. Those with a time in the future neither count nor are removed.
+/// The backup schedule of one datacenter. Backups whose time is in the future are neither counted nor removed.
 pub struct Schedule {
     settings: Settings,
     directory: Directory,
-    /// The last backup of this process, which the command may have moved away.
+    /// The time of the last backup that this process has saved. It is remembered because the operator's command may
+    /// have moved the file away.
     saved: Option<WallTime>,
     newest: Option<WallTime>,
     last_good: Option<WallTime>,
@@ -102,7 +103,8 @@ impl Schedule {
         Ok(Self { settings, directory, saved: None, newest: None, last_good: None, failures: 0 })
     }
 
-    /// The start of the last backup that is verified and, with a command, shipped.
+    /// The start time of the last backup that was verified and, if the operator has configured a command, shipped by
+    /// it.
     pub fn last_good(&self) -> Option<WallTime> {
         self.last_good
     }
@@ -123,8 +125,8 @@ impl Schedule {
         .boxed()
     }
 
-    /// Saves a backup if one is due, and ships the newest unless that was done. Returns the file that this step has
-    /// verified and shipped, if any.
+    /// Saves a backup if one is due, and runs the operator's command on the newest backup unless that has succeeded
+    /// before. Returns the file that this step has verified and shipped, if any.
     pub fn step<'a>(
         &'a mut self,
         source: &'a dyn Source,

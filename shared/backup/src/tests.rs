@@ -13,7 +13,7 @@ enum Fake {
     Good,
     Truncated,
     Disconnected,
-    /// Notifies when the whole archive is written, and never ends.
+    /// Sends a whole archive, signals the `Notify`, and then never ends its stream.
     Stalled(&'static Notify),
     CommandFails,
     CommandMoves,

@@ -11,7 +11,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// `wait` is how long the agent may hold a query, at most 10 minutes.
+    /// Starts a series of blocking queries. `wait` is how long the agent may hold each query, at most 10 minutes.
     pub fn new(wait: Duration) -> Self {
         Self { index: 0, wait }
     }

@@ -20,7 +20,7 @@ pub fn read_stream(stream: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
     let mut limited = stream.take(bytes_max);
     limited.read_to_end(&mut data)?;
-    // The test for more input reads into a separate byte: the buffer of the data would double its capacity for it.
+    // One separate byte is read to test for more input, because `data` would double its capacity to hold it.
     let has_more = limited.limit() == 0 && limited.into_inner().read(&mut [0])? > 0;
     if has_more { Err(too_large(bytes_max)) } else { Ok(data) }
 }

@@ -144,8 +144,8 @@ impl Client {
         Self { address: address::with_node(&self.address, node), scope: Scope::node(node), ..self.clone() }
     }
 
-    /// Like [`Self::for_node`], but takes a relay only if the balancer does not lead to the node: the relaying agent
-    /// may be the one that is cut off.
+    /// Like [`Self::for_node`], for an address that is a load balancer. Requests are repeated until the balancer leads
+    /// to the node. Only if it never does are they relayed, because the relaying agent may itself be cut off.
     #[must_use]
     pub fn for_balanced_node(&self, node: &str) -> Self {
         Self { is_balanced: true, ..self.for_node(node) }
@@ -168,7 +168,8 @@ impl Client {
         self.transport.port
     }
 
-    /// Opens the ssh tunnel, if the address has one. Only here may `ssh` ask at the terminal.
+    /// Opens the ssh tunnel, if the address has one. This is the only call during which `ssh` may prompt at the
+    /// terminal.
     pub fn log_in(&self) -> BoxFuture<'_, Result<(), Failure>> {
         async move {
             let Some(tunnel) = &self.transport.tunnel else { return Ok(()) };

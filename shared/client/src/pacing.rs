@@ -22,7 +22,7 @@ impl Pacing {
         Self(Semaphore::new(TURNS))
     }
 
-    /// Begins the request in its turn, which ends with the request or after [`TURN`].
+    /// Waits for a permit, and then runs the request. The permit is released when the request ends, or after [`TURN`].
     pub(super) async fn run<T>(&self, request: impl Future<Output = T>) -> T {
         let mut request = pin!(request);
         let turn = self.0.acquire().await;

@@ -13,7 +13,8 @@ const OWN_VIEWS: [&str; 4] =
     ["/v1/status/", "/v1/operator/raft/configuration", "/v1/catalog/node/", "/v1/catalog/services"];
 /// Consul: these reads ignore `?dc=`.
 const LOCAL_READS: [&str; 2] = [AGENT, "/v1/operator/keyring"];
-/// Consul: these writes obey `?dc=`. Most others, such as a transfer of the leadership, hit the agent's own datacenter.
+/// Consul: these writes obey `?dc=`. Most others, such as a leadership transfer, ignore it and act on the agent's own
+/// datacenter.
 const FORWARDED_WRITES: [&str; 9] = [
     "/v1/event/fire/",
     "/v1/internal/acl/authorize",

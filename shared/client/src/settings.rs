@@ -112,8 +112,8 @@ impl Settings {
         address::gateway(&self.address).strip_prefix("unix://").filter(|path| !path.is_empty())
     }
 
-    /// The scheme, and the authority with a proxy's path: `http`, `127.0.0.1:8500`. For a Unix socket, the two serve
-    /// only to fill the request's header.
+    /// The scheme and the authority of requests, such as `http` and `127.0.0.1:8500`. The authority includes a proxy's
+    /// path. For a Unix socket both are placeholders that only fill the request's header.
     pub(super) fn endpoint(&self) -> Result<(&'static str, String), Error> {
         if self.unix_socket().is_some() {
             return Ok(("http", "localhost".to_owned()));
@@ -138,7 +138,8 @@ impl Settings {
         Ok((scheme, if is_port { format!("127.0.0.1{authority}") } else { url::with_brackets(authority) }))
     }
 
-    /// The name that the certificate must have, if not the host. Consul: `tls_server_name` may have a port.
+    /// The name that the agent's certificate must have, if that is not the host of the address. Consul:
+    /// `tls_server_name` may have a port, which is removed.
     pub fn server_name(&self) -> Option<&str> {
         self.required_name().or(self.tls_server_name.as_deref().map(without_port))
     }
@@ -195,8 +196,8 @@ pub fn without_port(name: &str) -> &str {
     host.trim_matches(['[', ']'])
 }
 
-/// The files of a directory of CA certificates, sorted. Of its subdirectories only files with certificates count:
-/// `/etc/ssl/certs` has a key store of Java there. Links to directories are not followed.
+/// The files of a directory of CA certificates, sorted. In subdirectories, only files that contain a certificate count,
+/// because `/etc/ssl/certs` has a Java key store in one. Links to directories are not followed.
 pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     // Consul: the path may name one file.
     if directory.is_file() {

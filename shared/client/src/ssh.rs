@@ -30,7 +30,7 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 /// input, and removes the directory. Its input ends when this process does, even by SIGKILL.
 #[cfg(unix)]
 const WATCHDOG: &str = r#"pid=; while read -r line; do pid=$line; done; [ -z "$pid" ] || kill "$pid"; rm -r "$1""#;
-/// The end of the last line after a failed `ProxyJump` or `ProxyCommand`.
+/// The text with which the last line in the log of `ssh` ends after a failed `ProxyJump` or `ProxyCommand`.
 const JUMP_FAILED: &str = "UNKNOWN port 65535";
 /// Lines in the log of `ssh` that are only the consequence of an earlier line, which has the cause.
 const CONSEQUENCES: [&str; 3] = [JUMP_FAILED, "kex_exchange_identification", "stdio forwarding failed"];
@@ -204,7 +204,8 @@ impl Tunnel {
         let Destination { user, host, ssh_port, port, .. } = &self.destination;
         let mut command = Command::new("ssh");
         command.args(["-N", "-L", &format!("{}:127.0.0.1:{port}", self.socket().display())]);
-        // A shared master connection would keep the forwarding after this process.
+        // Connection sharing is turned off, because a master connection would keep the forwarding open after this
+        // process has ended.
         command.args(["-oControlPath=none", "-oLogLevel=INFO", "-oConnectTimeout=10", "-oServerAliveInterval=5"]);
         if prompts == Prompts::Refused {
             command.arg("-oBatchMode=yes");

@@ -99,7 +99,8 @@ impl Settings {
         Self { token: None, token_file: None, basic_auth: None, ..self.clone() }
     }
 
-    /// The name that the address must prove to get the token.
+    /// The name that the agent's TLS certificate must have for this address to get the token. `None` if the address
+    /// needs no such proof.
     pub(super) fn required_name(&self) -> Option<&str> {
         match self.trust()? {
             Trust::Proof(name) => Some(name),
@@ -135,7 +136,7 @@ mod tests {
         Settings { token: Some("secret".to_owned()), basic_auth, ..Settings::default() }
     }
 
-    /// Expects whether the token is sent, and whether the password is.
+    /// Asserts which secrets are sent: `expected` is for the token and for the password, in this order.
     #[track_caller]
     fn check(settings: &Settings, expected: (bool, bool)) {
         let sent = settings.as_sent();

@@ -77,7 +77,7 @@ impl Concern {
     }
 }
 
-/// The rows for these facts, and those of the front end.
+/// Builds the rows of the list from the findings for these facts, and from `own`, the front end's own problems.
 pub fn concerns(facts: &Facts<'_>, own: Vec<Concern>) -> Vec<Concern> {
     let causes = merge_effects(facts, diagnose(facts));
     let mut rows: Vec<Concern> = causes.into_iter().filter_map(Concern::of).chain(own).collect();

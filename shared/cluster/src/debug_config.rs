@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// The parts that describe a host and what it runs, and so differ between agents.
+/// The settings that describe a single host and what it runs. They differ between agents by design, and are not
+/// compared.
 const OWN_SETTINGS: [&str; 9] = [
     "Checks",
     "NodeMeta",
@@ -62,7 +63,7 @@ pub struct Http {
     pub secure: Vec<SocketAddr>,
     /// The paths of Unix sockets.
     pub sockets: Vec<String>,
-    /// Any host may write, without a client certificate.
+    /// Any host may write through the HTTP API, without a client certificate.
     pub is_exposed: bool,
 }
 

@@ -11,7 +11,7 @@ use shared_text::format;
 use crate::mark::Mark;
 use crate::wording::first_names;
 
-/// The accessor of the token that requests without one get.
+/// The accessor of the anonymous token, which applies to requests without a token.
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
 /// A token by its accessor, a policy or role by its ID, or an auth method by its name.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
 use shared_time::WallTime;
 
-/// The cause of an election whose candidate had no timeout.
+/// The cause that is reported for an election which a leadership transfer has started, instead of a timeout.
 pub const TRANSFER: &str = "leadership transfer";
 
 const ELECTIONS_MAX: usize = 100;
@@ -22,7 +22,7 @@ const STEPS_MAX: usize = 64;
 /// A round of pre-votes, with the reports of all servers about it, takes at most this long.
 const ROUND_US: u64 = 2_000_000;
 
-/// Term, candidate, and for pre-votes their start.
+/// Identifies a row of the log of elections: the term, the candidate and, for a series of pre-votes, its start time.
 pub type ElectionKey = (u64, String, Option<WallTime>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,7 +147,8 @@ impl Election {
         }
     }
 
-    /// Counts an answer. A pre-vote that arrives after the election began is no vote.
+    /// Records a voter's answer and the tally. An answer to a pre-vote is ignored if this row is a real election, and
+    /// vice versa.
     pub fn count(&mut self, vote: &Vote<'_>) {
         if vote.pre_vote != self.is_pre_vote() {
             return;
@@ -225,8 +226,8 @@ impl ElectionLog {
         }
     }
 
-    /// The election with this term and candidate; inserted if unknown. Pre-votes that have just begun are its first
-    /// steps.
+    /// The election with this term and candidate, which is inserted if it is unknown. If the candidate has just begun
+    /// pre-votes for the term, their row becomes the election.
     pub fn entry(&mut self, term: u64, candidate: &str, at: WallTime) -> &mut Election {
         if let Some(index) = self.position(term, candidate, false) {
             return &mut self.rows[index];
@@ -321,7 +322,8 @@ impl ElectionLog {
         election.at = record.at;
         election.cause.clone_from(&record.cause);
         for (voter, answer) in &record.votes {
-            // A voter may answer after the majority, when the record is complete.
+            // A known answer is not replaced by the record's `Silent`: a voter may answer after the candidate had its
+            // majority and the record was made.
             if *answer != VoteAnswer::Silent || !election.votes.contains_key(voter) {
                 election.votes.insert(voter.clone(), *answer);
             }

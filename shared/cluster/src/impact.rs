@@ -50,7 +50,7 @@ impl Impact {
     }
 }
 
-/// One row per server, then the smallest loss that ends the quorum.
+/// The effect of a crash of each server, followed by a row for the smallest number of lost voters that ends the quorum.
 pub fn impacts(servers: &[ServerRow]) -> Vec<Impact> {
     let quorum = Quorum::of(servers);
     let need = quorum.need();
@@ -88,14 +88,14 @@ fn crash(left: Quorum) -> CrashResult {
     if left.up + left.unseen < left.need() {
         CrashResult::NoQuorum
     } else if left.healthy() < left.need() {
-        // A voter that is behind may catch up in time, or never.
+        // The quorum depends on a voter that is behind or of unknown state, which may or may not catch up in time.
         CrashResult::Unknown
     } else {
         CrashResult::QuorumHolds { spare: left.spare() }
     }
 }
 
-/// A third scenario beside "now" and "after".
+/// A third state of the quorum that a dialog shows, beside the states before and after a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Alternative {
     /// First restart this failed server, then make the change.

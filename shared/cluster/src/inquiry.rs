@@ -1,4 +1,4 @@
-//! The questions that an operator can ask, and the one form of their answers: a summary and a list.
+//! The questions that an operator can ask about a cluster, and the form that all answers share: a summary and a list.
 
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;

@@ -11,7 +11,7 @@ use super::raft::{LeaderInfo, ObservedRaft, Peer};
 pub enum Leadership {
     /// A quorum acknowledges this leader, as far as any agent knows.
     Leader(LeaderInfo),
-    /// No server can have a quorum. One may still call itself the leader.
+    /// No server can have a quorum. `claimant` is a server that still calls itself the leader.
     None { claimant: Option<LeaderInfo> },
     /// No agent in reach has a leader, but the other servers are enough to have one.
     Unseen,
@@ -48,7 +48,8 @@ fn newest_claim(raft: &ObservedRaft) -> Option<LeaderInfo> {
             newest.merge(claim);
         }
     }
-    // A follower cannot tell whether its leader still has a quorum. The leader can, also through a relay.
+    // The leader's own report is merged in, whether it came directly or through a relay, because a follower cannot tell
+    // whether its leader still has a quorum.
     let own = raft.peers.iter().find(|peer| newest.is(peer)).and_then(|peer| {
         let direct = raft.report_of(peer).and_then(|report| report.leader.as_ref());
         let relayed = raft.progress.get(&peer.id).and_then(|progress| progress.reported_leader.as_ref());

@@ -22,7 +22,7 @@ pub struct LockLog {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockChange {
     pub at: WallTime,
-    /// The session that acquired, released or lost it.
+    /// The session that acquired, released or lost the lock.
     pub session: SessionIdentity,
     /// The node of the session.
     pub node: String,
@@ -43,7 +43,7 @@ pub enum LockChangeKind {
 }
 
 impl LockLog {
-    /// Takes the events of sessions and locks in their order, and ignores all others.
+    /// Records an event of a session or a lock, and ignores all other events. Events must be passed in their order.
     pub fn record(&mut self, at: WallTime, node: &str, body: &Body) {
         match body {
             Body::Lock(event) => self.lock(at, node, event),

@@ -37,12 +37,12 @@ pub enum Task {
     Snapshot,
     /// Replaces the gossip key.
     RotateKey,
-    /// Deregisters service instances, each at the right place.
+    /// Deregisters service instances, each at its agent or else in the catalog.
     Deregister,
     CopyKeys,
     MoveKeys,
     ExportKeys,
-    /// Takes back the last change of a key that was made here.
+    /// Undoes the last change of keys that was made in this console.
     Undo,
     EndSession,
     /// Tells why a token has or lacks a permission.
@@ -65,11 +65,11 @@ pub enum Task {
     DeletePolicy,
     CreateToken,
     CloneToken,
-    /// Creates a token like another one, and then offers to delete that.
+    /// Creates a copy of a token, and then offers to delete the old token.
     RotateToken,
     EditToken,
     DeleteToken,
-    /// Creates an object of the kind in focus, from a text.
+    /// Creates an object of the kind that the focused list shows, from a text in the editor.
     CreateObject,
     EditObject,
     DeleteObject,

@@ -14,7 +14,8 @@ pub struct Quorum {
     pub up: usize,
     /// Voters whose state is unknown.
     pub unseen: usize,
-    /// The part of `up` that autopilot calls unhealthy, such as a server that is behind: it cannot replace another one.
+    /// The number of voters that are up but that autopilot calls unhealthy, such as a server that is behind. They do
+    /// not count as spare voters.
     #[serde(default)]
     pub unhealthy: usize,
 }
@@ -43,12 +44,13 @@ impl Quorum {
         self.voters > 0 && self.up >= self.need()
     }
 
-    /// Voters that can replace another one.
+    /// The number of voters that are up and healthy.
     pub fn healthy(self) -> usize {
         self.up.saturating_sub(self.unhealthy)
     }
 
-    /// Number of live voters that may still fail, if those that are not seen are down.
+    /// The number of healthy voters that may still fail without losing the quorum. Voters of unknown state count as
+    /// down.
     pub fn spare(self) -> usize {
         self.healthy().saturating_sub(self.need())
     }
@@ -71,8 +73,9 @@ pub struct LostVoters {
 }
 
 impl LostVoters {
-    /// The loss after a change of the configuration, given `before` and after it. `was_dead` tells whether a voter
-    /// had failed when it was removed. The loss is over when the cluster has as many voters again.
+    /// Updates `known`, the loss so far, for a change of the Raft configuration from `before` to `after`. `was_dead`
+    /// tells whether a voter had failed when it was removed. Returns `None` once the cluster has its former number of
+    /// voters again.
     pub fn observe(
         known: Option<&Self>,
         (before, after): (&[Peer], &[Peer]),

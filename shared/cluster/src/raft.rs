@@ -18,7 +18,8 @@ const ELECTION_TIMEOUT_MS: u64 = 5_000;
 /// The shortest silence that counts as a lost contact. Quorate's agents use shorter timeouts, but on a busy machine
 /// such a silence is no failure.
 const ELECTION_TIMEOUT_MS_MIN: u64 = 1_000;
-/// A leader sends a message at least this often, so a server without contact for longer has lost it.
+/// A leader sends each server a message at least this often, so a longer time without contact means that the contact is
+/// lost.
 pub const SILENCE_MS: u64 = 500;
 /// While a server is unreachable, a working relay of the servers' events is never silent for longer than this.
 const RELAY_QUIET_US: u64 = 1_500_000;
@@ -76,13 +77,13 @@ impl LeaderInfo {
         Some(Self { id: Some(state.leader_id.clone()?), since, confirmed, term, ..Self::default() })
     }
 
-    /// Compares by the best identifier that both have.
+    /// Whether two leaders are the same server. Compares the first of ID, node name and address that is known for both.
     pub fn is_same_server(&self, other: &Self) -> bool {
         let pairs = [(&self.id, &other.id), (&self.node, &other.node), (&self.address, &other.address)];
         pairs.into_iter().find_map(|(own, other)| Some(own.as_ref()? == other.as_ref()?)).unwrap_or(false)
     }
 
-    /// Whether both name the same server, and their terms are not known to differ.
+    /// Whether two leaders are the same server, and their terms are not known to differ.
     pub fn is_same_term(&self, other: &Self) -> bool {
         self.is_same_server(other) && self.term.zip(other.term).is_none_or(|(own, other)| own == other)
     }
@@ -147,7 +148,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// Names another leader or none, or adds details about the same one.
+    /// Records the leader that the agent names now, or that it has none. A report about the same leader adds its
+    /// details.
     pub fn set_leader(&mut self, leader: Option<LeaderInfo>, at: WallTime) {
         match (&mut self.leader, leader) {
             (Some(known), Some(new)) if known.is_same_term(&new) => known.merge(new),
@@ -178,8 +180,8 @@ impl Report {
         members.any(is_doubtful)
     }
 
-    /// Whether this is the report of that server. With Raft protocol 2, or without permission to read the
-    /// configuration, peers have addresses for IDs.
+    /// Whether this report comes from `peer`. With Raft protocol 2, or without permission to read the configuration, a
+    /// peer's ID is its address; the node names are compared then.
     pub fn is_of(&self, peer: &Peer) -> bool {
         let is_named = peer.id == peer.address && peer.node == self.node;
         !self.id.is_empty() && (peer.id == self.id || is_named)
@@ -201,9 +203,10 @@ pub struct ServerProgress {
     pub applied: Option<u64>,
     /// Time since the leader's last contact with the server, in milliseconds, as of `seen`.
     pub contact_ms: Option<u64>,
-    /// Term of the leader that pushed `contact_ms`. Such a leader reports it when the server falls silent.
+    /// The term of the leader whose event last reported `contact_ms`; `None` without such an event. Such a leader sends
+    /// an event when the server falls silent.
     pub contact_term: Option<u64>,
-    /// Autopilot's last contact as text, and when it was first polled.
+    /// The text of autopilot's last contact with the server, and the time at which a poll first returned this text.
     pub polled_contact: Option<(String, WallTime)>,
     /// Autopilot's figures for this server may be outdated ones that it keeps repeating.
     pub may_be_repeated: bool,
@@ -266,7 +269,7 @@ impl ObservedRaft {
         self.peers.iter().find(|peer| peer.id == id)
     }
 
-    /// The peer at this `host:port`; `None` if several peers share the address (hashicorp/consul #9539).
+    /// The peer at this `host:port`; `None` if several peers share the address, which can happen in Consul.
     pub fn peer_at(&self, address: &str) -> Option<&Peer> {
         let mut found = self.peers.iter().filter(|peer| peer.address == address);
         let first = found.next()?;
@@ -366,7 +369,7 @@ impl ObservedRaft {
         reported.max_by_key(|timing| timing.election_ms)
     }
 
-    /// The silence that servers allow each other because of a slow link.
+    /// The leader's lease in milliseconds, if the servers have widened it because of a slow network link.
     pub fn widened_lease_ms(&self) -> Option<u64> {
         self.widened_timing().filter(|timing| timing.round_trip.is_some()).map(|timing| timing.lease_ms)
     }
@@ -386,7 +389,7 @@ impl ObservedRaft {
         self.leader_id().and_then(|id| self.progress.get(id)).and_then(|progress| progress.last_log)
     }
 
-    /// Whether these values are too old to be compared with the leader's.
+    /// Whether a server's log progress was seen too long before the leader's to be compared with it.
     fn is_older(&self, progress: &ServerProgress) -> bool {
         let leader = self.leader_id().and_then(|id| self.progress.get(id));
         leader.is_some_and(|leader| leader.seen.micros_since(progress.seen) > COMPARABLE_US)
@@ -453,7 +456,8 @@ impl ObservedRaft {
             return;
         }
         known.term = Some(reported.term);
-        // The leader's log may be longer than the part it has on disk.
+        // For the leader itself the last log index counts, since its log may be longer than the part that is on its
+        // disk.
         known.last_log = Some(if reported.leader { reported.last_log } else { reported.matched });
         known.matched = Some(reported.matched);
         known.commit = Some(reported.commit);
@@ -467,7 +471,7 @@ impl ObservedRaft {
         let progress = self.progress_mut(&id, time);
         progress.reported_leader = LeaderInfo::of(state);
         if let Some(seen) = was_seen.filter(|seen| *seen > time) {
-            // The leader's later report is more current.
+            // The leader has reported on this server more recently, so the figures of that report are kept.
             progress.seen = seen;
             return;
         }

@@ -16,7 +16,8 @@ const JOINING_US: u64 = 30_000_000;
 /// The most names that the sentence lists.
 const NAMES_MAX: usize = 5;
 
-/// Whether the member registers with the servers. Servers have the state themselves.
+/// Whether the member is expected to register with the servers, which is true of running clients. Servers hold the
+/// catalog themselves.
 pub fn is_expected(member: &MemberState) -> bool {
     is_up(member.status) && kind(member) == "client"
 }
@@ -32,8 +33,8 @@ pub struct Unregistered {
 }
 
 impl Unregistered {
-    /// Takes the LAN members, each with the time since when it has its status. `is_missing` tells whether the catalog
-    /// has a node without the agent's metadata.
+    /// Finds the unregistered clients among the LAN members, each given with the time of its last status change.
+    /// `is_missing` tells whether the catalog's node of that name lacks the metadata that its agent writes.
     pub fn among<'a>(
         members: impl Iterator<Item = (&'a MemberState, Option<WallTime>)>,
         now: WallTime,
@@ -52,7 +53,8 @@ impl Unregistered {
         Self { count: names.len(), names, clients }
     }
 
-    /// `3 of 12 not registered yet: web-1, web-2, web-3`. Short, because narrow panes cut the names.
+    /// A sentence such as `3 of 12 not registered yet: web-1, web-2, web-3`. It is short because narrow panes cut off
+    /// the names at its end.
     pub fn sentence(&self) -> String {
         let Self { names, count, clients } = self;
         let mut listed = names.iter().take(NAMES_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");

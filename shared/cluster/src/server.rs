@@ -180,7 +180,8 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
     let signs = [answered_at, failed_at, raft.stopped.get(&peer.id).copied(), report.map(|it| it.changed_at)];
     let down_since = if up == Some(false) { signs.into_iter().flatten().next() } else { None };
     if role == ServerRole::CutOff || !raft.has_leader() {
-        // A short time since the last contact is dropped: it is the last one that a leader reported, long ago.
+        // For a server that is cut off, or without a leader, a short time since the last contact is outdated: it is
+        // just the last value that a leader reported. It is dropped.
         progress.contact_ms = report.and_then(|it| it.contact_ms).or(progress.contact_ms.filter(|ms| *ms > SILENCE_MS));
     }
     ServerRow {
@@ -225,7 +226,8 @@ impl Observations<'_> {
         let by_leader = Evidence::Leader(self.reported_at());
         let by_itself = Evidence::Itself(report.at);
         if raft.is_with_leader(report) {
-            // A paused server's last report stands until its connection times out.
+            // A paused server's last report stays in place until its connection times out, so the leader's newer report
+            // of its silence takes precedence.
             let is_outdated = report.contact_ms.is_none() && report.changed_at <= self.reported_at();
             let is_paused = self.is_silent() && is_outdated;
             return if is_paused { (ServerRole::Silent, by_leader) } else { (self.follower(), by_itself) };
@@ -253,7 +255,8 @@ impl Observations<'_> {
         let by_leader = Evidence::Leader(self.reported_at());
         // The server does not answer the leader, and it is unknown since when.
         let is_unanswered = progress.healthy == Some(false) && progress.is_unanswered();
-        // Gossip can take half a minute to find a server again.
+        // A server that has answered the leader since gossip failed it counts as back, because gossip can take half a
+        // minute to find it again.
         let is_back = is_heard && self.failed_at.is_some() && progress.answered_at > self.failed_at;
         match stopped {
             _ if is_alive == Some(false) && !is_back => (ServerRole::Down, Evidence::Gossip),
@@ -283,7 +286,8 @@ impl Observations<'_> {
         };
         let role = match raft.leader_of(report).filter(|leader| leader.is(peer)) {
             Some(own) if own.confirmed == Some(false) => ServerRole::Unconfirmed,
-            // The server still claims a quorum although its followers have given it up, so it hangs.
+            // The server still claims a quorum although its followers no longer name it as their leader, so it is taken
+            // to hang.
             Some(_) => return (ServerRole::Silent, Evidence::Followers),
             None if peer.voter == Some(false) => ServerRole::Learner,
             None if is_candidate || report.role == Some(Role::Candidate) => ServerRole::Candidate,

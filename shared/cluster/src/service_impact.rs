@@ -67,7 +67,8 @@ impl Disruption {
         !matches!(self, Self::NodeMaintenance(_) | Self::InstanceMaintenance { .. })
     }
 
-    /// Whether the session ends. Only a deregistration needs the checks of the node.
+    /// Whether this disruption ends the session. `checks` are those of the session's node, and are needed only for a
+    /// deregistration.
     pub fn ends(&self, session: &Session, checks: &[HealthCheck]) -> bool {
         match self {
             Self::SessionEnd(id) => id.eq_ignore_ascii_case(&session.id),
@@ -198,7 +199,8 @@ pub struct LostLock {
 
 impl LostLock {
     pub fn new(key: String, session: &Session) -> Self {
-        // The ID of a session can release its locks, so it does not stand in for a missing name.
+        // A session without a name is not shown by its ID, because anybody who has the ID can release the session's
+        // locks.
         let holder = match session.name.as_str() {
             "" => session.node.clone(),
             name => locks::holder("", name, &session.node),
@@ -252,7 +254,8 @@ impl ServiceImpact {
         !is_known || !self.locks.is_empty() || self.services.iter().any(ServiceLoss::is_severe)
     }
 
-    /// A severe effect asks for `words`, unless the action already asks for words of its own.
+    /// The confirmation that the action needs. With a severe effect the operator must type `words`, unless `usual`
+    /// already demands typed words.
     pub fn confirmation(&self, usual: Confirmation, words: &str) -> Confirmation {
         match usual {
             Confirmation::Enter | Confirmation::Yes if self.is_severe() => Confirmation::Words(words.to_owned()),
@@ -260,7 +263,8 @@ impl ServiceImpact {
         }
     }
 
-    /// Returns at least one line. Services and locks each come worst first, and `named_max` of each are named.
+    /// Describes the effect in at least one line. Services and locks each come worst first, and up to `named_max` of
+    /// each are named.
     pub fn lines(&self, named_max: usize) -> Vec<(Mark, String)> {
         let (mut severe, mild): (Vec<_>, Vec<_>) = self.services.iter().partition(|loss| loss.is_severe());
         severe.sort_by_key(|loss| (loss.healthy_after, &loss.service));

@@ -19,7 +19,8 @@ pub struct Shell<'a> {
 }
 
 impl Shell<'_> {
-    /// One of Consul's commands, with `arguments` that are quoted already. `None` if it cannot reach the datacenter.
+    /// The command line for one of Consul's commands; `arguments` are quoted already. `None` if the address names
+    /// another datacenter, and the command cannot be sent there.
     pub fn command(self, name: &str, arguments: &str) -> Option<String> {
         let place = match address::datacenter(self.address) {
             Some(_) if AGENT_COMMANDS.iter().any(|it| name.starts_with(it)) => return None,
@@ -28,7 +29,7 @@ impl Shell<'_> {
             }
             None => format!("-http-addr={}", quoted(self.address)),
         };
-        // Only Quorate's program opens a tunnel.
+        // An `ssh://` address needs Quorate's `agent` program, since `consul` cannot open a tunnel.
         let program = if address::is_ssh(self.address) { "agent" } else { self.program };
         Some(line(&[program, name, &place, arguments]))
     }

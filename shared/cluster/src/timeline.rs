@@ -85,7 +85,8 @@ impl Span {
     }
 }
 
-/// A server notices the loss of its leader at most this long after the leader noticed its silence.
+/// A server notices that it has lost its leader at most this long after the leader has noticed that the server is
+/// silent.
 const SILENCE_US: u64 = 1_500_000;
 /// The most rows that are kept. A new server takes the row of the one that departed first.
 const NODES_MAX: usize = 32;
@@ -99,7 +100,7 @@ pub struct Timeline {
     departed: BTreeSet<String>,
     /// Time when each term's leader was elected.
     pub terms: BTreeMap<u64, WallTime>,
-    /// Periods in which no write succeeded: their start by their end.
+    /// The periods in which no write succeeded. The key is the end of a period, and the value its start.
     outages: BTreeMap<WallTime, WallTime>,
     /// The won elections, oldest first.
     wins: Vec<Win>,
@@ -161,7 +162,8 @@ impl Timeline {
         self.recent_nodes(now, NODES_MAX).len()
     }
 
-    /// Takes the current servers. Those that have left, and all other nodes, count as departed.
+    /// Updates the set of departed nodes from the current servers. A node has departed if it is not among them, or has
+    /// left.
     pub fn set_servers(&mut self, servers: &[ServerRow]) {
         // An empty list means that the servers are unknown, not that all have departed.
         if servers.is_empty() {
@@ -182,7 +184,8 @@ impl Timeline {
         self.rows.keys().filter(|node| !self.departed.contains(*node)).cloned().collect()
     }
 
-    /// Returns whether a node without a row can have one. A departed node displaces no other.
+    /// Makes room for the row of a new node by removing the row that departed first, and returns whether there is room.
+    /// No row is removed for a node that has itself departed.
     fn make_room_for(&mut self, node: &str) -> bool {
         if self.rows.len() >= NODES_MAX && !self.departed.contains(node) {
             let departures = self.rows.keys().filter_map(|other| Some((self.departure(other)?, other)));
@@ -225,8 +228,8 @@ impl Timeline {
         self.record(node, since, phase);
     }
 
-    /// Records that a node is cut off. Until it said so itself, its silence since `since` may have been taken for a
-    /// failure. Returns false if that is known already.
+    /// Records that a node is cut off from the leader. If its silence since `since` has just been recorded as a
+    /// failure, that interval is corrected. Returns false if the node was already known to be cut off.
     pub fn record_cut_off(&mut self, node: &str, since: WallTime, now: WallTime) -> bool {
         let row = self.rows.get(node).map_or(&[][..], Vec::as_slice);
         let is_apart = |stretch: &&Interval| !matches!(stretch.phase, Phase::Leader | Phase::Follower);
@@ -273,7 +276,8 @@ impl Timeline {
         } else {
             row.insert(index, Interval { at, phase });
         }
-        // Keep both intervals of a re-elected leader. Otherwise the earlier one of two equal phases remains.
+        // Adjacent intervals with the same phase are merged into the earlier one, except for those of a re-elected
+        // leader.
         let terms = &self.terms;
         row.dedup_by(|later, earlier| {
             let is_election = later.phase == Phase::Leader && terms.values().any(|won| *won == later.at);

@@ -108,16 +108,17 @@ impl<'a> ServerTags<'a> {
 pub const ADDED_TAGS: [&str; 8] =
     ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, MOVED_TO_TAG, PROVISIONAL_TAG];
 
-/// The ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
+/// The tag with the ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
 pub const CLUSTER_TAG: &str = "cluster";
 
 /// The value of [`CLUSTER_TAG`] on a server that has started with state, but without an ID.
 pub const UNASSIGNED_CLUSTER: &str = "unassigned";
 
-/// The ID of the cluster at the join addresses of a server without state. No other cluster adds that server.
+/// The tag in which a server without Raft state announces the ID of the cluster at its join addresses. No other cluster
+/// adds that server.
 pub const JOINS_TAG: &str = "joins";
 
-/// The cluster that an operator's join has moved a client to.
+/// The tag with the cluster that an operator's join has moved a client to.
 pub const MOVED_TO_TAG: &str = "moved_to";
 
 /// Marks a `bootstrap` server that holds no data, and has a join address that has not answered yet.
@@ -140,7 +141,7 @@ pub const REPLACED_SERVICE_MESSAGE: &str = "a registration has replaced another 
 /// The message about a request for the service mesh. The doctor searches logs for this text.
 pub const MESH_MESSAGE: &str = "the service mesh was asked for, and Quorate does not serve it";
 
-/// The fingerprint of the `bootstrap_snapshot` that a server has started from.
+/// The tag with the fingerprint of the `bootstrap_snapshot` that a server has started from.
 pub const SNAPSHOT_TAG: &str = "snapshot";
 
 /// A Consul agent in client mode. Members of other programs, such as a bare `serf`, are neither server nor client.
@@ -202,7 +203,8 @@ mod tests {
         }
     }
 
-    /// `changes` are put over the tags of a server; a tag without a value is removed.
+    /// Asserts whether a member counts as a server after `changes` are applied to a server's tags. A tag without a
+    /// value is removed.
     #[track_caller]
     fn check(changes: &str, is_server: bool) {
         let mut member = member(&format!("{SERVER} {changes}"));

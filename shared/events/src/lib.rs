@@ -62,8 +62,8 @@ macro_rules! event_kinds {
 //
 // 1. Add its row here: variant, event type (an enum tagged with `Type`), name on the wire.
 // 2. Describe it in `assets/docs/events.md`; a test fails until the kind and its types are listed.
-// 3. If new streams must start with its current state, add an arm to `change` in the agent's `events/snapshot.rs`.
-// 4. Send the events to the agent's event pump, `events/pump.rs`.
+// 3. If new streams must start with its state, add an arm to `change` in `agent/node/stream/src/snapshot.rs`.
+// 4. Send the events to the agent's event pump, `agent/node/stream/src/pump.rs`.
 event_kinds! {
     Member(MemberEvent) = "member",
     Raft(RaftEvent) = "raft",

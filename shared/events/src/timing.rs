@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct WidenedTiming {
     /// How long a leader stays confirmed without an answer of a quorum.
     pub lease_ms: u64,
-    /// The least time that an election gets before the next one.
+    /// The minimum time that an election may take before the next one is started.
     pub election_ms: u64,
     /// The longest round trip, if the network is a cause.
     #[serde(skip_serializing_if = "Option::is_none", default)]

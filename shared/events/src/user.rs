@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub enum UserEvent {
     /// A user event, fired with `consul event` or by another program of the pool.
     Fired {
-        /// Without the prefix that Consul puts before the name of its own events.
+        /// The event's name, without the prefix that Consul puts before the names of its own events.
         name: String,
         /// None when another program than Consul fired the event.
         #[serde(rename = "EventID", skip_serializing_if = "Option::is_none", default)]

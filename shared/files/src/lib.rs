@@ -26,7 +26,7 @@ pub enum Access {
     Mode(u32),
 }
 
-/// The treatment of a file that has the name already.
+/// What to do if a file with this name exists already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfExists {
     Fail,

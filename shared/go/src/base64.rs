@@ -13,7 +13,7 @@ const LENIENT: GeneralPurpose =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("illegal base64 data at input byte {at}")]
 pub struct Error {
-    /// The offset that Go reports.
+    /// The byte offset of the error, as Go reports it.
     pub at: usize,
 }
 

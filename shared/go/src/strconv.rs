@@ -101,7 +101,7 @@ fn split_prefix(text: &str) -> Option<(u32, &str)> {
     prefixes.iter().find_map(|(prefix, base)| Some((*base, text.strip_prefix(prefix)?)))
 }
 
-/// A leading zero means octal.
+/// The base of a number without a `0x`, `0o` or `0b` prefix: octal with a leading zero, otherwise decimal.
 fn unprefixed_base(text: &str) -> u32 {
     if text.len() > 1 && text.starts_with('0') { 8 } else { 10 }
 }

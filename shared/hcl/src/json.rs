@@ -17,7 +17,7 @@ enum Token {
 
 /// Why a value is incomplete.
 enum Interruption {
-    /// A closing brace or the end of the text: the enclosing object ends without it.
+    /// A closing brace or the end of the text came in place of the value. The enclosing object ends without that value.
     ObjectEnds,
     Error(SyntaxError),
 }

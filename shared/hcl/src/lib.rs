@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     Parser { text, ..Parser::default() }.items(None)
 }
 
-/// Like [`parse`], but refuses a name whose later value would replace another string.
+/// Like [`parse`], but it is an error if a name occurs twice, and its later value would replace a different string.
 pub fn parse_unambiguous(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     Parser { text, refuses_replacement: true, ..Parser::default() }.items(None)
 }

@@ -66,7 +66,7 @@ fn after_name<'a>(path: &'a str, name: &str) -> Option<&'a str> {
 struct Scanner<'a> {
     parser: Parser<'a>,
     is_json: bool,
-    /// The byte offset up to which lines were counted, and the line there.
+    /// The byte offset up to which lines were counted. `line` is the line at that offset.
     counted: usize,
     line: usize,
 }

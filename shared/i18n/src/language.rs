@@ -1,6 +1,6 @@
 //! The languages of the texts, and the choice of one by an `Accept-Language` header.
 
-/// Readers of any Chinese get the same texts, which are in simplified characters.
+/// A language of the texts. All variants of Chinese get the same texts, which are in simplified characters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Language {
     #[default]
@@ -44,7 +44,7 @@ impl Language {
     }
 }
 
-/// A weight from `0` to `1` with at most three decimals.
+/// Parses a weight (`q=`) of an `Accept-Language` header, from `0` to `1`, into thousandths.
 fn thousandths(weight: &str) -> Option<u16> {
     let weight: f32 = weight.trim().parse().ok()?;
     (0.0..=1.0).contains(&weight).then_some((weight * 1_000.0).round() as u16)

@@ -33,8 +33,8 @@ pub enum Request {
     Append,
     /// Starts the server from the archive, and returns the [`Inventory`].
     Start { settings: Value, token: String },
-    /// An HTTP request to the sandbox's agent. Returns the status, and the response as the body. Of the requests, only
-    /// a query of permissions has a body.
+    /// An HTTP request to the sandbox's agent. Returns the status, and the HTTP response's body as the body. Only a
+    /// request that asks about permissions has a body itself.
     Http { target: String, token: String },
     /// A DNS query. The bodies of request and response are DNS messages. Returns `()`.
     Dns { token: String },
@@ -90,7 +90,7 @@ pub enum Feature {
     BinaryKeys,
     AuthMethod,
     CaProvider,
-    /// The CA of a secondary datacenter, whose root has its key in the primary.
+    /// The CA of a secondary datacenter. The private key of its root is in the primary datacenter.
     IntermediateCa,
     UnknownRecords,
 }

@@ -57,7 +57,7 @@ pub struct Configuration {
     pub servers: Vec<Server>,
 }
 
-/// A server of the cluster that wrote the archive. The cluster that restores it keeps its own.
+/// A server of the cluster that wrote the archive. A cluster that restores the archive keeps its own servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Server {
@@ -148,7 +148,7 @@ pub fn read<T, E: std::error::Error + Send + Sync + 'static>(
 ) -> Result<(Metadata, T), Error> {
     let mut input = MultiGzDecoder::new(input);
     if input.header().is_none() {
-        // The decoder returns the error of the header at the first read.
+        // The gzip header is invalid. The decoder reveals the reason only as the error of a read.
         let error = input.read(&mut [0]).err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into());
         return Err(Error::Decompress(error));
     }
@@ -172,7 +172,8 @@ fn read_files<T, E: std::error::Error + Send + Sync + 'static>(
         let entry = entry.map_err(Error::Tar)?;
         let kind = entry.header().entry_type();
         if kind.is_pax_global_extensions() || kind.is_pax_local_extensions() {
-            // This entry only has times with fractions of a second, as macOS packs them. The next read skips it.
+            // A PAX header is skipped. The `tar` of macOS adds such entries, which only have times with fractions of a
+            // second.
             continue;
         }
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
@@ -198,7 +199,8 @@ fn read_files<T, E: std::error::Error + Send + Sync + 'static>(
     let (metadata, metadata_sum) = metadata.map_or_else(|| (None, sum_of_nothing()), |(data, sum)| (Some(data), sum));
     let (state, state_sum) = state.map_or_else(|| (None, sum_of_nothing()), |(state, sum)| (Some(state), sum));
     check_sums(&sums.unwrap_or_default(), &[(METADATA, metadata_sum), (STATE, state_sum)]).map_err(Error::Integrity)?;
-    // Two empty blocks end a tar file, of which the first was read.
+    // A tar file ends with two empty blocks. The first has been read, so anything beyond one more block is trailing
+    // data.
     let rest = io::copy(input, &mut io::sink()).map_err(Error::Tar)?;
     if rest > BLOCK_BYTES as u64 {
         return Err(Error::Trailing(rest - BLOCK_BYTES as u64));
@@ -251,7 +253,7 @@ fn sum_of_nothing() -> String {
     hex(&Sha256::new().finalize())
 }
 
-/// A file of the archive with its checksum and a limit.
+/// Reads one file of the archive, computes its checksum, and enforces its size limit.
 struct File<R> {
     entry: R,
     name: &'static str,

@@ -24,7 +24,8 @@ impl Trial {
     pub const BYTES_MAX: u64 = 64 << 10;
 }
 
-/// The number of servers that a server with these settings waits for, if it is one of the `listed` in its snapshot.
+/// The number of servers that a server with these settings waits for before it forms a cluster. `listed` is the number
+/// of servers in its snapshot, and applies without `bootstrap` and `bootstrap_expect`.
 pub fn expected_servers(bootstrap: bool, bootstrap_expect: usize, listed: usize) -> usize {
     match bootstrap_expect {
         _ if bootstrap => 1,

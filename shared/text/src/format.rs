@@ -77,7 +77,7 @@ pub fn date(at: WallTime, utc_offset_s: i32) -> String {
     local.to_string().get(5..10).unwrap_or("?").to_owned()
 }
 
-/// The local time for today, otherwise the number of days: `10:55:17.702`, `yesterday`, `12 days ago`.
+/// The local time if `at` is today, otherwise the number of days since: `10:55:17.702`, `yesterday`, `12 days ago`.
 pub fn when(at: WallTime, now: WallTime, utc_offset_s: i32) -> String {
     match local(now, utc_offset_s).0 - local(at, utc_offset_s).0 {
         1 => "yesterday".to_owned(),

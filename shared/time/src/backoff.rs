@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The pause after a failure that follows `failures` others: `first`, doubled for each of them, up to `longest`.
+/// The pause after a failure. It is `first`, doubled for each of the `failures` that came before this one, and at most
+/// `longest`.
 pub fn backoff(first: Duration, longest: Duration, failures: u32) -> Duration {
     first.saturating_mul(2_u32.saturating_pow(failures)).min(longest)
 }

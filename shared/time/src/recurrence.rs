@@ -29,7 +29,7 @@ pub struct Recurrence {
 }
 
 impl Recurrence {
-    /// Begins with `times` occurrences.
+    /// Starts to count, with `times` occurrences at `at`.
     pub fn new(at: Moment, times: u64) -> Self {
         Self { count: times, first: at, last: at, bursts: [Some(at), None, None] }
     }

@@ -3,8 +3,8 @@
 use shared_i18n::t;
 use yaml_rust2::parser::{Event, Parser};
 
-/// Checks a text against one language: whether it is a document, or else the syntax error. A plain word or number is no
-/// document in any language.
+/// Checks a text against one language. Returns whether the text is a document of that language, or its syntax error. A
+/// plain word or number is not a document in any language.
 type Check = fn(&str) -> Result<bool, String>;
 
 /// The languages in the order in which they are tried. JSON comes first, since it is also valid HCL and YAML.

@@ -143,8 +143,8 @@ impl<'a> Certificate<'a> {
         tbs.to_der().ok()
     }
 
-    /// A copy without what Go accepts and webpki refuses, such as a leaf of version 1. It has the signature of the
-    /// original.
+    /// A copy of the certificate without the properties that Go accepts and webpki refuses, such as version 1 for a
+    /// leaf. The copy keeps the signature of the original.
     pub(super) fn for_webpki(self, position: Position) -> Option<Vec<u8>> {
         let kept: Vec<_> = self.tbs.extensions.into_iter().flatten().filter_map(|it| it.for_webpki(position)).collect();
         let tbs = TbsCertificate {

@@ -46,7 +46,8 @@ pub fn load(certificates: &[u8], key: &[u8]) -> Result<CertifiedKey, IdentityErr
 /// Loads a private key from PEM.
 pub fn load_key(pem: &[u8]) -> Result<Arc<dyn SigningKey>, IdentityError> {
     let labelled = PrivateKeyDer::from_pem_slice(pem).map_err(|_| IdentityError::NoKey)?;
-    // The content decides: tools write PKCS#8 under the label `RSA PRIVATE KEY`.
+    // The format of the key is taken from its content and not from its PEM label, because some tools write PKCS#8 under
+    // the label `RSA PRIVATE KEY`.
     let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
     crypto_provider().key_provider.load_private_key(key).map_err(|_| IdentityError::UnsupportedKey)
 }

@@ -16,9 +16,10 @@ pub use self::certificate::{Certificate, valid_until};
 pub use self::signing_request::{AlternativeName, SigningRequest};
 pub use self::tls_failure::{explain_alert, explain_certificate};
 
-/// The name to send and verify for one that a user has given.
+/// Converts a server name that a user has given into the name to send and verify in TLS.
 ///
-/// rustls takes only valid host names. `_.DOMAIN` selects and matches the certificate of `*.DOMAIN`, and is no host's.
+/// rustls takes only valid host names, so `*.DOMAIN` becomes `_.DOMAIN`. That name matches the wildcard certificate,
+/// and no real host has it.
 pub fn server_name(given: &str) -> String {
     let name = given.trim_end_matches('.');
     name.strip_prefix("*.").map_or_else(|| name.to_owned(), |domain| format!("_.{domain}"))

@@ -23,7 +23,7 @@ use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, VerifiedPath};
 
 use super::certificate::{Certificate, Position};
 
-/// The cryptography of all TLS connections but those to old servers.
+/// The cryptography of all TLS connections, except for HTTPS checks of servers that only have legacy TLS.
 #[cfg(feature = "post-quantum")]
 pub fn crypto_provider() -> CryptoProvider {
     rustls::crypto::aws_lc_rs::default_provider()
@@ -147,8 +147,8 @@ impl Verifier {
         verified.map(drop).map_err(to_rustls)
     }
 
-    /// Checks what Go does and webpki does not: the key usage of intermediate CAs, and the constraints of the trusted
-    /// one.
+    /// Makes the checks that Go makes and webpki does not: the key usage of intermediate CAs, and the constraints of
+    /// the trusted root.
     fn check_issuers(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         let anchor = path.anchor();
         let is_anchor = |one: &Certificate<'_>| {
@@ -215,7 +215,8 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.algorithms().supported_schemes();
         if self.roots.is_none() {
-            // Signatures are not checked, and a server sends no certificate for a scheme that is missing in this list.
+            // Without verification more schemes are offered, because a server sends no certificate for a scheme that is
+            // missing in this list. Their signatures are not checked.
             schemes.extend([
                 SignatureScheme::ECDSA_NISTP521_SHA512,
                 SignatureScheme::ED448,
@@ -413,7 +414,7 @@ mod tests {
         check(changed.into(), "is signed by another CA than those in ca_file, or uses an RSA key below 2,048 bits");
     }
 
-    /// Made with `openssl`; the subject of each is its name here.
+    /// Certificates that were made with `openssl`. The subject of each is named after its constant.
     mod made {
         pub(super) const CA: &str = include_str!("../tests/certificates/ca.pem");
         pub(super) const VERSION_1: &str = include_str!("../tests/certificates/ca-version-1.pem");
@@ -425,7 +426,8 @@ mod tests {
         pub(super) const SERVER_ONLY: &str = include_str!("../tests/certificates/ca-server-only.pem");
     }
 
-    /// The words for a chain that a server shows, and for one that a client shows. Empty if it is accepted.
+    /// Verifies a chain as that of a server and as that of a client, and returns the two error texts. A text is empty
+    /// if the chain is accepted.
     fn judge(trusted: &str, chain: &[CertificateDer<'_>], now: u64) -> [String; 2] {
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(now));
         let verifier = Verifier::with_roots([read(trusted)]).for_any_name();
@@ -477,7 +479,7 @@ mod tests {
         assert_eq!(judge(made::CA, &chain(made::UNKNOWN_CRITICAL), NOW), [expected; 2]);
     }
 
-    /// Each file has a chain and then its trusted certificate.
+    /// Each certificate file of this test has a chain, followed by the certificate that is trusted for it.
     #[test]
     fn issuers_and_usages_are_judged_as_by_go() {
         let no_ca = "is signed by a certificate that is no CA";

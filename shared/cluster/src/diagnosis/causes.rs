@@ -185,7 +185,8 @@ fn add_consequences(cause: &mut Finding) {
     cause.fix = joined([Some(cause.fix.clone()), removal]);
 }
 
-/// Joins one condition of several agents, and the failures of one service on several nodes. The first stands for all.
+/// Merges the findings of one condition at several agents, and those of one service's failures on several nodes. The
+/// merged finding shows the evidence of the worst one.
 fn join_alike(findings: Vec<Finding>) -> Vec<Finding> {
     let mut result = Vec::new();
     let mut groups: BTreeMap<_, Vec<Finding>> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Turns conditions into findings: those that agents report, and those that the [log] of others shows.
+//! Turns conditions into findings: those that agents report, and those derived from the [log] of agents that keep none.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -21,7 +21,7 @@ const OF_PEERS: [Kind; 5] =
 /// The kinds whose subject is a name that programs look up and do not find.
 const LOOKUPS: [Kind; 2] = [Kind::DnsEmpty, Kind::EmptyLookup];
 
-/// One finding for each kind and culprit.
+/// Makes one finding for each kind of condition and each agent that is at fault for it.
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let logged = log::conditions(facts);
     let mut by_kind: BTreeMap<Kind, Vec<&Condition>> = BTreeMap::new();
@@ -44,7 +44,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     by_kind.iter().flat_map(of_kind).collect()
 }
 
-/// The LAN pool by names and by addresses. An address that several members have names none.
+/// The members of the LAN pool, by name and by address. An address that several members share maps to no member.
 struct Pool<'a> {
     members: HashMap<&'a str, Option<&'a MemberState>>,
     live_servers: BTreeSet<&'a str>,
@@ -83,7 +83,8 @@ impl<'a> Pool<'a> {
 }
 
 fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMap<&'a str, Vec<&'a Condition>> {
-    // A peer that is gone, or that the pool keeps out, says nothing about the reporter. UDP also fails in the WAN pool.
+    // A failing path to a peer that is not alive or not in the pool is never the reporter's fault. With blocked UDP an
+    // unknown peer still counts, since it may be in the WAN pool.
     let is_outside = |peer: &str| pool.status(peer).map_or(kind != Kind::UdpBlocked, |it| it != MemberStatus::Alive);
     let paths: BTreeSet<(&str, &str)> = all.iter().map(|it| (it.node.as_str(), pool.name(&it.subject))).collect();
     let mut partners: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -91,7 +92,8 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
         partners.entry(node).or_default().insert(peer);
         partners.entry(peer).or_default().insert(node);
     }
-    // Of the two ends of a failing path, the one at fault fails with all servers, or else with more agents.
+    // Of the two ends of a failing path, the one whose paths to all servers fail is at fault. If that does not decide,
+    // it is the end with more failing paths.
     let weight = |end: &str| {
         let has_choice = pool.live_servers.len() > usize::from(kind != Kind::ServerUnreachable);
         partners.get(end).map(|others| (has_choice && others.is_superset(&pool.live_servers), others.len()))
@@ -110,7 +112,7 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
         let peer = pool.name(&condition.subject);
         let blames_peer = match kind {
             Kind::ServerUnreachable if pool.status(peer) == Some(MemberStatus::Left) => continue,
-            // The server that hears nothing from most members is itself the cause.
+            // If most members seem silent to the collecting server, that server is itself the cause.
             Kind::Silent => all.len() > (pool.size / 2).max(1),
             _ if OF_PATHS.contains(&kind) => !is_reporters_fault(node, peer),
             _ => OF_PEERS.contains(&kind) || matches!(kind, Kind::RepeatedError | Kind::DnsEmpty),

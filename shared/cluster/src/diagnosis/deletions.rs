@@ -53,7 +53,7 @@ fn losses<'a>(facts: &Facts<'a>) -> Vec<&'a Change> {
     gone.iter().copied().filter(is_loss).collect()
 }
 
-/// The node, and the service if there is one.
+/// The node of an object and its name, which for an instance or a check is the name of its service.
 fn owner(object: &Object) -> (&str, &str) {
     (&object.node, &object.name)
 }

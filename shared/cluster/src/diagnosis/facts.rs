@@ -24,13 +24,13 @@ use crate::server::ServerRow;
 #[derive(Clone, Debug)]
 pub struct Facts<'a> {
     pub now: WallTime,
-    /// The agent whose members and catalog these are.
+    /// The name of the agent from which the members and the catalog were read.
     pub here: &'a str,
     pub verdict: Verdict,
     pub raft: &'a ObservedRaft,
     pub servers: &'a [ServerRow],
     pub elections: &'a ElectionLog,
-    /// The LAN pool.
+    /// The members of the LAN pool.
     pub members: Vec<MemberReport<'a>>,
     /// The checks that do not pass or that flap, worst first.
     pub checks: Vec<CheckReport<'a>>,

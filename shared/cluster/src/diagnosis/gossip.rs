@@ -100,7 +100,8 @@ fn against_catalog(facts: &Facts<'_>) -> Vec<Finding> {
     agents.filter_map(finding).take(FINDINGS_MAX).collect()
 }
 
-/// Agents that only the catalog knows, as after a restore or a change of all servers. They may well run.
+/// Finds agents that are in the catalog but not in the gossip pool, as after a restore or a replacement of all servers.
+/// Such agents may still be running.
 fn outside_pool(facts: &Facts<'_>) -> Option<Finding> {
     let members: HashSet<&str> = facts.members.iter().map(|it| it.state.name.as_str()).collect();
     if members.is_empty() {
@@ -154,7 +155,7 @@ pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// Members whose name the catalog holds for another node ID.
+/// Finds running members whose name the catalog has under another node ID.
 fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(catalog) = &facts.survey.catalog else { return Vec::new() };
     let ids: HashMap<&str, &str> = catalog.iter().map(|node| (node.name.as_str(), node.id.as_str())).collect();

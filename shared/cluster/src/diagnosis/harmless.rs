@@ -1,7 +1,7 @@
 //! The warnings and errors that a healthy agent logs, which the doctor ignores. An agent that keeps conditions marks
 //! such lines itself.
 
-/// The start of a harmless message, and a further part of it.
+/// The harmless log messages. Each entry has the text that a message starts with, and a further text that it contains.
 const HARMLESS: &[(&str, &str)] = &[
     // Lines about failed checks are ignored: the results are in the catalog, where the rules about checks read them.
     ("Check is now ", ""),

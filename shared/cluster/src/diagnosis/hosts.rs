@@ -75,7 +75,8 @@ pub(super) fn audit_events_lost(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.agents.iter().filter_map(finding).collect()
 }
 
-/// Compares the agents with each other: the console's own clock may be the wrong one.
+/// Finds agents whose clock differs from the median of all agents. They are not compared with the console's clock,
+/// which may itself be wrong.
 pub(super) fn clock_skew(facts: &Facts<'_>) -> Vec<Finding> {
     let offsets = || facts.survey.agents.iter().filter_map(|agent| Some((&agent.node, agent.process.clock_offset_ms?)));
     let mut sorted: Vec<i64> = offsets().map(|(_, offset)| offset).collect();

@@ -22,7 +22,7 @@ const FAILURE_WORDS: [&str; 9] = [
     "Traceback",
 ];
 
-/// Whether the output of a check tells of a failure.
+/// Whether the output of a check reports a failure.
 pub fn tells_of_failure(output: &str) -> bool {
     let is_joined = |c: char| c.is_alphanumeric() || c == '_';
     let is_whole = |(at, word): (usize, &str)| {
@@ -49,7 +49,7 @@ pub struct Instances {
     pub is_down: bool,
     /// The nodes of the instances that have each peculiarity, once for each instance.
     pub peculiar: BTreeMap<Peculiarity, Vec<String>>,
-    /// The first passing check whose output tells of a failure.
+    /// The first passing check whose output reports a failure.
     pub doubtful: Option<DoubtfulCheck>,
 }
 

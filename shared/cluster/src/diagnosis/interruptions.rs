@@ -1,4 +1,4 @@
-//! The rule about the failures of the last minutes that are over, and so show in no state.
+//! The rule about recent failures that have ended, and so no longer show in the cluster's current state.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

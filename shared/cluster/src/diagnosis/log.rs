@@ -49,7 +49,7 @@ pub struct Log {
     /// The lines of level `INFO`, grouped by their exact text.
     notices: BTreeMap<String, Group>,
     pub is_read: bool,
-    /// The agent keeps conditions, which tell what repeats and what its lines mean.
+    /// The agent keeps conditions and reports its lasting problems itself, so none are derived from its log lines.
     pub has_conditions: bool,
     /// The number of errors that no group had room for.
     pub dropped: usize,
@@ -86,7 +86,8 @@ impl Log {
         add(&mut self.notices, text.clone(), *at, text, *times);
     }
 
-    /// Takes the increase of a counter in the interval of the metrics that began `at`.
+    /// Records a symptom if this counter indicates a problem and has increased. `at` is the start of the metrics
+    /// interval.
     pub fn read_counter(&mut self, at: WallTime, name: &str, increase: f64) {
         if let Some(kind) = symptoms::of_counter(name)
             && increase > 0.0
@@ -146,7 +147,7 @@ impl Group {
     }
 }
 
-/// The conditions that the symptoms of all agents show. One that seems to have ended is advice.
+/// Derives conditions from the symptoms in the logs of all agents. A condition that seems to have ended is only advice.
 pub(super) fn conditions(facts: &Facts<'_>) -> Vec<Condition> {
     let all = facts.survey.agents.iter().flat_map(|agent| agent.log.symptoms.iter().map(move |it| (agent, it)));
     all.filter_map(|(agent, ((kind, subject), group))| condition(facts, agent, *kind, subject, group)).collect()
@@ -165,7 +166,8 @@ fn condition(facts: &Facts<'_>, agent: &AgentFacts, kind: Kind, subject: &str, g
     {
         return None;
     }
-    // The first sync of a new cluster's server precedes the creation of all tokens.
+    // A server's failed sync may be harmless if it has just begun: in a new cluster, the first sync runs before any
+    // token exists.
     let is_new = facts.now.micros_since(wall_time(group.seen.first)) < SYNC_RETRY_US;
     let may_be_start = agent.is_server == Some(true) && symptoms::is_sync(&group.sample) && is_new;
     let lasts = if needs_repetition { group.seen.repeats(moment(facts.now)) } else { is_fresh(group) };
@@ -182,7 +184,7 @@ fn condition(facts: &Facts<'_>, agent: &AgentFacts, kind: Kind, subject: &str, g
     Some(Condition { node: node.into(), kind, severity, subject: subject.into(), evidence, ..Condition::default() })
 }
 
-/// Whether the agent that was refused has been accepted since.
+/// Whether a logged refusal is over, for example because the refused agent has joined the pool since.
 fn has_ended(facts: &Facts<'_>, agent: &AgentFacts, kind: Kind, peer: &str, group: &Group) -> bool {
     let is_refusal = matches!(kind, Kind::GossipKey | Kind::WrongDatacenter | Kind::NodeIdConflict | Kind::JoinFailed);
     match (kind, peer) {
@@ -223,7 +225,8 @@ pub(super) fn loops(facts: &Facts<'_>) -> Vec<Finding> {
     found.into_iter().map(|finding| Finding { severity: Advice, fix: fix.clone(), ..finding }).collect()
 }
 
-/// Makes one finding of the groups that `select` gives the same key.
+/// Makes findings from the groups of log lines that `select` returns for each agent. Groups with the same key become
+/// one finding.
 fn across_agents<'a>(facts: &Facts<'a>, select: impl Fn(&'a Log) -> Vec<(&'a str, &'a Group)>) -> Vec<Finding> {
     let mut by_key: BTreeMap<&str, Vec<(&AgentFacts, &Group)>> = BTreeMap::new();
     for agent in &facts.survey.agents {

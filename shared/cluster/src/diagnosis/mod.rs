@@ -103,7 +103,8 @@ pub struct Finding {
     /// The kind of the conditions that the finding reports.
     #[serde(skip)]
     pub condition: Option<Kind>,
-    /// The time of something that a restart may explain, or of the first and the last restart.
+    /// The first and the last time of what the finding reports. It is used to tell whether a restart explains another
+    /// finding.
     #[serde(skip)]
     pub period: Option<(WallTime, WallTime)>,
     #[serde(skip)]
@@ -143,7 +144,8 @@ impl Finding {
     }
 }
 
-/// The findings of all rules, worst first. A condition replaces a finding about its subject, unless that is worse.
+/// Runs all rules, and returns their findings, worst first. A finding from an agent's condition replaces that of the
+/// same rule and subject, unless the latter is more severe.
 pub fn diagnose(facts: &Facts<'_>) -> Vec<Finding> {
     let of_rule = |id: Rule| id.find(facts).into_iter().take(FINDINGS_MAX).map(move |it| Finding { id, ..it });
     let mut findings: Vec<Finding> = Rule::ALL.iter().copied().flat_map(of_rule).collect();
@@ -172,7 +174,8 @@ pub fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     crate::wording::first_names(names, NAMES_MAX)
 }
 
-/// Gives each subject a finding of its own, or all of them one if they are many.
+/// Splits subjects into the groups that each get a finding: one group for each subject, or a single group if there are
+/// many.
 fn per_finding<T>(subjects: &[T]) -> impl Iterator<Item = &[T]> {
     subjects.chunks(if subjects.len() > NAMES_MAX { subjects.len() } else { 1 })
 }

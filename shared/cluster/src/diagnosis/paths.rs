@@ -50,7 +50,7 @@ pub struct BadAddress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AddressFault {
-    /// A loopback or unspecified address, while some hosts have no instance of their own.
+    /// A loopback or unspecified address, although the service does not run on every host.
     Local,
     /// Neither an IP address nor a host name.
     Invalid,
@@ -271,7 +271,8 @@ fn wrong_answer(at_agents: &[(&str, &DnsMismatch, Severity)]) -> Option<Finding>
     Some(Finding::new(*severity, service, evidence, fix))
 }
 
-/// Many services with one fault make one finding, with the address of the first.
+/// Finds services whose registered addresses callers cannot use. Many services with the same fault make one finding,
+/// which shows the address of the first.
 pub(super) fn bad_addresses(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_fault: BTreeMap<AddressFault, Vec<&BadAddress>> = BTreeMap::new();
     facts.survey.bad_addresses.iter().for_each(|it| by_fault.entry(it.fault).or_default().push(it));

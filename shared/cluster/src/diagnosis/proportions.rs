@@ -110,8 +110,8 @@ impl Census {
         self.totals.get(&record).copied().unwrap_or(0)
     }
 
-    /// The largest size that is normal for a group: a base, plus a share for each node of the group or, if it has none,
-    /// of the catalog.
+    /// The largest number of records that is normal for a group: a base, plus an allowance for each node of the group.
+    /// If the group has no nodes, all nodes of the catalog count.
     fn room(&self, group: &RecordGroup) -> usize {
         let (base, per_node) = match (group.record, group.by) {
             (Record::Check, GroupedBy::Node) => (4_000, 0),
@@ -121,7 +121,8 @@ impl Census {
             (Record::Instance, _) => (300, 20),
             (Record::Session | Record::Tag, _) => (300, 5),
             (Record::Check, _) => (1_000, 40),
-            // Each task and service of Nomad or Kubernetes logs in.
+            // Nomad and Kubernetes create a token for each task and service, so more tokens are normal with more
+            // instances.
             (Record::Token, _) => (1_000 + 3 * self.total(Record::Instance), 5),
             (Record::Key, _) => (5_000, 5),
             (Record::Node | Record::Service | Record::Policy | Record::Role | Record::Query, _) => (1_000, 5),
@@ -146,7 +147,8 @@ pub(super) fn too_many(facts: &Facts<'_>) -> Vec<Finding> {
     let census = &facts.survey.census;
     let mut found: Vec<_> = census.groups.iter().filter_map(|group| Some((census.severity(group)?, group))).collect();
     found.sort_by_key(|(severity, group)| (*severity, group.by, std::cmp::Reverse(group.count)));
-    // The records of one name are also those of their node, and an instance brings its checks and tags.
+    // Groups that repeat a reported one are dropped: the records of one name also count for their node, and many
+    // instances of a service also mean many checks and tags.
     let mut named: Vec<(Severity, &RecordGroup)> = Vec::new();
     for (severity, group) in found {
         let repeats = |(_, other): &(Severity, &RecordGroup)| match group.by {
@@ -189,8 +191,9 @@ pub fn rate_text(rate: Rate) -> String {
     }
 }
 
-/// The severity of one caller's load. A warning also needs half of `total`, so that one of many equal callers in a
-/// large cluster gets none. A caller with that share gets at least advice, however many subjects it has.
+/// The severity of one caller's load. For a warning, the caller must also cause half of `total`, so that one of many
+/// equal callers in a large cluster gets none. The limits are higher if `is_spread`, but a caller with half of `total`
+/// gets advice from the ordinary limit on.
 fn load_severity(is_spread: bool, own: Rate, total: Rate, [advice, warning]: [Rate; 2]) -> Option<Severity> {
     // A single large request, such as a snapshot, is no load that lasts.
     let bytes = if own.requests_per_second >= 1.0 { own.bytes_per_second } else { 0.0 };
@@ -236,7 +239,7 @@ fn of_caller(top: &Top, caller: &Caller) -> Option<Finding> {
         (top.reads, READS, t!("let that program use blocking queries or a cache; `console top` shows whether it helps"))
     };
     let severity = load_severity(subject.is_empty() || subject.ends_with('*'), caller.rate, total, limits)?;
-    // A row without an address is the sum of all callers, which may well be that high.
+    // A row without an address is the sum of all callers. A high rate may be normal for that sum, so it is only advice.
     let severity = if address.is_empty() { Advice } else { severity };
     let token = format!("{token_description} {accessor_id}");
     let evidence = joined([

@@ -12,8 +12,8 @@ pub(super) fn state_differs(facts: &Facts<'_>) -> Vec<Finding> {
     let reported = || facts.raft.reports.iter().flat_map(|report| &report.differences);
     let outvoted: BTreeMap<_, _> = reported().filter(|it| it.is_outvoted).map(|it| (&it.node, it)).collect();
     if !outvoted.is_empty() {
-        // The servers that were outvoted also explain the reports of servers that see no majority, so those are
-        // dropped.
+        // If some servers differ from a majority, only they are reported. They also explain the reports of servers that
+        // see no majority.
         return outvoted.into_values().map(against_majority).collect();
     }
     let servers: BTreeSet<&str> = reported().map(|it| it.node.as_str()).collect();

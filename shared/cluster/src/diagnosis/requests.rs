@@ -44,7 +44,7 @@ pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
 /// Many requests of one kind make one finding, which names the most frequent ones.
 pub(super) fn empty(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_kind: BTreeMap<(&str, &str), BTreeMap<&str, Vec<AtAgent<'_>>>> = BTreeMap::new();
-    // The log of a client has more about its refused calls than a server knows.
+    // A client's call that a server has refused is skipped if that client's log was read, which has more detail.
     let clients = || facts.survey.agents.iter().filter(|it| it.log.is_read && it.is_server != Some(true));
     let is_logged = |miss: &Miss| miss.method == RPC_METHOD && clients().any(|it| it.address == miss.address);
     for agent in &facts.survey.agents {
@@ -92,7 +92,7 @@ fn finding(facts: &Facts<'_>, groups: &[Vec<AtAgent<'_>>]) -> Option<Finding> {
         agents = names(agents),
         outcome
     );
-    // A request that came while the doctor watched has no age.
+    // The age is 0 for a request that arrived while the doctor watched, and is then not shown.
     let age = all.iter().map(|request| request.miss.age_milliseconds).min().filter(|ms| *ms > 0);
     let age = age.map(|ms| t!("the last one {age} ago", age = format::age_whole(ms.saturating_mul(1_000))));
     let token = distinct(&|miss| format!("{} {}", miss.token_description, miss.accessor_id));

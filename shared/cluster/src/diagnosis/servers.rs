@@ -46,7 +46,7 @@ fn open_ports(name: &str) -> String {
     t!("check that {name} runs, and open ports 8300 (TCP) and 8301 (TCP, UDP) to it and from it", name)
 }
 
-/// A server that Raft or gossip has lost.
+/// The finding for a server that has no Raft contact with the leader, or is down. `None` for any other server.
 fn without_contact(facts: &Facts<'_>, row: &ServerRow) -> Option<Finding> {
     let (word, state) = match row.role {
         ServerRole::CutOff => (Some("cut off"), t!("it runs, but has no contact with the leader")),
@@ -136,9 +136,10 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.agents.iter().filter(is_cut_off).map(finding).collect()
 }
 
-/// A leader that reaches its followers, and that others cannot connect to.
+/// Finds a one-way link: the leader reaches its followers, but the requests that they forward to it get no answer.
 fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
-    // A server that is cut off names its leader for some more seconds.
+    // A follower with problems of its own is no evidence against the leader: a server that is cut off goes on naming
+    // its leader for some seconds.
     let is_at_fault = |agent: &AgentFacts| {
         agent.gossip.health_score > Some(0)
             || agent.is_overloaded()
@@ -155,7 +156,8 @@ fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
     Some(Finding::new(Warning, facts.server_at(address), evidence, fix))
 }
 
-/// Servers that are missing since they have left. Autopilot makes a failed one leave within seconds.
+/// Finds servers that have left, if fewer than `bootstrap_expect` remain. This includes failed servers, since autopilot
+/// makes them leave within seconds.
 fn removed(facts: &Facts<'_>) -> Vec<Finding> {
     let count = facts.servers.iter().filter(|row| row.in_raft).count();
     let expects = |it: &MemberReport<'_>| it.state.tags.get("expect")?.parse::<usize>().ok();

@@ -79,14 +79,16 @@ fn compare_agents<'a>(facts: &Facts<'a>, differences: &mut Differences<'a>) {
     }
     for ((name, ..), values) in by_setting {
         if let Some((agents, evidence)) = minority(name, &values) {
-            // Some settings stand twice, at the top and in a block.
+            // Some settings appear twice, at the top level and in a block. They are keyed by the last part of their
+            // name, so that each is reported once.
             let last_part = name.rsplit('.').next().unwrap_or(name);
             differences.entry(agents).or_default().entry(last_part).or_insert(evidence);
         }
     }
 }
 
-/// The agents that differ from more than half of all, if any do.
+/// The agents whose value of a setting differs from that of the majority, with the evidence. `None` if there is no
+/// majority, or all agree.
 fn minority<'a>(name: &str, values: &[Value<'a>]) -> Option<(BTreeSet<&'a str>, String)> {
     let count = |wanted: &str| values.iter().filter(|(_, value)| *value == wanted).count();
     let (_, usual) = values.iter().find(|(_, value)| count(value) * 2 > values.len())?;

@@ -16,7 +16,7 @@ const TEXT_MAX: usize = 200;
 const OWN_JOIN: &str = "(LAN) couldn't join";
 const OWN_SYNC: &str = "failed to sync remote state";
 const MERGE: &str = "memberlist: Failed push/pull merge";
-/// After these lines, earlier refusals of the agent's tokens are over.
+/// Log lines that show a problem to be over, each with the kind of condition whose earlier symptoms it clears.
 const CURES: [(&str, Kind); 5] = [
     ("automatically upgraded to TLS", AgentToken),
     ("renewed the certificate", AgentToken),
@@ -85,7 +85,8 @@ const LINES: &[Line] = &[
     Line(InstanceRemoved, REMOVAL_MESSAGES[1], ANY, ""),
 ];
 
-/// Counters by the ends of their names: the prefix is configurable.
+/// The counters of an agent's metrics that show a condition. They are matched by the ends of their names, since the
+/// prefix is configurable.
 const COUNTERS: [(&str, Kind); 3] = [
     (".client.rpc.exceeded", RateLimit),
     (".rpc.rate_limit.exceeded", RateLimit),
@@ -114,7 +115,7 @@ pub(super) fn is_sync(excerpt: &str) -> bool {
     excerpt.starts_with(OWN_SYNC)
 }
 
-/// Whether a single lost packet causes the symptom too.
+/// Whether a single lost packet can cause a symptom of this kind, so that one occurrence proves nothing.
 pub(super) fn happens_by_chance(kind: Kind) -> bool {
     matches!(kind, UdpBlocked | WrongAddress | Recursor)
 }

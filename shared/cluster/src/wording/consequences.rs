@@ -14,7 +14,7 @@ use crate::server::{ServerRole, ServerRow};
 /// From this many missing entries on, the dialog warns: the server must receive them before it can lead.
 const LAG_WARNING: u64 = 1_000;
 
-/// The beginning of a sentence.
+/// The prefix that is shown before a sentence: a mark or a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lead {
     Mark(Mark),

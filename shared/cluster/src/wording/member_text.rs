@@ -72,7 +72,8 @@ fn confirmed(provenance: &Provenance) -> Option<String> {
     join([by, count])
 }
 
-/// The accuser, if this agent itself was suspected, and the duration of the suspicion.
+/// Describes a refutation: the accuser, which is known if this agent itself was suspected, and the duration of the
+/// suspicion.
 fn refuted(provenance: &Provenance, name: &str, lasted: Option<String>) -> Option<String> {
     let accuser = provenance.from.as_deref().filter(|from| *from != name);
     let accuser = accuser.map(|from| t!("suspected by {from}", from));

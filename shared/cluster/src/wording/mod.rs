@@ -130,7 +130,8 @@ pub fn vote_word(vote: Option<bool>) -> &'static str {
     }
 }
 
-/// As [`health_mark`]. Maintenance is not a failure: an operator enabled it.
+/// The mark of a check, as by [`health_mark`]. A maintenance check is not marked as failed, since an operator has
+/// enabled it.
 pub fn check_mark(id: &str, health: Health) -> Mark {
     if health::is_maintenance(id) { Mark::Suspect } else { health_mark(health) }
 }

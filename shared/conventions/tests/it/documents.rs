@@ -87,7 +87,7 @@ fn broken_references(page: &str, text: &str) -> Vec<String> {
                 broken.push(format!("{page}: the link to {link} is broken"));
             }
         }
-        // As in: a row of `NAME` in `path`.
+        // Where a page says "`NAME` in `path`", the file at that path must contain the name.
         for pair in spans.windows(2).filter(|pair| line.contains(&format!("`{}` in `{}`", pair[0], pair[1]))) {
             let file = root.join(pair[1]);
             if file.is_file() && !std::fs::read_to_string(file).unwrap_or_default().contains(pair[0]) {

@@ -27,10 +27,10 @@ fn empty_name(file: &str) -> Option<String> {
 
 /// Finds paths that exist on one machine only.
 fn machine_path(file: &str, text: &str) -> Vec<String> {
-    // Split so that this file passes its own check.
+    // The paths are split into pieces, so that this file passes its own check.
     let places = [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/tmp/", "wt/")];
     let breaches = text.lines().enumerate().filter(|(_, line)| {
-        // Within a longer path the same letters are harmless.
+        // A match counts only at the start of a path. In the middle of a longer path, the same folder name is harmless.
         let starts_path = |at: usize| at == 0 || !line.as_bytes()[at - 1].is_ascii_alphanumeric();
         places.iter().any(|place| line.match_indices(place).any(|(at, _)| starts_path(at)))
     });
@@ -61,7 +61,7 @@ fn header(file: &str, text: &str) -> Option<String> {
     }
 }
 
-/// Finds tests that are ignored without a reason, and names that a package offers in place of another one.
+/// Finds tests that are ignored without a reason, and re-exports of another package.
 fn forbidden_lines(file: &str, text: &str) -> Vec<String> {
     let rules = [
         ("#[ignore]", "an ignored test without a reason"),

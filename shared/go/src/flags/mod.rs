@@ -1,7 +1,7 @@
 //! Parses flags like Go's package `flag`: `-x v`, `-x=v`, `--x`, `-bool` and `-bool=false`.
 //!
 //! Parsing stops at `--` and at the first argument that is not a flag. Flags are listed in tables; error and usage
-//! texts are those of Go. Pure. Used by `commands` and by `config` for the flags of the agent.
+//! texts are those of Go. Pure. Used for the flags of the agent, of its commands and of the console.
 
 use std::collections::BTreeMap;
 

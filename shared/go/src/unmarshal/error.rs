@@ -32,7 +32,7 @@ pub enum JsonError {
     Float { literal: String, reason: &'static str },
 }
 
-/// Go shows a byte as the character with that code.
+/// Formats a byte for a syntax error as Go does: as the character with that code, escaped.
 fn shown(byte: u8) -> String {
     match byte {
         b'\'' => "\\'".to_owned(),

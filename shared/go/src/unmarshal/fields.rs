@@ -28,7 +28,7 @@ impl Fields {
         &self.0
     }
 
-    /// Converts to a type with the same fields. Those that are null count as absent.
+    /// Deserializes the fields into `T`. Fields that are null count as absent.
     pub fn deserialize<T: DeserializeOwned>(self) -> Result<T, serde_json::Error> {
         let mut fields = Value::Object(self.0);
         remove_nulls(&mut fields);

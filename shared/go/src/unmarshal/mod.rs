@@ -30,8 +30,8 @@ pub enum GoType {
     /// A map: its Go name and the type of its values.
     Map(&'static str, &'static Self),
     Struct(&'static Struct),
-    /// A duration in Go's notation or in nanoseconds; decodes to nanoseconds. Other types count as absent. Texts are
-    /// parsed after the rest of the struct turned out to be valid.
+    /// A duration in Go's notation or in nanoseconds; decodes to nanoseconds. Other JSON types count as absent. A text
+    /// is parsed only once the rest of the struct is known to be valid.
     Duration,
     /// Like `Duration`, but a text is parsed immediately, and other JSON types are errors.
     StrictDuration,
@@ -138,7 +138,8 @@ struct Decoder {
     first_error: Option<JsonError>,
 }
 
-/// An `Err` stops decoding and takes precedence over [`Decoder::first_error`]. None for absent values.
+/// The result of decoding one value, with `None` for an absent value. An `Err` stops decoding, and takes precedence
+/// over [`Decoder::first_error`].
 type Decoded = Result<Option<Value>, JsonError>;
 
 impl Decoder {

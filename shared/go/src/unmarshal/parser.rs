@@ -1,4 +1,4 @@
-//! Parses JSON as Go's `encoding/json` does, with Go's syntax errors. Called by `decode`, which checks the types.
+//! Parses JSON as Go's `encoding/json` does, with Go's syntax errors. The parent module checks the types.
 //!
 //! The result is a tree that keeps number literals, and the order and duplicates of object members.
 
@@ -8,8 +8,8 @@ use super::error::JsonError;
 
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 128;
-/// The most objects in one body. This bounds memory: an empty object has two bytes, and may become a struct of
-/// hundreds.
+/// The most objects in one body. This bounds memory: an empty object takes two bytes of JSON, and may become a struct
+/// of hundreds of bytes.
 const OBJECTS_MAX: usize = 8_192;
 /// The most values in one body: as many as fit into 1 MiB.
 const VALUES_MAX: usize = 1 << 19;
@@ -65,7 +65,7 @@ impl Json {
     }
 }
 
-/// None if the number is out of range.
+/// Parses a number literal. `None` if it is out of the range of a float.
 pub(super) fn parse_float(literal: &str) -> Option<f64> {
     literal.parse().ok().filter(|number: &f64| number.is_finite())
 }
@@ -177,7 +177,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Invalid UTF-8 and unpaired surrogates become U+FFFD.
+    /// Parses a string. Invalid UTF-8 and unpaired surrogates become U+FFFD.
     fn string(&mut self) -> Result<String, JsonError> {
         let mut bytes = Vec::new();
         loop {
@@ -221,7 +221,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// The four hexadecimal digits of a `\\u` escape.
+    /// Parses the four hexadecimal digits of a `\u` escape.
     fn utf16_unit(&mut self) -> Result<u16, JsonError> {
         let mut unit = 0;
         for _ in 0..4 {
@@ -280,7 +280,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Like Go, replaces each invalid byte separately.
+/// Converts bytes to a string. Like Go, replaces each invalid byte separately.
 fn lossy(bytes: &[u8]) -> String {
     let one = |chunk: std::str::Utf8Chunk<'_>| {
         let bad = char::REPLACEMENT_CHARACTER.to_string().repeat(chunk.invalid().len());
