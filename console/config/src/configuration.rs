@@ -355,7 +355,8 @@ mod tests {
         assert_eq!(error.to_string(), "there is no context \"x\"; there are prod");
     }
 
-    /// In the printed file, settings are commented out with one `#` and texts with two.
+    /// In the printed file, settings are commented out with one `#` and explanations with two, so removing `# ` enables
+    /// all settings.
     #[test]
     fn printed_defaults_are_a_good_file() {
         assert!(Configuration::parse(DEFAULTS).is_ok());

@@ -46,7 +46,7 @@ pub struct Options {
     pub datacenter: Option<String>,
     /// The number of datacenters in the demo.
     pub datacenters: Option<u8>,
-    /// Directory of the recording to write, or to step into.
+    /// The directory of the recording that the console writes, replays, or uses to show the past.
     pub recording: Option<String>,
     pub keep: Option<String>,
     pub size: Option<String>,
@@ -587,7 +587,8 @@ pub(crate) fn with_port(address: &str) -> String {
     }
 }
 
-/// Whether IPv6 without brackets has a port. `fd00::1:2` may be a whole address, so only Consul's ports count there.
+/// Whether an IPv6 address without brackets ends in a port. `fd00::1:2` is also a valid address without a port, so in
+/// such a text only 8500 and 8501 count as ports.
 fn ends_in_port(host: &str) -> bool {
     let Some(port) = url::split_port(host).1.and_then(|port| port.parse::<u16>().ok()) else { return false };
     matches!(port, 8500 | 8501) || host.parse::<std::net::Ipv6Addr>().is_err()

@@ -130,9 +130,10 @@ impl Current {
     }
 }
 
-/// Whether the token may read each of these keys and queries. An agent that does not tell leaves the result empty.
+/// Whether the token may read each of these keys and queries. The result is empty if the agent does not answer that.
 ///
-/// A client agent answers from its cache, so a "yes" may be outdated, and must allow nothing that loses data.
+/// A client agent answers from its cache, so a "yes" may be outdated. It must not be used to allow a step that loses
+/// data.
 pub(crate) async fn may_read(client: &Client, names: Vec<Name>) -> BTreeMap<Name, bool> {
     let names: Vec<(Resource, Name)> = names.into_iter().filter_map(|it| Some((resource(it.kind)?, it))).collect();
     let questions: Vec<(Resource, &str)> = names.iter().map(|(resource, it)| (*resource, it.text.as_str())).collect();

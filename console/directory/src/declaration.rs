@@ -145,7 +145,8 @@ impl Declaration {
         Ok(())
     }
 
-    /// Joins the details of a policy with its rules, whose file comes first in the order of names.
+    /// Combines a policy's `.json` file with the rules of its `.hcl` file. The rules are known already, because files
+    /// are read in the order of their names.
     fn with_rules(&self, name: &Name, details: &Value) -> Result<Value, FileError> {
         let Some(Content::Document(known)) = self.objects.get(name) else {
             return Err(FileError::NoRules(layout::logical_path(Kind::Policy, &name.text, RULES)));

@@ -73,7 +73,8 @@ pub(crate) fn long_name(path: &str) -> String {
     format!("{folder}/{LONG}{}", hex(&Sha256::digest(path)[..16]))
 }
 
-/// Whether a file or folder belongs to git, an editor, the system or the reader. An escaped name is never foreign.
+/// Whether a file or folder is not part of an export, because its name shows that it belongs to git, an editor, the
+/// system or the user. An escaped name is never foreign.
 pub(crate) fn is_foreign(name: &str) -> bool {
     has_foreign_start(name) || has_foreign_ending(name)
 }

@@ -92,7 +92,8 @@ pub(crate) fn parse_json(bytes: &[u8]) -> Result<Value, FileError> {
     Ok(serde_json::from_str(&parse_text(bytes)?)?)
 }
 
-/// The document of a file's fields, with the name that the file has.
+/// Builds the document of an object from the fields in its file, and adds the name that the file's name gives. Fails if
+/// the fields have another name.
 pub(crate) fn to_document(owner: &Name, fields: &Value) -> Result<Value, FileError> {
     let field = if owner.kind == Kind::BindingRule { "AuthMethod" } else { "Name" };
     let mut document = document::normalize(owner.kind, fields, Source::File)?;

@@ -127,7 +127,8 @@ impl Proposal {
             .collect()
     }
 
-    /// The place to apply the plan to. Fails if the client cannot write all of it.
+    /// The store through which the plan is applied. Fails if the plan changes ACLs and the client reaches the
+    /// datacenter only by `?dc=`.
     pub fn store<'a>(&self, client: &'a Client) -> Result<Objects<'a>, Error> {
         let is_forwarded = shared_api::address::datacenter(client.address()).is_some();
         if is_forwarded && self.plan.steps.iter().any(|step| is_acl(step.name.kind)) {

@@ -92,7 +92,8 @@ impl<'a> Objects<'a> {
         if self.queries_with_token.contains(&step.name) {
             body.insert("Token".to_owned(), HIDDEN.into());
         }
-        // The servers refuse a second object with the same name.
+        // A replacement is checked against the stored index. A creation needs no such check, because the servers refuse
+        // a second object with the same name.
         let response = match &step.before {
             Some(stored) => objects::replace(self.client, object, &stored.id, stored.index, &body).await?,
             None => objects::create(self.client, object, &body).await?,

@@ -181,7 +181,7 @@ fn weigh_conditions(model: &Model, Surveyed { survey, omissions, .. }: &mut Surv
     }
 }
 
-/// Adds what the observer could not see.
+/// Adds the omissions for what the model lacks, such as members and checks that ACLs hide.
 fn add_omissions(model: &Model, omissions: &mut Omissions) {
     let other_token = t!("give a token with read permissions for agents, nodes, services and operators");
     if !model.cluster.has_data() {

@@ -49,7 +49,8 @@ impl<H: Hosts> Watch<'_, H> {
         if let Err(fault) = result {
             self.report(&fault);
             self.await_late_leader().await;
-            // After another fault, a new server may not have had the time to start.
+            // Stopped new servers are reported only after a timeout or a failed command. After any other fault, a new
+            // server may simply not have had the time to start.
             if matches!(fault, Fault::TimedOut { .. } | Fault::Command) && !self.has_formed() {
                 self.report_stopped_new_servers();
             }
@@ -181,7 +182,7 @@ impl<H: Hosts> Watch<'_, H> {
         self.until(t!("the new servers elect a leader"), is_elected).await
     }
 
-    /// Lets the servers that did start finish an election, which an undo must not cut through.
+    /// Waits for the new servers that have started to finish an election, so that an undo does not interrupt it.
     async fn await_late_leader(&mut self) {
         self.drain().await;
         if self.record.stage == Stage::Starting {

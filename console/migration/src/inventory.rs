@@ -62,7 +62,7 @@ struct Row {
     modify_index: u64,
 }
 
-/// Finds the lists that the old servers do not answer.
+/// Finds the lists that the old servers refuse or fail to return. These are not compared after the migration.
 pub(crate) async fn closed_lists(client: &Client, operator: &dyn Operator) -> BTreeSet<String> {
     let mut closed = BTreeSet::new();
     for list in LISTS {

@@ -50,7 +50,8 @@ pub(crate) struct Server {
 pub(crate) enum Stage {
     /// The old servers still have every acknowledged write, so the migration can be undone.
     Reversible,
-    /// All new servers were told to start. Only a console that has watched them since knows whether they had a leader.
+    /// All new servers were told to start. Whether they have had a leader since is known only to a console that has
+    /// watched them all the time.
     Starting,
     /// The new servers have formed a cluster.
     Formed,
@@ -129,7 +130,7 @@ impl Journal {
         self.remove(SNAPSHOT)
     }
 
-    /// Puts the file of a trial start in the place of the snapshot, or else an empty one.
+    /// Writes a placeholder to the journal's snapshot file: the data for a trial start, or an empty file without one.
     pub(crate) fn save_placeholder(&self, trial: Option<&Trial>) -> Result<(), JournalError> {
         if let Some(trial) = trial {
             return self.write(SNAPSHOT, trial);

@@ -1,4 +1,4 @@
-//! Replaces the servers of one program by those of the other, with the operator's own commands.
+//! Replaces Consul's servers by Quorate's or the reverse, with the operator's own commands.
 //!
 //! `survey` refuses an unfit cluster, `cutover` has the steps, `fence` the proof that no write is lost, and `undo` the
 //! way out of a failure. The verb and the screen both call [`migrate`].

@@ -1,4 +1,4 @@
-//! Migrations of simulated servers on a virtual clock, under a writer. `assets/drills` migrates real ones.
+//! Migrations of simulated servers on a virtual clock, with concurrent writes. `assets/drills` migrates real ones.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -82,7 +82,7 @@ impl<'a, H: Hosts> Watch<'a, H> {
         self.statuses[server] == Status::Stopped
     }
 
-    /// Whether this process has a leader, and all servers as peers.
+    /// Whether this server process has a leader, and lists all servers of the migration as its peers.
     pub(crate) fn is_complete(&self, process: Option<Running>) -> bool {
         process.is_some_and(|running| running.has_leader && running.peers >= self.record.servers.len())
     }
@@ -198,7 +198,8 @@ impl<'a, H: Hosts> Watch<'a, H> {
     fn is_in_new_cluster(&self, server: usize) -> bool {
         let Some(running) = self.new_process(server) else { return false };
         let has_snapshot = self.has_snapshot(running);
-        // Quorate sets Consul's data aside when it gets its peers, before the election.
+        // A Quorate server counts even before the election, because it moves Consul's data aside as soon as it gets its
+        // peers.
         let has_taken_over = running.program == Program::Quorate && has_snapshot && running.peers > 0;
         let follows_leader = running.has_leader && (running.peers > 1 || has_snapshot);
         has_taken_over || follows_leader

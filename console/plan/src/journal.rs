@@ -81,8 +81,9 @@ impl Journal {
 
     /// Decides from a later read of its objects whether the transaction in doubt was applied.
     ///
-    /// A transaction is atomic, so one version that it would have replaced proves that it was not. Other signs can
-    /// be the work of another writer, so their majority decides.
+    /// A transaction is atomic, so it was not applied if any version that it would have replaced still exists.
+    /// Otherwise it counts as applied if more objects have the new content than the old, since another writer may have
+    /// changed some.
     pub fn settle(&mut self, current: &State) -> bool {
         let steps = self.in_doubt();
         let is_disproved = steps.iter().any(|step| step.before.is_some() && step.is_expected(current));

@@ -20,7 +20,7 @@ pub fn utc_offset_s() -> i32 {
     jiff::Zoned::now().offset().seconds()
 }
 
-/// Parses a local date and time, or a time of day: its last occurrence before `end`.
+/// Parses a local date and time. A time of day without a date means its last occurrence up to `end`.
 pub fn parse_local(text: &str, end: WallTime) -> Option<WallTime> {
     let zone = jiff::tz::TimeZone::system();
     let to_wall_time = |at: jiff::civil::DateTime| {

@@ -28,7 +28,8 @@ impl CheckChanges {
         self.written = statuses(rows);
     }
 
-    /// Returns the changes to write, unless there are none or they exceed the limit.
+    /// Returns the status changes of checks since the last written state. `None` if there are none, or if they exceed
+    /// the rate limit.
     pub(crate) fn take(&mut self, at: WallTime, rows: &[HealthCheck]) -> Option<Polled> {
         let current = statuses(rows);
         if current == self.written {

@@ -72,7 +72,8 @@ impl Subject {
         is_removed && self.agent() == agent
     }
 
-    /// The agent, if the subject belongs to the snapshot of its event stream.
+    /// The agent whose event stream reports this subject in its snapshot. `None` for a subject that does not come from
+    /// a stream.
     fn stream(&self) -> Option<AgentId> {
         let is_polled =
             matches!(self, Self::Connection(_) | Self::Failure(..) | Self::Endpoint(..) | Self::Filtered(..));

@@ -70,7 +70,7 @@ pub struct IndexLine {
     pub index: Index,
 }
 
-/// The steps of a finished segment, in its second line.
+/// The second line of a finished segment, which lists its steps: the moments at which stepping through time stops.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index {
     pub steps: Vec<Step>,
@@ -87,7 +87,7 @@ pub fn own_directory() -> Option<PathBuf> {
     Some(dirs.state_dir().unwrap_or_else(|| dirs.data_local_dir()).join("recording"))
 }
 
-/// Reads the part around a moment from the first path that holds a recording.
+/// Loads the part of a recording that contains the moment `seek`. Uses the first of `paths` that holds a recording.
 pub fn read(paths: &[PathBuf], seek: Seek) -> Result<LoadedSegment, ReadError> {
     let mut error = ReadError::NoRecorder;
     for path in paths {

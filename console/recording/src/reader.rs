@@ -255,7 +255,8 @@ impl Recording {
         model
     }
 
-    /// The last events before `first`, the segment that is read before `segment`. Skips segments whose index has none.
+    /// The last events of the segments before `first`, which is where reading for `segment` begins. Segments whose
+    /// index lists no steps are skipped.
     fn earlier_events(&self, first: usize, segment: usize) -> EventLog {
         let steps = |at: usize| read_index(&self.segments[at].0).map(|index| index.steps.len());
         let known = (first..segment).filter_map(steps).sum::<usize>();
@@ -353,8 +354,8 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
     Ok(omitted)
 }
 
-/// Starts the history after the keyframe. The first message repeats what is known, so that even a segment without
-/// messages has a moment to show.
+/// Starts the model's history once the keyframe is applied. Its first message only repeats the known state of the
+/// connection, so that even a segment without messages has a moment to show.
 fn start_history(model: &mut Model, header: &Header, start: &Start) {
     model.cluster.event_log.merge(&start.earlier);
     model.now = model.now.max(header.start);

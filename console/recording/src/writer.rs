@@ -157,7 +157,8 @@ impl Writer {
         }
     }
 
-    /// Whether a message says anything new.
+    /// Whether a message is to be written now. Most responses are not if they repeat what is known, or exceed the rate
+    /// limit of their endpoint.
     fn is_due(&mut self, msg: &Msg) -> bool {
         let Some(at) = msg.at() else { return true };
         let Some(subject) = subject(msg) else { return true };

@@ -180,7 +180,8 @@ impl Cluster {
         }
     }
 
-    /// Reads a path below `/v1/`, by default with the operator's token. An empty secret is the agent's default token.
+    /// Reads a path below `/v1/`. It is sent with `secret`, or with the operator's token if that is `None`. An empty
+    /// secret selects the agent's default token.
     pub(crate) async fn get(&self, path: &str, secret: Option<&str>) -> Result<Response, Error> {
         let token = secret.map(|secret| Token { secret: secret.to_owned(), ..Token::default() });
         let query = Query { token, ..Query::get(Topic::Operator, path, Shape::Record) };

@@ -62,7 +62,7 @@ pub(crate) struct Diff {
 
 struct Row<'a> {
     value: &'a Value,
-    /// The last change that can have altered the row, or brought it into the response.
+    /// The Raft index of the last change that can have altered the row, or brought it into the response.
     index: u64,
 }
 

@@ -49,8 +49,9 @@ pub(crate) fn queries(records: &[Value]) -> Vec<Query> {
     permissions.chunks(PER_REQUEST_MAX).map(request).collect()
 }
 
-/// Finds the names in ACL rules. Takes each quoted text for a name of the last resource, in HCL and in JSON. It does
-/// not use our parser, whose reading of the rules is what is tested; a name too many does no harm.
+/// Finds the resource names in ACL rules, in HCL and in JSON: each quoted text counts as a name of the resource that
+/// precedes it. Quorate's parser is not used, because the rehearsal tests how it reads the rules. A superfluous name
+/// does no harm.
 fn names_in_rules(rules: &str) -> Vec<(&'static str, &str)> {
     let resource_named = |word: &str| RESOURCES.into_iter().find(|it| *it == word.trim_end_matches("_prefix"));
     let mut names = Vec::new();

@@ -95,7 +95,8 @@ impl AgentSelf {
         release(text(&self.0["Config"]["Version"])).is_none_or(|release| release >= DNS_TOKEN_SINCE)
     }
 
-    /// The configuration with which the sandbox answers as this agent does with that server.
+    /// The configuration that makes the sandbox answer like this agent. The ACL settings that servers enforce are taken
+    /// from `server` and `denies_by_default`.
     pub(crate) fn sandbox_settings(&self, server: &Self, denies_by_default: bool) -> Value {
         let mut settings = self.settings(&OF_RESPONSES);
         let default_policy = if denies_by_default { "deny" } else { "allow" };

@@ -168,8 +168,8 @@ pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed>
     Ok(resume(launch, demo, None)?.0)
 }
 
-/// Runs the screen like [`run`], starting from the cluster that an earlier screen has left. Also returns the cluster
-/// for a later screen.
+/// Runs the screen like [`run`], starting from `kept`, the state of the cluster from an earlier screen. Also returns
+/// that state for a later screen.
 pub(crate) fn resume(
     launch: Launch,
     demo: Option<&mut dyn DemoControl>,

@@ -38,8 +38,9 @@ impl Visited {
         Ok(closed)
     }
 
-    /// Takes the kept cluster for a new screen. It is found by its addresses first, since a failed switch opens the
-    /// same ones again; and else by its name, for a datacenter whose servers have changed.
+    /// Removes and returns the kept state of the cluster that a new screen opens. It is looked up by the agents'
+    /// addresses first, since a failed switch reopens the same ones. Otherwise it is looked up by the datacenter's
+    /// name, since its servers may have changed.
     fn take(&mut self, context: Option<&str>, addresses: &[String]) -> Option<Cluster> {
         let of_context = || self.visits.iter().enumerate().filter(|(_, visit)| visit.context.as_deref() == context);
         let is_asked_for = |visit: &Visit| matches!(&self.next, Some(Next::Datacenter(name)) if visit.cluster.datacenter.as_ref() == Some(name));

@@ -80,7 +80,8 @@ fn outage_of_a_single_voter_includes_its_downtime() {
     let record = ElectionRecord { no_writes_ms: None, ..won(3, 59_500, "srv-1", &["srv-1"], 3) };
     let mut scenario = restart(IDS[0], state_of(IDS[0], 3, 59_500), Some(record));
     scenario.press("3");
-    // The agent counts from its own start. Its cluster has one voter, so there was no leader since second 30.
+    // The agent measures the outage only from its own start. The console knows that the only voter was gone, and so
+    // that there was no leader, since second 30.
     assert_shows(&mut scenario, &["last election no writes for 30s"]);
     assert_hides(&mut scenario, &["3ms"]);
 }

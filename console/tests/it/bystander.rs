@@ -25,10 +25,11 @@ const CLIENT: &str = "far-client";
 const SERVER: &str = "far-server";
 /// The name of a service that runs on the client.
 const SERVICE: &str = "billing";
-/// The last byte of each member's address. Each of [`DIGITS`] that is typed after it gives another bystander's.
+/// Each member with the last byte of its IP address. Typing one of [`DIGITS`] after that byte gives the address of
+/// another bystander.
 const MEMBERS: [(&str, &str); 2] = [(CLIENT, "1"), (SERVER, "2")];
 const DIGITS: &str = "23";
-/// Longer than the console waits before it checks a typed address.
+/// A pause that is longer than the console waits before it probes a typed address.
 const TYPING_PAUSE: Duration = Duration::from_millis(600);
 /// A verb that is still running after this time shows a screen, records, or waits for an answer, and is stopped.
 const VERB_LIMIT: Duration = Duration::from_secs(8);
@@ -110,7 +111,7 @@ impl Cluster {
         console
     }
 
-    /// Takes the requests with the token that have arrived, and names their cause.
+    /// Removes the requests that have reached a bystander with the token, and returns them labelled with `cause`.
     fn leaks(&self, cause: &str) -> Vec<String> {
         let arrivals = std::mem::take(&mut *self.arrivals.lock().expect("no thread panicked"));
         arrivals.into_iter().map(|arrival| format!("{cause}: {arrival}")).collect()
@@ -187,7 +188,8 @@ fn assert_none(leaks: &[String]) {
     assert!(leaks.is_empty(), "the token arrived at a bystander:\n{}", leaks.join("\n"));
 }
 
-/// Runs each command with this row selected, in a console of its own: commands leave dialogs, filters and the past.
+/// Runs each command of the palette with this row selected. Each gets a new console, because a command may leave a
+/// dialog or a filter open, or the screen in the past.
 fn check_every_command(place: &str) {
     let cluster = Cluster::start();
     let mut leaks = Vec::new();

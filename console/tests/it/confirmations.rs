@@ -269,7 +269,8 @@ fn token_in_use_is_refused_before_its_deletion_is_confirmed() {
     assert!(scenario.model.form().is_some());
 }
 
-/// The cells of an action's row in the reference that the program knows: command, key, and the keys that confirm.
+/// The cells that the reference must have for each action, as the program defines them: the command, its key, and the
+/// keys that confirm it.
 fn reference_rows() -> BTreeSet<String> {
     let of_palette = commands::all(&fixture::three().model).into_iter().filter_map(|command| match command.run {
         Run::Action(action) => Some((action, "")),
@@ -279,7 +280,8 @@ fn reference_rows() -> BTreeSet<String> {
     let row = |kind: OperationKind, key: &str| {
         let client = Target { name: "", is_server: false, impact: None, has_leader: true };
         let small = match Confirmation::required(kind, client) {
-            // These actions never have a single key, because the forecast of a token names at least the token itself.
+            // These actions are never confirmed by a single key, because their forecast always names an affected token:
+            // the token itself.
             _ if matches!(kind, OperationKind::Task(Task::EditToken | Task::DeleteToken)) => "-",
             _ if kind == OperationKind::Task(Task::RestoreSnapshot) => "-",
             Confirmation::Enter => "`y` or `enter`",

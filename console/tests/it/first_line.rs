@@ -173,7 +173,7 @@ fn server_that_left_by_itself_is_not_reported_as_removed() {
     check_first_line(&mut scenario, "▲ QUORUM OK  2 of 2 voters up · needs 2 · can lose 0    ★ srv-1 leads");
 }
 
-/// srv-2 follows srv-1 as the leader, whose last answer was 1.1 s before the first commit.
+/// srv-2 replaces srv-1 as the leader. The last answer of srv-1 came 1.1 s before the new leader's first commit.
 fn change_leader(scenario: &mut Scenario, ms: i64) -> ElectionRecord {
     let mut record = ElectionRecord { no_writes_ms: None, ..won(42, ms, "srv-2", &["srv-2", "srv-3"], 2) };
     record.votes.insert("srv-1".into(), VoteAnswer::Silent);

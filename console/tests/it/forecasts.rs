@@ -161,7 +161,7 @@ fn marked_servers_show_their_joint_effect_on_the_quorum() {
     assert_shows(&mut scenario, &["WOULD LOSE ITS QUORUM", "1 / 0", "type  lose quorum  to confirm"]);
 }
 
-/// The maintenance of `db-1` is sent, and that of the agent in use waits.
+/// A scenario in which maintenance was requested for `db-1`, and the request for the agent in use waits for its turn.
 fn draining() -> Scenario {
     let mut scenario = marked(&["srv-1", "db-1"]);
     scenario.press("M");

@@ -288,7 +288,8 @@ fn folder_is_counted_deleted_and_restored_without_touching_later_writes() {
     operator.agent.put("kv/app/69", "theirs");
     operator.fill("app", "enter");
     operator.sees(&["applied: 64 of 72"]);
-    // The undo covers the first attempt and all that finish it, and a plan that changes nothing does not replace it.
+    // The undo covers the first attempt together with the retries that finish it. A later plan that changes nothing
+    // does not replace that undo.
     operator.press("esc U space");
     operator.sees(&["to delete: 7.", "somebody else has changed them: app/69."]);
     operator.press("esc X y esc G m X");

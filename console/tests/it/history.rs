@@ -51,7 +51,7 @@ fn send_checks(scenario: &mut Scenario, ms: i64, nodes: std::ops::Range<usize>, 
 #[test]
 fn checks_that_changed_came_and_went_are_as_they_were_at_each_step() {
     let mut scenario = fixture::three();
-    // The first response is heavier than the whole history.
+    // The first response alone exceeds the memory limit of the history.
     send_checks(&mut scenario, 61_000, 0..21_000, 0);
     assert_eq!(scenario.model.history.started_at(), None);
     let mut states = Vec::new();

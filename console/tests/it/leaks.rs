@@ -40,7 +40,7 @@ const LIMITED_RULES: &str = r#"
     agent_prefix "" { policy = "read" }
     operator = "read"
 "#;
-/// A service that the limited token may read.
+/// The name of a service that the limited token may read. It contains characters that control a terminal.
 const HOSTILE_NAME: &str = "shop\u{1b}[7m\u{7}\u{9b}\u{202e}";
 const CONTROLS: [char; 4] = ['\u{1b}', '\u{7}', '\u{9b}', '\u{202e}'];
 /// Keys and their values, in which `{}` stands for the secret.
@@ -61,7 +61,7 @@ const EDITOR: &str = r#"edit() {
 }; edit"#;
 /// The time for which a screen is watched after a key, for a response that arrives later.
 const WATCH: Duration = Duration::from_millis(40);
-/// After this time without the palette, a dialog is closed first.
+/// How long a test waits for the palette to open, before it assumes that a dialog is in the way and closes it.
 const DIALOG_TIME: Duration = Duration::from_secs(1);
 
 struct Search {

@@ -139,8 +139,8 @@ fn the_certificate_of_a_server_gets_the_token_and_that_of_a_client_does_not() {
         tls_server_name: Some("localhost".into()),
         ..Settings::default()
     };
-    // The listed name is wrong, so no relay leads to it. An agent reveals its real name only to a request with the
-    // token, which shows who got the token.
+    // The servers are listed under a wrong name, so no relay leads to them. An agent reveals its real name only to a
+    // request with the token, so the errors show which agent got the token.
     let listed = [&server, &client].map(|agent| ListedServer { node: "two".into(), host: host(agent) });
     let found = Executor::new().expect("a runtime").block_on(discovery::find(&settings, listed.into(), false));
     let errors: Vec<_> = found.into_iter().filter_map(|server| server.error).collect();

@@ -70,7 +70,8 @@ fn refused_console_asks_for_a_token_and_does_not_show_it() {
     console.wait_for_text("srv-1");
     // The key `p` prompts for another token at any later time.
     console.press("p");
-    // The first prompt is still on the normal screen, and keys before the second one are discarded.
+    // Wait for the second prompt, since keys that are pressed before it are discarded. The first prompt is still on the
+    // normal screen, so the text must appear twice.
     console.wait_until("the second prompt", |screen| screen.contents().matches("Token (not shown").count() == 2);
     assert!(!console.contents().contains("secret"), "{}", console.contents());
     console.press("\r");

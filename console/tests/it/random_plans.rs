@@ -181,7 +181,8 @@ async fn check(settings: &Settings, seed: u64) -> usize {
     for (folder, other) in [("from", "to"), ("to", "from")] {
         for key in NAMES {
             let name = Name::key(world.folder(folder) + key);
-            // Both halves of a move stay if somebody changes one, and a repeated move takes new keys along.
+            // Some keys are not checked: if the second writer changes one half of a move, both halves stay, and a
+            // repeated move also moves keys that are new.
             let is_held = is_move && theirs.contains_key(&Name::key(world.folder(other) + key));
             let expected = match theirs.get(&name) {
                 Some(content) if !(is_held && is_repeated) => content.as_ref(),

@@ -47,7 +47,7 @@ fn instance_status_is_the_worst_of_its_checks() {
         &["✖ redis", "1   0   0   1  primary", "▲ web", "2   1   1   0  blue v1", "? queue", "?   ?   ?   ? "],
     );
     scenario.polled(590_100, Polled::Checks(vec![]));
-    // Only a new response tells whether the instances went with their checks.
+    // The instances are requested again, because only a new response shows whether they were removed with their checks.
     assert_eq!(interest(&mut scenario), [service_interest("api", &["queue", "redis", "web"])]);
     scenario.polled(590_200, instances("web", vec![entry("db-1", "172.20.20.31", "web-2", 8080, &[], &[])]));
     assert_shows(&mut scenario, &["● web", "1   1   0   0  blue v1"]);
@@ -78,7 +78,7 @@ fn selected_service_stays_selected_when_sorted() {
     let mut scenario = fixture::catalog();
     scenario.press("4 j");
     assert_shows(&mut scenario, &["▸▲ web"]);
-    // web is the worst now, and then the only service with a problem.
+    // The check of web turns critical and that of redis is removed, so web is the only service with a problem.
     let mut all = checks("critical", BAD);
     all.pop();
     scenario.polled(590_100, Polled::Checks(all));
@@ -99,7 +99,7 @@ fn instance_shows_its_status_history() {
     let screen = scenario.screen(120, 36);
     let row = screen.lines().find(|line| line.contains("172.20.20.31:8080")).expect("its row").to_owned();
     assert!(row.contains("✖") && row.contains("●") && row.contains("▲"), "{row}");
-    // While the agent was unreachable, the history is unknown.
+    // The status history is shown as unknown for the time in which the agent was unreachable.
     scenario.lost(600_000, console_ui::connection::ConnectionError::Ended, 1, 601_000);
     scenario.tick(900_000);
     assert_shows(&mut scenario, &["····"]);

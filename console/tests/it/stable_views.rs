@@ -255,7 +255,7 @@ fn repeated_demo_key_acts_on_the_same_node() {
     assert_eq!(scenario.press("C"), isolate);
 }
 
-/// Raft drops a dead server after half a minute; its row disappears, and `B` must still start it.
+/// Autopilot removes a dead server after half a minute. Its row then disappears, and the key `B` must still start it.
 #[test]
 fn demo_key_acts_on_the_killed_node_until_the_selection_moves() {
     let demo = |node: &str, action| [Effect::Demo { node: node.into(), action }];

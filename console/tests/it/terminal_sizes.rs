@@ -93,7 +93,8 @@ fn states() -> Vec<(String, Scenario)> {
     all.enumerate().map(|(at, (make, keys))| (format!("state {at}, keys {keys}"), state(make, keys))).collect()
 }
 
-/// Draws each size with another state, so that all states are drawn at similar sizes.
+/// The sizes take turns among the states of the screen, so that each state is drawn at many sizes without drawing every
+/// combination.
 #[test]
 fn every_size_can_be_drawn() {
     let mut states = states();

@@ -20,7 +20,8 @@ fn with_text(keys: &str, text: &str) -> Scenario {
     scenario
 }
 
-/// The line after the label, with reversed characters in brackets, and blanks for the line of a field.
+/// The text that follows the label on screen. Characters in reverse video are put in brackets, and the underscores that
+/// draw a field become blanks.
 fn shown(scenario: &mut Scenario, label: &str) -> String {
     let buffer = scenario.buffer(80, 24);
     let line = |y| {

@@ -53,7 +53,7 @@ fn steps(page: &str) -> Vec<Step<'_>> {
     steps
 }
 
-/// Compares a line with a pattern, whatever the width of their columns.
+/// Whether a line matches a pattern, in which `…` stands for any text. Runs of blanks count as one.
 fn matches(pattern: &str, line: &str) -> bool {
     let [pattern, line] = [pattern, line].map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
     let parts: Vec<_> = pattern.split('…').collect();

@@ -361,7 +361,7 @@ fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
     Ok((Target { agents, discover: options.discover() }, is_read_only || options.read_only || configuration.read_only))
 }
 
-/// The context to open: the one of the flag, or the configured one if nothing else names an agent.
+/// The name of the context to open: that of `--context`, or else the configured default if no agent's address is given.
 fn context_name<'a>(options: &'a Options, configuration: &'a Configuration) -> Option<&'a str> {
     let configured = if has_address(options) { None } else { configuration.preferences.context.as_deref() };
     options.context.as_deref().or(configured)
@@ -371,7 +371,8 @@ fn has_address(options: &Options) -> bool {
     !options.addresses.is_empty() || std::env::var_os("CONSUL_HTTP_ADDR").is_some_and(|it| !it.is_empty())
 }
 
-/// The agents of a context, or of flags and environment; and whether it is read-only.
+/// The agents of a context or, without one, those of the flags and the environment. Also returns whether the context is
+/// read-only.
 fn cluster(options: &Options, configuration: &Configuration, context: Option<&str>) -> Result<(Vec<Settings>, bool)> {
     let Some(name) = context else {
         return Ok((prepare(options, options.agents(Settings::from_environment()))?, false));

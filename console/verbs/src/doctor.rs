@@ -103,7 +103,7 @@ fn omissions_text(omissions: &mut [&Finding]) -> String {
         return String::new();
     }
     let mut text = "not checked\n".to_owned();
-    // Omissions with the same reason share their lines.
+    // Omissions with the same reason and fix are printed together, so that these texts appear once.
     omissions.sort_by_key(|omission| (omission.severity, &omission.evidence, &omission.fix));
     for alike in omissions.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
         let Finding { severity, evidence, fix, .. } = alike[0];

@@ -68,8 +68,8 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
         if !confirm(&proposal)? {
             return Ok(not_applied("the plan was not confirmed"));
         }
-        // Plan again after the confirmation. Each write checks only its own object, and this finds a change before the
-        // first write.
+        // Plan again after the confirmation. Each write checks only its own object, whereas this finds a change of any
+        // object before the first write.
         if propose()?.id() != proposal.id() {
             return Ok(not_applied("somebody else has changed the cluster meanwhile; run apply again"));
         }

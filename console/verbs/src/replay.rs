@@ -76,7 +76,7 @@ pub fn directories(options: &Options) -> Vec<PathBuf> {
     }
 }
 
-/// Whether the directory exists. One that may not be read counts, so that the reason is shown.
+/// Whether the directory exists. It counts even if it may not be read, so that opening it shows the user the reason.
 fn has_files(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|metadata| metadata.is_dir())
 }

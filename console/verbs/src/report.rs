@@ -117,7 +117,8 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
     }
 }
 
-/// Leaves out the part of the period before the first observation. The axis keeps at least the shortest span.
+/// The start of the timeline's axis: `start`, or later if nothing was observed that early. The axis keeps at least the
+/// timeline's shortest span.
 fn axis_start(timeline: &Timeline, start: WallTime, now: WallTime) -> WallTime {
     let by_span = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
     timeline.start().unwrap_or(now).min(by_span).max(start)

@@ -116,7 +116,8 @@ pub fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is
     Ok(())
 }
 
-/// Connects, and fills the event log as the Events screen does, and from the recording. Says what is missing.
+/// Connects, and fills the event log from the agent, as the Events screen does, and from the recording. Prints a remark
+/// if the agent has no past events.
 fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
     let mut observer = Observer::connect(target, Screen::Events)?;
     let is_ours = |model: &Model| model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);

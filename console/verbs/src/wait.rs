@@ -69,8 +69,8 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
     }
 }
 
-/// The state of the condition on the servers. Their reports may be from before one stopped, so a condition that holds
-/// by them must also pass a quorum check.
+/// The state of the condition about the servers. Their reports may date from before one of them stopped, so a condition
+/// that holds by the reports must also pass a quorum check.
 fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result<State> {
     let reported = servers(&observer.model, can_lose)?;
     if !reported.0 {

@@ -28,7 +28,7 @@ use super::{ALIVE, AgentApi, REQUEST_LIMIT, Run, connection_limit, paths};
 const CLOCK_ROUND_TRIP_US: u64 = 1_000_000;
 /// The measuring error of an agent's clock. A smaller offset is treated as none.
 const CLOCK_ERROR_MS: i64 = 1_500;
-/// If an agent answers a request by itself within this time, it is not slow itself.
+/// An agent that answers a request within this time, without asking the servers, does not count as slow.
 pub(super) const PROMPT: Duration = Duration::from_millis(400);
 
 /// An agent that has answered.

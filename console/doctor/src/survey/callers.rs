@@ -8,7 +8,7 @@ use super::METRICS_INTERVAL;
 use super::agent::Contact;
 
 const WHAT: &str = "callers and their tokens";
-/// The timers of a server's writes, by the ends of their names.
+/// The ends of the names of the timer metrics that count a server's writes.
 const WRITES: [&str; 5] = ["kvs.apply", "txn.apply", "session.apply", "catalog.register", "catalog.deregister"];
 
 /// The heaviest callers as a Quorate agent lists them. `None` if this agent keeps no such list.
@@ -41,7 +41,8 @@ pub(super) fn from_metrics(agent: &str, metrics: &Value) -> Vec<Caller> {
     series.filter_map(caller).collect()
 }
 
-/// The operation that a series counts, and whether it writes. The first part of a name is configurable.
+/// The operation that a series of metrics counts, and whether it is a write. The first part of the series' name is
+/// ignored, since it is configurable.
 fn operation(series: &Value) -> Option<(String, bool)> {
     let (_, name) = series["Name"].as_str()?.split_once('.')?;
     let label = |key| series["Labels"][key].as_str();

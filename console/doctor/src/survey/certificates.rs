@@ -86,7 +86,8 @@ fn in_pem(pem: &[u8]) -> impl Iterator<Item = WallTime> {
     CertificateDer::pem_slice_iter(pem).map_while(Result::ok).filter_map(|der| shared_x509::valid_until(&der))
 }
 
-/// The certificates in an agent's metrics. That of `auto_encrypt` counts once it is overdue or has expired.
+/// The expiry of the certificates in an agent's metrics. The certificate of `auto_encrypt` is included only if its
+/// renewal is overdue, or it has expired.
 fn expiries(prometheus: &str, node: &str, is_automatic: bool) -> Vec<CertificateExpiry> {
     // Consul: a gauge that was never set is 0.
     let seconds = |name| gauge(prometheus, name).filter(|seconds| *seconds != 0.0);

@@ -1,4 +1,4 @@
-//! Reads the conditions that the servers have collected, and those of agents that no server hears.
+//! Reads the conditions that the servers have collected, and those of agents that cannot report to a server.
 
 use shared_api::conditions::{Conditions, PATH};
 use shared_i18n::t;
@@ -13,7 +13,8 @@ pub(crate) const WHAT: &str = "conditions of agents";
 pub(super) async fn read(api: &AgentApi<'_>) -> Option<Conditions> {
     let ask = async || api.wait_for(PATH).json::<Conditions>().await;
     match ask().await {
-        // A failure in the second pass is no omission, because the first pass has already given a report or noted one.
+        // A failure in the second pass is not noted as an omission, because the first pass has already read the
+        // conditions or noted its own failure.
         response if api.run.depth == Depth::Transient => response.ok().filter(|it| !it.collector.is_empty()),
         Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => None,
         // Ask again if no server has contributed, because a client waits only briefly for a server.

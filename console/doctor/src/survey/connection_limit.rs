@@ -43,8 +43,8 @@ pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
         .then(|| t!("it closes connections from 127.0.0.1, and keeps one from {other}", other = OTHER_LOOPBACK))
 }
 
-/// Returns the evidence of a connection limit at an agent that has accepted only some of the doctor's connections. An
-/// agent that has stopped answers on none.
+/// Returns the evidence of a connection limit at an agent that has closed several of the doctor's connections. The
+/// agent must answer one more request, which shows that it has not simply stopped.
 pub(super) async fn partial_evidence(api: &AgentApi<'_>) -> Option<String> {
     let count = api.run.refused_by.borrow().iter().filter(|node| **node == api.node).count();
     if count < REFUSALS_MIN {

@@ -133,7 +133,8 @@ async fn try_paths(contact: &Contact<'_>, here: &Contact<'_>, facts: &mut AgentF
     let is_here = std::ptr::eq(contact, here);
     let (metrics, self_test) = tokio::join!(resources::read(contact, is_here, facts), contact.self_test());
     let is_dns_denied = facts.dns.token.is_some_and(|it| it.is_default_denied && it.has_own_token == Some(false));
-    // A query at the DNS port counts as that of a user, and would turn a later `dns-denied` into a warning.
+    // DNS is not tried if its token is known to be denied. The agent counts the doctor's query like a user's, which
+    // would turn the advice `dns-denied` into a warning in a later run.
     let may_query = !is_dns_denied && (is_here || self_test.is_some());
     let dns = async {
         if contact.serves_dns() && may_query {

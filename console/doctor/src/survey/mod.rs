@@ -166,7 +166,7 @@ impl AgentApi<'_> {
         self.wait_for(path).within(REQUEST_LIMIT.min(self.run.time_left()))
     }
 
-    /// A request that may take the rest of the survey.
+    /// Begins a GET request whose time limit is the rest of the survey.
     fn wait_for(&self, path: &str) -> Request<'_> {
         // Remember the path with single slashes too, because an agent redirects a path with an empty segment.
         self.run.own.borrow_mut().targets.extend([path.to_owned(), path.replace("//", "/")]);
@@ -386,7 +386,8 @@ fn choose<'a>(
     servers.into_iter().take(SERVERS_MAX).chain(sample).collect()
 }
 
-/// Up to [`CLIENTS_MAX`] clients, and the others. Suspect ones come first; the rest is spread evenly over the names.
+/// Splits clients into a sample of up to [`CLIENTS_MAX`] and the rest. The sample takes suspect clients first, and is
+/// otherwise spread evenly over the names.
 fn sample(
     mut clients: Vec<&AgentMember>,
     is_suspect: impl Fn(&AgentMember) -> bool,

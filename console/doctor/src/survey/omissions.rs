@@ -34,7 +34,8 @@ impl Omissions {
         nodes.extend((!node.is_empty()).then(|| node.to_owned()));
     }
 
-    /// Adds the omissions of the second pass, which may have hidden a finding of the first.
+    /// Adds the omissions of the second pass. They matter because a finding of the first pass may be unconfirmed only
+    /// for lack of data.
     pub fn merge(&mut self, other: Self) {
         other.all.into_iter().for_each(|(omission, nodes)| self.all.entry(omission).or_default().extend(nodes));
     }

@@ -107,7 +107,8 @@ pub(super) async fn connections(contact: &Contact<'_>) -> Vec<Probe> {
     join_all(probes).await.into_iter().flatten().collect()
 }
 
-/// Connects from a server to the WAN port of the other servers. A self-test knows only those that could join that pool.
+/// Connects from a server to the WAN gossip port of the other servers. A self-test cannot replace this, since it probes
+/// only servers that have managed to join the WAN pool.
 pub(super) async fn wan_connections(contact: &Contact<'_>) -> Vec<Probe> {
     let Contact { api, members, .. } = contact;
     // The member tags have only the WAN port, so the other servers can be tried only if the WAN pool uses the LAN

@@ -39,7 +39,7 @@ pub(super) async fn member<'a>(
     let node = &member.name;
     let api = |client, is_anonymous| AgentApi { run, client, node: node.clone(), is_anonymous };
     let is_server = ServerTags::parse(&member.tags).is_some();
-    // `--ssh-servers` is no consent for the hosts of clients.
+    // The doctor never logs in by ssh to the host of a client, since `--ssh-servers` permits that only for servers.
     let may_connect = is_server || !address::is_ssh(&settings.address);
     let own = if may_connect { settings_at_host(settings, &member.addr, with_token).ok() } else { None };
     let is_anonymous = !own.as_ref().is_some_and(Settings::is_trusted);

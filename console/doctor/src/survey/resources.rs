@@ -9,7 +9,8 @@ use shared_time::WallTime;
 use super::agent::Contact;
 use super::{certificates, dns_token};
 
-/// Reads the gauges, syncs, the certificate's lifetime, the disk, and DNS at the agent in use. Returns the metrics.
+/// Fills `facts` from the agent's metrics and, on a server that keeps no conditions, from its disk. At the agent in use
+/// it also examines the DNS token and the CA root. Returns the metrics as JSON.
 pub(super) async fn read(contact: &Contact<'_>, is_here: bool, facts: &mut AgentFacts) -> Value {
     let api = &contact.api;
     let is_server = facts.is_server == Some(true);

@@ -82,7 +82,7 @@ impl<'a> Branch<'a> {
         matches!(self.keys, [only] if only == self.prefix)
     }
 
-    /// Divides the keys by their first character after the prefix.
+    /// Splits the branch into smaller ones, by the character that follows its prefix in each key.
     fn split(self) -> Vec<Self> {
         if self.is_key() {
             return Vec::new();

@@ -26,7 +26,7 @@ const AT_ONCE: usize = 4;
 pub(super) struct KeyList {
     /// The names of the keys, in ascending order.
     pub(super) names: Vec<String>,
-    /// The index of the last write.
+    /// The Raft index of the last write to any key.
     pub(super) index: u64,
 }
 
@@ -66,7 +66,8 @@ pub(super) fn tally(names: &[String]) -> Tally {
     tally
 }
 
-/// The first folders of a key, or the key itself at the top.
+/// The folder under which a key is counted: its first `FOLDER_DEPTH` folders. A key without a folder counts under its
+/// own name.
 fn folder(key: &str) -> &str {
     key.match_indices('/').take(FOLDER_DEPTH).last().map_or(key, |(at, _)| &key[..=at])
 }

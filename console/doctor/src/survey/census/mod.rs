@@ -30,7 +30,7 @@ const RATES: &str = "rates of changes";
 
 type Churn = (Record, Caller);
 
-/// The lists whose rows have a name, with their permissions.
+/// The lists of records that have a name: the kind of record, the path of its list, and the permission to read it.
 const LISTS: [(Record, &str, &str); 5] = [
     (Record::Session, "/v1/session/list", "session:read"),
     (Record::Query, "/v1/query", "query:read"),

@@ -18,7 +18,7 @@ struct Count {
     records: usize,
     growth: usize,
     nodes: HashSet<String>,
-    /// The name that all records have, if they have one.
+    /// The name of the counted records, if they all have the same one.
     name: Option<String>,
 }
 
