@@ -19,7 +19,8 @@ use super::probes::docker::Docker;
 use super::probes::{alias, connect, grpc, http, http2, script};
 use super::status::{Decision, Thresholds, TtlTimer};
 
-/// The pause of a remote alias after a failed read, plus up to as much again.
+/// The shortest pause after an alias check has failed to read another node from the catalog. A random time of up to the
+/// same length is added.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The least time between two results of an alias, however often its service changes.

@@ -35,7 +35,8 @@ pub enum Decision {
 }
 
 impl Thresholds {
-    /// Creates the counters. A threshold below 1 means 1. Consul: the first result counts at once.
+    /// Creates the counters. A `failures_before_warning` below 1 means the value of `failures_before_critical`; any
+    /// other threshold below 1 means 1. As in Consul, the first result counts at once, whatever the thresholds are.
     pub fn new(success_before_passing: i64, failures_before_warning: i64, failures_before_critical: i64) -> Self {
         let [successes, warning, failures] =
             [success_before_passing, failures_before_warning, failures_before_critical]

@@ -27,7 +27,7 @@ pub struct Acl {
     pub tokens: AclTokens,
 }
 
-/// The name of a policy that does not exist, with Consul's text.
+/// An unknown value of `acl.default_policy` or `acl.down_policy`, with Consul's error text.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
     #[error("Unsupported default ACL policy: {0}")]
@@ -37,7 +37,8 @@ pub enum PolicyError {
 }
 
 impl Acl {
-    /// The policies for requests that no rule decides, and for times without a server.
+    /// Parses the default policy, which applies when no ACL rule matches, and the down policy, which applies while no
+    /// server answers.
     pub fn policies(&self) -> Result<(DefaultPolicy, DownPolicy), PolicyError> {
         let default = match self.default_policy.as_str() {
             "allow" => DefaultPolicy::Allow,
@@ -52,7 +53,8 @@ impl Acl {
 
 /// Reads the settings. The new name of a key takes precedence over the old one.
 pub(super) fn read(v: &mut Values<'_>) -> Acl {
-    // Consul: the old key for the datacenter enables ACLs; in 1.21 even beside `acl.enabled = false`.
+    // As in Consul, the deprecated key `acl_datacenter` enables ACLs. An explicit `acl.enabled = false` wins here, as
+    // in Consul 1.8.7; Consul 1.21 enables ACLs even then.
     let is_on_by_datacenter = v.text_if_set("acl_datacenter").is_some();
     Acl {
         enabled: v.bool_if_set("acl.enabled").unwrap_or(is_on_by_datacenter),

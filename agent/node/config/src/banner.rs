@@ -14,7 +14,7 @@ pub struct Warning {
     pub is_routine: bool,
 }
 
-// Consul 1.8.7: the texts of these warnings, with their links.
+// The following warnings have the texts and links of Consul 1.8.7.
 const SCRIPTS: &str = "using enable-script-checks without ACLs and without allow_write_http_from is DANGEROUS, \
                        use enable-local-script-checks instead, see \
                        https://www.hashicorp.com/blog/protecting-consul-from-rce-risk-in-specific-configurations/";

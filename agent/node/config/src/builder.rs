@@ -143,7 +143,7 @@ fn warn_of_watches(v: &mut Values<'_>, watches: &[Value]) {
     }
 }
 
-/// Whether a key `enabled` is on, at any depth.
+/// Whether the block, or any block nested in it, has a key `enabled` that is switched on.
 fn has_enabled(block: &Value) -> bool {
     let is_on = |(name, value): (&String, &Value)| {
         if name.eq_ignore_ascii_case("enabled") { !is_zero(value) } else { has_enabled(value) }
@@ -174,7 +174,8 @@ fn refuse_unsupported_keys(v: &mut Values<'_>) {
     }
 }
 
-/// Checks the values of keys that have no effect. Consul refuses wrong ones, except those that it overwrites.
+/// Checks that all durations parse, including those of keys that have no effect here, because Consul refuses invalid
+/// ones too. The internal keys whose values Consul overwrites are not checked.
 fn check_unused_keys(v: &mut Values<'_>) {
     for key in KEYS.iter().filter(|key| key.kind == Kind::Duration && key.support != Support::Unneeded(INTERNAL)) {
         if !v.problems.iter().any(|problem| problem.key == key.path) {
@@ -266,7 +267,7 @@ impl Addresses {
     }
 }
 
-/// Reads the bind address. Consul reports an invalid one as empty, so a line below its text says what is really wrong.
+/// Reads `bind_addr`. Consul's error text calls an invalid address empty, so a second line gives the real reason.
 fn bind_addr(v: &mut Values<'_>) -> Option<IpAddr> {
     let text = v.text("bind_addr");
     if text.starts_with("unix:") || text.starts_with('/') {
@@ -333,7 +334,8 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
     }
 }
 
-/// The configured tagged addresses, overwritten by the advertised ones. Consul does the same.
+/// Returns the node's tagged addresses. As in Consul, the advertised addresses overwrite configured entries with the
+/// same tag, such as `lan` or `wan_ipv4`.
 fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<String, String> {
     let mut tagged = v.map("tagged_addresses");
     let family = |addr: IpAddr| if addr.is_ipv4() { "ipv4" } else { "ipv6" };
@@ -358,7 +360,7 @@ fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<Strin
     tagged
 }
 
-/// How to join one pool; its keys end in `suffix`.
+/// Reads the join settings of one gossip pool. `suffix` is the end of that pool's keys, and is empty for the LAN pool.
 fn join(v: &mut Values<'_>, suffix: &str) -> Join {
     let key = |name: &str| format!("{name}{suffix}");
     // A server that elects itself needs every join entry to be valid: with one left out, it would found a second
@@ -389,7 +391,7 @@ fn join(v: &mut Values<'_>, suffix: &str) -> Join {
     Join {
         retry,
         retry_interval: v.duration(&key("retry_interval")),
-        // Consul: a negative number means no limit too.
+        // As in Consul, a negative `retry_max` means no limit, like 0.
         retry_max: u32::try_from(v.int(&key("retry_max"))).unwrap_or(0),
         allowed: v.member_networks(if suffix.is_empty() { "serf_lan_allowed_cidrs" } else { "serf_wan_allowed_cidrs" }),
     }

@@ -55,9 +55,9 @@ pub struct Check {
     pub timeout: Duration,
     pub ttl: Duration,
     pub deregister_critical_service_after: Duration,
-    /// Bytes of output to keep, up to the limit of the agent.
+    /// The most bytes of the check's output to keep. The agent's limit applies if this is not positive, or is higher.
     pub output_max_size: i64,
-    /// Successive results that are needed to change the status; values below 1 mean 1.
+    /// The number of successes in a row after which the check turns passing; a value below 1 means 1.
     pub success_before_passing: i64,
     pub failures_before_critical: i64,
     /// The successive failures after which the check warns; 0 means as many as before it turns critical.
@@ -283,7 +283,8 @@ impl Check {
         (!given.is_zero()).then(|| given.max(DEREGISTER_AFTER_MIN))
     }
 
-    /// Bytes of output to keep, on an agent that keeps `agent_max`.
+    /// Returns the most bytes of output to keep: the check's own limit if it has one, capped at the agent's
+    /// `agent_max`.
     pub fn output_max(&self, agent_max: usize) -> usize {
         match usize::try_from(self.output_max_size) {
             Ok(own) if own > 0 => own.min(agent_max),

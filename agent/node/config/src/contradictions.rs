@@ -4,7 +4,7 @@
 use super::settings::{Setting, Settings};
 
 const CLUSTER_KEYS: [&str; 4] = ["datacenter", "domain", "encrypt", "primary_datacenter"];
-/// The blocks whose keys override the top-level keys of the same name, in whichever file.
+/// The blocks whose keys override the top-level keys of the same name, even those that are set in a later file.
 const TLS_BLOCKS: [&str; 3] = ["tls.defaults.", "tls.internal_rpc.", "tls.https."];
 
 /// Returns a warning for each contradiction. The warnings quote no values, since some are secrets.

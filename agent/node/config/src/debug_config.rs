@@ -292,7 +292,7 @@ fn tls(c: &Config) -> Shown {
     ]
 }
 
-/// The keys and blocks of releases after 1.8.7.
+/// Returns the keys and blocks of `DebugConfig` that Consul added after release 1.8.7.
 fn later(c: &Config) -> Shown {
     let limits = &c.limits;
     let mut resolver = access_control(c);

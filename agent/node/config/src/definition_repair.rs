@@ -20,7 +20,8 @@ pub(super) fn service(service: &mut Value) -> Vec<String> {
         warnings.extend(invalid.map(|port| format!("{name:?} is registered without {key}: {port} is no port")));
         invalid.is_none()
     });
-    // Consul permits this reserved key to a mesh gateway. The warning about `kind` covers it.
+    // Consul allows the reserved metadata key `consul-wan-federation` on a mesh gateway. It is removed without a
+    // warning of its own, since the unsupported `kind` already causes one.
     if is_mesh_gateway && let Some(Value::Object(meta)) = keys.get_mut("meta") {
         meta.remove("consul-wan-federation");
     }

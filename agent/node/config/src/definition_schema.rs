@@ -228,7 +228,7 @@ impl<'a> Reader<'a> {
         Value::Object(addresses.collect())
     }
 
-    /// A block without blocks inside.
+    /// Reads the keys of a block whose nested blocks, if any, are copied without being checked.
     fn flat(&mut self, path: &str, object: &Map<String, Value>, table: &[Key]) -> Value {
         self.keys(path, object, table, |_, _, _, value| Some(value.clone()))
     }

@@ -105,7 +105,8 @@ impl Reader<'_> {
 }
 
 impl Document {
-    /// The actual notation. Consul: an HCL file that starts with a brace is read as JSON.
+    /// The notation in which the document is parsed. As in Consul, an HCL file that starts with a brace is read as
+    /// JSON.
     fn notation(&self) -> Format {
         if self.text.trim_start().starts_with('{') { Format::Json } else { self.format }
     }

@@ -60,7 +60,7 @@ impl BadFile {
         self.types.extend(texts.into_iter().map(|text| (key.to_owned(), text)));
     }
 
-    /// Looks up the lines of the errors so far.
+    /// Looks up the line number of each key for which an error was recorded so far.
     pub(super) fn locate(&mut self, outline: &Outline) {
         let keys = self.types.iter().map(|(key, _)| key).chain(self.unknown.iter().map(|(key, _)| key));
         self.lines = keys.map(|key| (key.clone(), outline.line(key))).collect();
@@ -124,7 +124,7 @@ impl Errors {
         refusal.files.is_empty() && refusal.problems.iter().all(|problem| is_address(&problem.key))
     }
 
-    /// The texts without the arrow `==>`.
+    /// Returns the error messages without the `==>` with which the agent prints them.
     pub fn plain(&self) -> String {
         match self {
             Self::Refused(refusal) => refusal.messages().join("\n"),
@@ -137,7 +137,8 @@ impl Errors {
 pub struct Refusal {
     pub(super) files: Vec<BadFile>,
     pub(super) problems: Vec<Problem>,
-    /// A message for each skipped file; one of them may hold a missing key.
+    /// A message for each file that was skipped. They are printed with the errors, because a key that is reported as
+    /// missing may be in such a file.
     pub(super) skipped: Vec<String>,
 }
 

@@ -47,12 +47,13 @@ pub(super) fn keepalive(v: &mut Values<'_>, key: &str) -> Duration {
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     let listen = &mut config.listen;
     let problems_before = v.problems.len();
-    // Consul: `verify_incoming` outside the block `tls` is not for this port.
+    // As in Consul, the top-level `verify_incoming` does not apply to gRPC; only the keys in the block `tls` do.
     let keys = ["tls.grpc.verify_incoming", "tls.defaults.verify_incoming"];
     let verify_incoming = keys.iter().find_map(|key| v.bool_if_set(key)).unwrap_or_default();
     let tls = TlsInterface { verify_incoming, verify_outgoing: false, ..super::tls::interface(v, "grpc", None) };
     let problem = v.problems.drain(problems_before..).next();
-    // Before 1.14, Consul spoke TLS on this port if it had a certificate. Since then it refuses such a configuration.
+    // Before 1.14, Consul spoke TLS on `ports.grpc` if it had a certificate; later releases refuse a certificate
+    // without `ports.grpc_tls`. Clients may expect TLS in that case, so the plain-text port stays closed.
     let may_expect_tls = tls.cert_file.is_some() && !v.is_set("ports.grpc_tls");
     if may_expect_tls && !listen.grpc.is_empty() {
         v.warn("ports.grpc", "the port stays closed, as it has no TLS: set ports.grpc_tls, to -1 for plain text alone");

@@ -335,7 +335,7 @@ pub(super) fn names() -> String {
     PROVIDERS.iter().map(|provider| provider.name).collect::<Vec<_>>().join(" ")
 }
 
-/// Finds a provider, or says which one may be meant.
+/// Finds a provider by its name. The error for an unknown name suggests a similar one, if there is any.
 pub(super) fn find(name: &str) -> Result<&'static Provider, JoinTargetError> {
     if let Some(provider) = PROVIDERS.iter().find(|provider| provider.name == name) {
         return Ok(provider);

@@ -17,14 +17,15 @@ pub enum JoinTarget {
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProviderEntry {
     pub provider: &'static Provider,
-    /// Arguments that are set, by their names in the table.
+    /// The arguments that are set, each under its canonical name and not its alias.
     values: Vec<(&'static str, String)>,
     /// The reason for each argument that was left out.
     ignored: Vec<String>,
 }
 
 impl ProviderEntry {
-    /// An entry that takes everything from the environment. None if there is no such provider.
+    /// Creates an entry for `provider` without arguments, so that all its values come from the environment or from
+    /// defaults. `None` if there is no such provider.
     pub fn without_arguments(provider: &str) -> Option<Self> {
         Some(Self { provider: join_provider::find(provider).ok()?, values: Vec::new(), ignored: Vec::new() })
     }
@@ -38,11 +39,13 @@ impl ProviderEntry {
         is_secret(name)
     }
 
-    /// Refuses missing arguments, and combinations that no single argument rules out.
+    /// Refuses an entry that lacks a required argument, or whose arguments are valid one by one but do not fit
+    /// together.
     fn check(&self) -> Result<(), JoinTargetError> {
         let name = self.provider.name;
         let set = |argument| self.value(argument).is_some();
-        // The provider itself reports a missing argument that an environment variable may replace.
+        // Do not require an argument that an environment variable can supply. If the variable is missing too, the
+        // provider reports that when it runs.
         let required = self.provider.arguments.iter().filter(|it| it.is_required && it.variables.is_empty());
         let names: Vec<_> = required.map(|argument| argument.name).filter(|name| self.value(name).is_none()).collect();
         if !names.is_empty() {
@@ -153,7 +156,7 @@ fn names_provider(text: &str) -> bool {
     text.split("provider").skip(1).any(|after| after.trim_start().starts_with('='))
 }
 
-/// An entry as it may be printed, also if it is invalid.
+/// Returns an entry of `retry_join` with its secrets hidden, so that it can be printed. The entry may be invalid.
 pub(super) fn without_secrets(text: &str) -> String {
     if !names_provider(text) {
         return text.to_owned();
@@ -180,7 +183,7 @@ pub(super) fn without_secrets(text: &str) -> String {
 fn shown(name: &str, value: &str) -> String {
     match value {
         _ if is_secret(name) => format!("{name}=hidden"),
-        // Hides a URL with a password.
+        // Hide a value that looks like a URL with a password (`user:password@host`).
         value if value.split_once('@').is_some_and(|(user, _)| user.contains(':')) => format!("{name}=hidden"),
         value if value.contains([' ', '\t', '"', '\\']) => format!("{name}={}", shared_go::quote::Quoted(value)),
         value => format!("{name}={value}"),
@@ -196,7 +199,7 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, JoinTargetError> {
             return Err(JoinTargetError::NotPair { after: pairs.pop().map(|(key, _)| key) });
         };
         let key = key.to_owned();
-        // Spaces may surround the sign, but `a= b=c` has an empty value.
+        // Spaces may surround the `=`. In `a= b=c`, however, `a` is empty and `b` is the next key.
         let is_key_next = !value.trim_start().starts_with(['"', '\'']) && split_key(value.trim_start()).is_some();
         let is_empty = is_key_next && rest[key.len()..].starts_with('=');
         let value = if is_empty { value } else { value.trim_start() };
@@ -227,7 +230,8 @@ fn split_key(text: &str) -> Option<(&str, &str)> {
     Some((key.trim_end(), rest)).filter(|(key, _)| !key.is_empty() && !key.contains(char::is_whitespace))
 }
 
-/// Splits behind the closing quote. A backslash escapes a quote or a backslash.
+/// Reads a quoted value from `text`, which starts after the opening quote. Returns the value and the text after the
+/// closing quote, or `None` if that is missing. A backslash escapes a quote or a backslash.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut chars = text.char_indices();

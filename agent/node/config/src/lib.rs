@@ -74,7 +74,7 @@ pub use self::host::host;
 use crate::check_definition::Check;
 use crate::service_definition::ServiceDefinition;
 
-/// The supported version of Consul's API. Clients compare it.
+/// The version of Consul's API that this agent supports and reports. Clients compare it with the version they need.
 pub const API_VERSION: &str = "1.22.0";
 /// Consul: the date of a build that records none.
 pub const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
@@ -171,13 +171,14 @@ pub struct Config {
     /// How long a failed member of the LAN pool is kept; zero selects the pool's default.
     pub reconnect_timeout_lan: Duration,
     pub reconnect_timeout_wan: Duration,
-    /// How long the others keep this client once it has failed. Zero: their `reconnect_timeout`.
+    /// How long the other agents keep this client in their member lists after it has failed. With zero they use their
+    /// own `reconnect_timeout`.
     pub advertise_reconnect_timeout: Duration,
     /// A server that was down for longer does not start. Zero: no limit.
     pub server_rejoin_age_max: Duration,
     /// `connect.enabled`. It only selects the text with which requests for the service mesh are refused.
     pub connect_enabled: bool,
-    /// The configuration of a new CA. None: this server makes none.
+    /// The configuration with which this server would create the built-in CA; `None` if it must not create one.
     pub authority: Option<shared_api::ca::Configuration>,
     pub gossip_lan: Gossip,
     pub gossip_wan: Gossip,

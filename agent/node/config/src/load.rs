@@ -45,7 +45,7 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// Whether the configuration has asked for the service mesh.
+    /// Whether this notice is a warning that the configuration asks for the service mesh, which is not implemented.
     pub fn is_about_mesh(&self) -> bool {
         self.is_warning && self.text.contains(super::table::NO_MESH)
     }
@@ -81,7 +81,8 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     if refusal.is_empty() { Ok(loaded) } else { Err(Errors::Refused(refusal)) }
 }
 
-/// Merges files and directories that need not make a whole configuration. Also returns warnings about files.
+/// Merges the settings of files and directories, without checking that they form a complete configuration. Also returns
+/// warnings about skipped and repaired files.
 pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors> {
     let mut refusal = Refusal::default();
     let files = files::read(paths, None);
@@ -107,7 +108,8 @@ pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<St
     let checks = Checks { enable_local_script: true, ..builder::checks(&mut values) };
     let (services, _) = definition_parser::parse(&mut values, &checks);
     refusal.problems.append(&mut values.problems);
-    // The target agent may support what this one does not, so nothing may be dropped silently.
+    // Treat each notice about a dropped setting as an error: the agent that gets the registration may support the
+    // setting, so it must not be dropped silently.
     values.notices.iter().for_each(|notice| refusal.add(&notice.text));
     if refusal.is_empty() { Ok((services, skipped)) } else { Err(Errors::Refused(refusal)) }
 }

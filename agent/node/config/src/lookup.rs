@@ -36,7 +36,8 @@ pub(super) fn nearest(path: &str) -> Option<&'static str> {
     let without_underscores = lower.replace('_', "");
     let score = |key: &'static str| match (lower.rsplit_once('.'), key.rsplit_once('.')) {
         _ if key.replace('_', "") == without_underscores => 1.0,
-        // Compare names only: an equal block would make all its keys look similar.
+        // Within one block, compare only the last part of the paths: the common prefix would make all keys of the block
+        // look similar.
         (Some((block, name)), Some((key_block, key_name))) if block == key_block => {
             strsim::jaro_winkler(name, key_name)
         }

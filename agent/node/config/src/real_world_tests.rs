@@ -18,7 +18,8 @@ fn read(text: &str) -> Result<Loaded, Errors> {
     load(&["-data-dir".to_owned(), "d".to_owned(), "-hcl".to_owned(), text.to_owned()], &host())
 }
 
-/// Loads a text. `expected` has a part of each warning, in order.
+/// Loads a configuration text and asserts that it has one warning for each item of `expected`, in order, which contains
+/// that item.
 #[track_caller]
 fn loads(text: &str, expected: &[&str]) -> Config {
     let loaded = read(text).unwrap_or_else(|errors| panic!("{text}\n{errors}"));

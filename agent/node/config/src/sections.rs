@@ -103,7 +103,7 @@ pub struct Dns {
     pub domain: String,
     /// A second DNS domain, with its final dot.
     pub alt_domain: Option<String>,
-    /// `host:port` or an address, in the order in which they are asked.
+    /// The upstream DNS servers, each as `host:port` or an address, in the order in which they are asked.
     pub recursors: Vec<String>,
     pub recursor_timeout: Duration,
     /// Recursors are asked in a random order.

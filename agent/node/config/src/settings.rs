@@ -13,7 +13,7 @@ use super::lookup;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Setting {
     pub value: Value,
-    /// The flags, or files with their lines, that the value comes from; one for each entry of a list.
+    /// Where the value was set: a flag, or a file and line. A list has one source for each of its entries.
     pub sources: Vec<String>,
 }
 
@@ -111,8 +111,8 @@ impl Settings {
         }
     }
 
-    /// Keys that differ between the settings of the start and those now read, and that only a restart applies.
-    /// A key that is set to its default counts as unset.
+    /// Returns the keys whose values differ between these settings and `reloaded`, and that take effect only after a
+    /// restart. A key that is set to its default counts as unset.
     pub fn pending_restart(&self, reloaded: &Self, is_dev: bool) -> Vec<&'static str> {
         let value = |settings: &Self, key: &Key| match settings.value(key.path) {
             None => key.default_value(is_dev).to_owned(),

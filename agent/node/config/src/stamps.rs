@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 /// Path, inode, size and modification time of each file. The list differs after a file was written, added or removed.
 pub type FileStamps = Vec<(PathBuf, u64, u64, (i64, i64))>;
 
-/// Stamps the files at `paths` and in the directories at `paths`.
+/// Returns the inode, size and modification time of the files at `paths`, and of the files in the directories at
+/// `paths`.
 pub fn file_stamps<P: AsRef<Path>>(paths: &[P]) -> FileStamps {
     let inside = |path: &P| {
         let path = path.as_ref();
@@ -29,7 +30,7 @@ pub struct LastRead {
     /// The configuration files and directories, and the certificates.
     pub paths: Vec<PathBuf>,
     pub stamps: FileStamps,
-    /// The settings that were read, and take effect after a restart.
+    /// The keys whose values have changed since the start, and that take effect only after a restart.
     pub pending_restart: Vec<String>,
     /// The error of the latest reload, if one has failed since these files were read.
     pub failed_reload: Option<String>,

@@ -23,7 +23,7 @@ pub struct Telemetry {
     pub enable_host_metrics: bool,
 }
 
-/// Consul: warns of invalid rules of the filter and ignores them.
+/// Reads the block `telemetry`. As in Consul, an invalid rule in `prefix_filter` causes a warning and is ignored.
 pub(super) fn read(v: &mut Values<'_>) -> Telemetry {
     let mut allowed_prefixes = Vec::new();
     let mut blocked_prefixes = Vec::new();

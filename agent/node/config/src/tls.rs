@@ -13,9 +13,10 @@ use shared_api::ca::{BUILT_IN, Configuration};
 use super::values::Values;
 use super::{Config, Listen};
 
-/// The suites that any release of Consul accepts, each with its IANA name if this agent has it.
+/// The TLS cipher suites that at least one release of Consul accepts, each with its IANA name if this agent supports
+/// it.
 ///
-/// Names without the hash at their end are those of Go, which Consul 1.21 refuses.
+/// The two `CHACHA20` names without a final `_SHA256` are Go's spellings, which Consul 1.21 refuses.
 const CIPHER_SUITES: &[(&str, Option<&str>)] = &[
     ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", Some("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")),
     ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", Some("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384")),
@@ -59,7 +60,8 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
     }
 }
 
-/// Adds what follows from other settings.
+/// Fills in the TLS settings that depend on the rest of the configuration: whether an open port needs a certificate,
+/// whether checks use the agent's certificates, and the name that servers must have in theirs.
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     let Listen { https, https_sockets, dns_tls, dns_https, .. } = &config.listen;
     let has_certificate = config.tls.has_https_certificate();
@@ -119,7 +121,8 @@ pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &mut Config) {
     v.refuse_secret(key, format!("{key} {text}"));
 }
 
-/// The configuration of a new CA. None if `connect.enabled` is false. Consul: `auto_encrypt` overrides that.
+/// Reads the configuration with which the built-in CA would be created. Returns `None` if `connect.enabled` is false,
+/// unless `auto_encrypt.allow_tls` is set, which enables the CA in Consul too.
 pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
     let key = "connect.ca_config";
     let provider = v.text("connect.ca_provider");
@@ -157,7 +160,8 @@ fn keys(block: &str, name: &str) -> [String; 3] {
     [format!("tls.{block}.{name}"), format!("tls.defaults.{name}"), name.to_owned()]
 }
 
-/// Whether a problem of `key` is reported for this block. One that several blocks share is reported once.
+/// Whether a problem of `key` is to be reported while `block` is read. A key that applies to several blocks is reported
+/// only for `internal_rpc`, so that it appears once.
 fn reports(block: &str, key: &str) -> bool {
     block == "internal_rpc" || key.starts_with(&format!("tls.{block}."))
 }
@@ -187,7 +191,7 @@ pub(super) fn interface(v: &mut Values<'_>, block: &str, verify_incoming: Option
     }
 }
 
-/// The certificate and its key. Consul: one without the other has no effect.
+/// Reads the paths of the certificate and its private key. As in Consul, neither has an effect unless both are set.
 fn key_pair(v: &mut Values<'_>, block: &str) -> (Option<PathBuf>, Option<PathBuf>) {
     let find = |name: &str| keys(block, name).into_iter().find_map(|key| v.path(&key).map(|path| (key, path)));
     let (key, missing) = match (find("cert_file"), find("key_file")) {
@@ -218,7 +222,7 @@ fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
             v.warn(&key, "TLS 1.0 and 1.1 are insecure and not supported; connections need TLS 1.2 or 1.3");
         }
         _ if is_first => {
-            // Consul 1.8.7: the text names the field, not the key.
+            // As in Consul 1.8.7, the error names Go's field `TLSMinVersion` and not the configuration key.
             let known = "please specify one of [tls10, tls11, tls12, tls13]";
             v.refuse(&key, format!("TLSMinVersion: value {text} not supported, {known}"));
         }
@@ -227,8 +231,8 @@ fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
     false
 }
 
-/// Reads the permitted key exchange groups. Consul: an empty text in the block of an interface permits all groups
-/// again.
+/// Reads the permitted key exchange groups; an empty list permits all. As in Consul, an empty text in the block of an
+/// interface overrides a list in `tls.defaults`.
 fn curves(v: &mut Values<'_>, block: &str) -> Vec<u16> {
     let Some(key) = keys(block, "tls_ecdh_curves").into_iter().find(|key| v.is_set(key)) else { return Vec::new() };
     let text = v.text(&key);

@@ -52,7 +52,8 @@ impl<'a> Values<'a> {
         self.default_text(key).parse().unwrap_or_default()
     }
 
-    /// `KEY = VALUE (SOURCE)`. Must not be called for secrets, except those of `retry_join`, which are hidden.
+    /// Formats a setting as `KEY = VALUE (SOURCE)` for an error. Do not call this for a secret: only the secrets within
+    /// entries of `retry_join` are hidden.
     fn location(&self, key: &str) -> String {
         let shown = |value: &Value| match value {
             Value::Array(list) => {
@@ -83,7 +84,7 @@ impl<'a> Values<'a> {
         self.problems.push(problem);
     }
 
-    /// As [`Self::refuse`], without the value.
+    /// Like [`Self::refuse`], but the message leaves out the key's value, which may be a secret.
     pub(super) fn refuse_secret(&mut self, key: &str, text: impl Into<String>) {
         let detail = self.settings.get(key).map_or(String::new(), |setting| format!("{key} ({})", setting.source()));
         self.problems.push(Problem { key: key.to_owned(), text: text.into(), form: Form::Bare, detail });
@@ -108,7 +109,7 @@ impl<'a> Values<'a> {
         self.notices.push(Notice { is_warning: true, text: format!("{key}{source}: {reason}") });
     }
 
-    /// As [`Self::warn`], without the value.
+    /// Like [`Self::warn`], but the message leaves out the key's value, which may be a secret.
     pub(super) fn warn_secret(&mut self, key: &str, reason: &str) {
         let source = self.settings.get(key).map_or(String::new(), |setting| format!(" ({})", setting.source()));
         self.notices.push(Notice { is_warning: true, text: format!("{key}{source}: {reason}") });
@@ -165,7 +166,8 @@ impl<'a> Values<'a> {
         map.into_iter().flatten().filter_map(|(k, v)| Some((k.clone(), v.as_str()?.to_owned()))).collect()
     }
 
-    /// A number that must not be negative. `T` has at least 32 bits.
+    /// Reads a count. A negative number is refused, and one that is too large for `T` becomes `u32::MAX` with a
+    /// warning, so `T` must have at least 32 bits.
     pub(super) fn count<T: TryFrom<i64> + FromStr + Default>(&mut self, key: &str) -> T {
         let Some(given) = self.int_if_set(key) else { return self.default(key) };
         if given < 0 {
@@ -301,7 +303,7 @@ impl<'a> Values<'a> {
         hosts
     }
 
-    /// Networks whose nodes may be members. The error has Consul's form.
+    /// Reads the networks whose nodes may be members of a gossip pool. Invalid entries are refused with Consul's text.
     pub(super) fn member_networks(&mut self, key: &str) -> Vec<Network> {
         let (networks, invalid): (Vec<_>, Vec<_>) =
             self.texts(key).into_iter().map(|text| Network::parse(text.trim()).ok_or(text)).partition(Result::is_ok);

@@ -25,7 +25,7 @@ const INDEX_MAX: u64 = 1 << 62;
 pub(crate) struct Archive {
     pub(crate) path: PathBuf,
     file: File,
-    /// The beginning of the file's SHA-256.
+    /// The first digits of the snapshot file's SHA-256.
     pub(crate) fingerprint: String,
     pub(crate) metadata: Metadata,
     pub(crate) contents: Contents,
@@ -63,7 +63,7 @@ impl Archive {
         self.metadata.configuration.servers.iter().any(|server| server.id.parse() == Ok(id))
     }
 
-    /// Refuses an archive that ends before the index that `data_dir` has `reached`.
+    /// Refuses an archive whose last index is below `reached`, the index that the state in `data_dir` already has.
     pub(crate) fn check_current(&self, data_dir: &Path, reached: u64) -> Result<(), Error> {
         if self.index() >= reached {
             return Ok(());
@@ -77,7 +77,8 @@ impl Archive {
         copied.map_err(io::Error::other)?.1.map(drop)
     }
 
-    /// The state after a restore at the entry that follows the archive, so that the log continues its indexes.
+    /// Restores the archive into a new store. The restore gets the index after the archive's last one, so that the Raft
+    /// log continues the archive's indexes.
     pub(crate) fn to_store(&self) -> Result<Store, Error> {
         let last_index = self.index();
         let now = clock::wall();

@@ -13,13 +13,15 @@ use shared_snapshot::Metadata;
 
 use crate::archive::Archive;
 
-/// The term written into the snapshot. A server without a stable store begins at term 0. With the archive's own term, a
-/// server that has only this snapshot would win elections against servers with later entries.
+/// The Raft term that is written into the snapshot. It is the lowest possible, because a server without a stable store
+/// begins at term 0, and because with the archive's own term a server that has only this snapshot would win elections
+/// against servers with later entries.
 const TERM: u64 = 1;
 /// Go's `crc64.ECMA`.
 static CRC_64: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
-/// Fills `folder`, and returns the name that it must have in `raft/snapshots`.
+/// Writes the archive into `folder` as a snapshot of hashicorp/raft. Returns the name that the folder must get in
+/// `raft/snapshots`.
 pub(crate) fn write(archive: &Archive, folder: &Path) -> io::Result<String> {
     fs::create_dir_all(folder)?;
     let mut crc = 0;

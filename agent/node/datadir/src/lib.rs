@@ -39,7 +39,8 @@ pub use self::unpack::{Unpacked, undo_unpack, unpack};
 const FORMAT: u32 = 2;
 /// Limit for the files that are read here. They hold an ID, a name or a number.
 const SMALL_FILE_BYTES_MAX: u64 = 256;
-/// Limit for the members of the WAN pool, which has only servers.
+/// The most bytes that are read of the file with the saved WAN members. It can be small, since that pool has only
+/// servers.
 const WAN_SNAPSHOT_BYTES_MAX: u64 = 4 << 20;
 const DATACENTER: &str = "datacenter";
 const NODE_ID: &str = "node-id";
@@ -63,8 +64,8 @@ impl DataDir {
     /// Opens the directory, and creates it if it does not exist.
     pub fn open(path: &Path, config: &Config) -> Result<Self, Error> {
         let path = path.to_path_buf();
-        // Lock early only if the directory has a Quorate log, which is read next. Any other directory gets no file
-        // before the snapshot is verified.
+        // Take the lock this early only if the directory has a Quorate Raft log, which is read next. In any other
+        // directory, not even the lock file may be created before the snapshot is verified.
         let early_lock = (config.server && has_raft_log(&path)).then(|| lock(&path)).transpose()?;
         let format = if path.is_dir() { read_format(&path)? } else { None };
         let origin = takeover::examine(&path, config)?;
@@ -140,7 +141,8 @@ impl DataDir {
         self.node_id
     }
 
-    /// The datacenter of the last start, if it was another. A server with Raft data cannot change it.
+    /// The datacenter of the previous start, if it differs from the configured one. A server with Raft data cannot
+    /// change its datacenter.
     pub fn previous_datacenter(&self) -> Option<&str> {
         self.previous_datacenter.as_deref()
     }
@@ -162,7 +164,8 @@ pub fn set_raft_data_aside(path: &Path) -> Result<(), Error> {
     raft.set_own_aside(&raft.new_own_folder()).map_err(|source| unusable(path, "set its Raft data aside", source))
 }
 
-/// Keeps later starts from opening the directory, and returns their error.
+/// Marks the directory as a copy of another server's, so that later starts refuse to open it. Returns the error with
+/// which they will fail.
 pub fn mark_as_copy(path: &Path) -> Error {
     let error = Error::Copy { path: path.to_path_buf() };
     if let Err(cause) = atomic_file::replace(&path.join(COPY), format!("{error}\n").as_bytes()) {
@@ -245,7 +248,8 @@ fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut 
     Ok(id)
 }
 
-/// Raft data must keep its owner's ID: with another one the server could vote twice in one term, or not at all.
+/// Refuses a node ID other than that of the server that wrote the Raft data. With another ID the server could vote
+/// twice in one term, or not at all.
 fn check_raft_owner(path: &Path, stored: Option<Uuid>, given: Option<Uuid>) -> Result<(), Error> {
     let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
     let has_log = has_raft_log(path);

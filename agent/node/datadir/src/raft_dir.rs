@@ -33,7 +33,7 @@ pub(crate) struct Handback {
     pub(crate) index: u64,
     /// Where Quorate's Raft data was moved, relative to `raft/`; `None` if there was no state.
     pub(crate) folder: Option<PathBuf>,
-    /// False while files are moved, in either direction.
+    /// False while `snapshot unpack`, or its undoing, is moving files.
     pub(crate) is_complete: bool,
     /// The prefixes that had a history, which the next takeover enables again.
     #[serde(default)]
@@ -54,7 +54,7 @@ impl RaftDir {
         offline::has_state(&self.path)
     }
 
-    /// The index of the last committed change of our state.
+    /// The index of the last committed change in Quorate's Raft data.
     pub(crate) fn own_index(&self) -> io::Result<u64> {
         Ok(Export::new(&offline::committed_state(&self.path)?).last_index())
     }
@@ -101,7 +101,7 @@ impl RaftDir {
         Ok(Some(folder))
     }
 
-    /// An unused place for our data, relative to `raft/`.
+    /// Returns an unused folder, relative to `raft/`, in which Quorate's Raft data can be set aside.
     pub(crate) fn new_own_folder(&self) -> PathBuf {
         numbered(self.last_number() + 1, "quorate")
     }
@@ -120,14 +120,15 @@ impl RaftDir {
         move_own(&self.path.join(folder), &self.path)
     }
 
-    /// Lets the next start create a log, and not report a lost one.
+    /// Removes the files which show that this directory had a Raft log, so that the next start creates a new log
+    /// instead of reporting a lost one.
     fn forget_own_log(&self) -> io::Result<()> {
         atomic_file::remove(&self.path.join(ATTEMPT))?;
         atomic_file::remove(&self.data_dir.join(server_id::NAME))
     }
 
-    /// Removes the remains of a start that got no state: an empty log, an agreement, and copies of Consul's
-    /// registrations.
+    /// Removes what an earlier start has left without ever getting cluster state: an empty Raft log, the bootstrap
+    /// agreement with the other servers, and Quorate's copies of Consul's registrations.
     pub(crate) fn discard_attempt(&self) -> io::Result<()> {
         if self.has_own_state() {
             return Ok(());

@@ -44,13 +44,13 @@ impl Origin {
 /// The verified `bootstrap_snapshot` of a server without state.
 pub struct BootstrapSnapshot {
     pub seed: Seed,
-    /// The beginning of the file's SHA-256.
+    /// The first digits of the snapshot file's SHA-256.
     pub fingerprint: String,
     pub index: u64,
     pub warnings: Vec<String>,
-    /// The ID of the server in the file that has this node's name, for a directory without one.
+    /// The ID of the server in the snapshot that has this node's name. It is used if the data directory has no node ID.
     pub(crate) node_id: Option<Uuid>,
-    /// The number of servers in the file, if the configuration does not say how many servers to expect.
+    /// The number of servers in the snapshot, if the configuration does not say how many servers to expect.
     pub implied_expect: Option<u32>,
 }
 
@@ -129,10 +129,12 @@ pub fn check_takeover(data_dir: &Path, config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a snapshot after which Consul has accepted more writes. Returns a warning if this server cannot tell.
+/// Refuses a snapshot if Consul's log has writes after it. Returns only a warning if the log cannot be read, or if
+/// those writes may never have been committed, which the log does not record.
 ///
-/// The log does not say which entries were committed. Entries that were under way when the quorum ended are harmless: a
-/// follower received them before the snapshot was saved. The server that saved the snapshot went on writing its terms.
+/// Entries that were under way when the cluster lost its quorum are harmless. A follower received such entries before
+/// the snapshot was saved, so its log files are older than the snapshot. That test does not work on the server that
+/// saved the snapshot, which went on writing its terms, so that server gets the warning too if it had followers.
 fn check_consul_log(raft: &RaftDir, archive: &Archive) -> Result<Option<String>, Error> {
     let tail = match consul_log::tail(&raft.path, archive.index()) {
         Ok(tail) if tail.writes == 0 => return Ok(None),
@@ -203,7 +205,8 @@ fn complete(raft: &RaftDir, configured_id: Option<Uuid>) -> io::Result<()> {
     if let Some(folder) = raft.set_consul_aside().map_err(failed)? {
         tracing::info!(target: "agent.server", folder = %folder.display(), "set the Raft data of HashiCorp Consul aside");
     }
-    // Record a configured ID. Consul does not, so `node-id` may hold an earlier ID, which `unpack` would then look for.
+    // Write a configured node ID to the file `node-id`. Consul does not, so the file may hold an earlier ID, which
+    // `unpack` would then look for.
     configured_id.map_or(Ok(()), |id| write_id(&raft.data_dir, id)).map_err(failed)?;
     raft.remove_handback().map_err(failed)?;
     agent_local::handover::remove_consul_files(&raft.data_dir).map_err(failed)

@@ -80,7 +80,7 @@ pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
     Ok(Some(Unpacked { index, folder: handback.folder.map(|folder| raft.path.join(folder)), warnings }))
 }
 
-/// Puts our Raft data back, and sets Consul's aside. Returns whether anything changed.
+/// Undoes `snapshot unpack`: puts Quorate's Raft data back, and sets Consul's aside. Returns whether anything changed.
 pub fn undo_unpack(data_dir: &Path) -> Result<bool, Error> {
     let raft = RaftDir::of(data_dir);
     let no_server = || Error::NoServer { path: data_dir.to_owned() };
@@ -156,8 +156,9 @@ fn give_to_owner(data_dir: &Path) -> io::Result<()> {
     let mut pending: Vec<PathBuf> = OWNED.iter().map(|name| data_dir.join(name)).filter(|path| path.exists()).collect();
     while let Some(path) = pending.pop() {
         let found = path.symlink_metadata()?;
-        // Skip files with several hard links, so that a link cannot hand the owner a file from elsewhere. `raft/` may
-        // link to a folder that is already the owner's.
+        // Do not change the owner of a file with several hard links: a planted link could otherwise give the
+        // directory's owner a file from elsewhere. If `raft/` is a symbolic link, it is followed only to a folder that
+        // already belongs to that owner.
         let is_unshared = found.is_dir() || found.nlink() == 1;
         if found.uid() == 0 && is_unshared {
             lchown(&path, Some(owner.uid()), Some(owner.gid()))?;

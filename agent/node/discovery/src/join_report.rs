@@ -49,7 +49,8 @@ impl JoinReport {
         let evidence = match attempt.errors.first() {
             _ if clock::now().since(self.started_at) < START_GRACE => return None,
             Some(error) => error.clone(),
-            // An address answered without an error and without adding a peer, so the list has only this agent.
+            // An address has answered without an error, yet there is no peer. So `retry_join` lists only this agent,
+            // which is not a failure.
             None if attempt.contacted > 0 => return None,
             None => "No servers to join: retry_join has found no address".to_owned(),
         };

@@ -90,8 +90,9 @@ impl RetryJoin {
         }
     }
 
-    /// Retries until an address has answered and another member is known. Neither is enough alone: this agent may be in
-    /// its own list, and a member that joined it may not know the pool either.
+    /// Retries until an address has answered and another live member is known. An answer alone is not enough, because
+    /// this agent may be in its own `retry_join`. Another member alone is not enough, because a member that has joined
+    /// this agent may not know the rest of the pool either.
     async fn run(&self, gossip: &Gossip) -> Result<(), JoinError> {
         let cluster = cluster(self.pool);
         tracing::info!(
@@ -128,7 +129,8 @@ impl RetryJoin {
                 NextAttempt::GiveUp if gossip.has_live_peers() || joined.has_met_stranger => return Ok(()),
                 NextAttempt::GiveUp => return Err(JoinError::AttemptsExhausted { cluster }),
                 NextAttempt::Pause(pause) => {
-                    // Warn once only: for a while the list may contain only this server.
+                    // Log the warning only once, because for a while this server may be the only one at the join
+                    // addresses.
                     if joined.contacted == 0 && !is_warned {
                         is_warned = true;
                         let retry_interval = shared_go::duration::format(self.interval_max);

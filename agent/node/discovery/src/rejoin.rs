@@ -33,8 +33,9 @@ async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerErro
     // Stop early if a member has joined this agent, or if `retry_join` has found the pool.
     while gossip.has_nodes_to_rejoin() {
         match gossip.rejoin().await? {
-            // Give up: a server started from a copied directory has the original's member list, and must not keep
-            // trying until that cluster has an outage.
+            // Give up if the saved members belong to another cluster. A server that was started from a copied data
+            // directory has the original's member list. If it kept trying, it could get into that cluster during an
+            // outage there.
             Rejoined::OnlyStrangers if is_server => {
                 tracing::warn!(
                     target: "agent.server",

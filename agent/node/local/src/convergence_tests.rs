@@ -44,7 +44,7 @@ enum Step {
     Reload {
         services: Vec<(usize, u16)>,
     },
-    /// The sync reads the catalog, or that of a deposed leader.
+    /// Anti-entropy compares the local state with the catalog. With `is_stale` it reads the catalog of a killed leader.
     Compare {
         is_stale: bool,
     },
@@ -93,7 +93,7 @@ enum Step {
     },
 }
 
-/// The outcome of a write without an answer.
+/// What becomes of a catalog write whose response never arrives.
 #[derive(Clone, Copy, Debug)]
 enum Unanswered {
     NotApplied,
@@ -316,7 +316,8 @@ impl World {
         }
     }
 
-    /// Writes half of the journal line, or all of it.
+    /// Simulates a kill during a registration: writes the service's journal line, or only half of it unless
+    /// `is_written`.
     fn begin_registration(&self, service: &ServiceDefinition, is_written: bool) {
         let services = vec![service.into()];
         let checks = service.checks.iter().collect();
@@ -365,7 +366,8 @@ impl World {
         }
     }
 
-    /// Asserts that local state and catalog have the same entries. IDs that differ only in case are one entry there.
+    /// Asserts that the local state and the catalog have the same entries. IDs that differ only in case are one entry
+    /// in the catalog.
     fn check(&self) {
         let catalog = self.node().expect("the node");
         let state = self.local.0.shared.lock();

@@ -16,7 +16,8 @@ pub(super) const LEADERS_SERVICE: &str = "consul";
 /// A write to the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogWrite {
-    /// The entries that are in sync after this write. The first one is the entry that it was made for.
+    /// The entries that are in sync after this write. The first is the entry that caused the write; the others are sent
+    /// along with it.
     pub entries: Vec<EntryId>,
     pub is_removal: bool,
     pub command: Command,
@@ -25,7 +26,8 @@ pub struct CatalogWrite {
 /// Marks each local entry as in or out of sync with `catalog`, which is `None` if the catalog lacks this node. Deferred
 /// outputs stay deferred.
 pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
-    // Consul: the node is written once at each start, whatever the catalog holds. So only a write marks it in sync.
+    // As in Consul, the node is written once at each start, whatever the catalog holds. So a comparison can mark the
+    // node as out of sync, but only a write marks it as in sync.
     if !catalog.is_some_and(|catalog| is_same_node(state.node(), &catalog.node.fields)) {
         state.mark_out_of_sync(EntryId::Node);
     }
@@ -114,7 +116,7 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
         let command = Command::Deregister(deregistration);
         pending_writes.push(CatalogWrite { entries: vec![orphan.clone()], is_removal: true, command });
     }
-    // A check goes along with its service where both are out of sync and have the same token.
+    // Write a check in the same registration as its service if both are out of sync and have the same token.
     let mut with_service: BTreeMap<&str, Vec<&CheckFields>> = BTreeMap::new();
     let mut alone = Vec::new();
     for entry in state.out_of_sync() {
@@ -194,7 +196,7 @@ fn is_same_node(local: &NodeFields, remote: &NodeFields) -> bool {
 
 fn is_same_check(local: &CheckFields, remote: &CheckFields, ignores_output: bool) -> bool {
     let output = if ignores_output { &remote.output } else { &local.output }.clone();
-    // Compare the check's timing only if the catalog has one, because older servers do not store it.
+    // Compare the check's interval and timeout only if the catalog has them, because older servers do not store them.
     let timing = remote.timing.as_ref().and(local.timing.clone());
     CheckFields { output, timing, ..local.clone() } == *remote
 }
@@ -398,7 +400,8 @@ mod tests {
         assert_eq!(catalog.sync(&mut state), [""; 0]);
         state.mark_due_outputs(at(9));
         assert_eq!(catalog.sync(&mut state), ["+service:w:1"]);
-        // Another writer changed the output, and none is deferred here.
+        // Another writer changes the check's output in the catalog. No local output is deferred, so the sync overwrites
+        // it.
         let theirs = CheckFields { output: "theirs".to_owned(), ..state.checks()["service:w:1"].clone() };
         let registration = Registration { node: node(), skip_node_update: true, checks: vec![theirs], service: None };
         catalog.write(registration.into());

@@ -16,8 +16,8 @@ use super::state::{CheckInfo, EntryId, LocalState, Source};
 /// counted.
 const BACKLOG_MAX: usize = 65_536;
 
-/// Sends events to a bounded channel. While that is full, keeps the latest event of each service and check and counts
-/// those it replaces, so that a reader ends up with the present state.
+/// Sends events to a bounded channel. While the channel is full, the queue keeps only the latest event of each service
+/// and check, and counts the replaced ones, so that a reader ends up with the present state.
 #[derive(Debug)]
 pub(super) struct EventQueue {
     channel: Option<mpsc::Sender<Body>>,
@@ -93,7 +93,8 @@ fn target(probe: Probe) -> Option<String> {
     }
 }
 
-/// Removes user, password and query from a URL. `None` if a password might have an unescaped separator.
+/// Removes the user, password, query and fragment from a URL. Returns `None` if there is a `/`, `?` or `#` before the
+/// last `@`, since it is then unclear which part is a password.
 fn without_secrets(url: &str) -> Option<String> {
     let (scheme, rest) = url.split_once("://")?;
     let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -113,7 +114,7 @@ pub(super) fn service_state(fields: &ServiceFields, source: Source) -> ServiceSt
     }
 }
 
-/// `None` if the check is not registered.
+/// Returns the state of a check as events report it; `None` if the check is not registered.
 pub(super) fn check_state(state: &LocalState, id: &str) -> Option<CheckState> {
     let fields = state.checks().get(id)?;
     let info = state.check_info(id)?;

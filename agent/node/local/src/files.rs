@@ -32,7 +32,7 @@ pub(super) struct Files {
     pub(super) checks: PathBuf,
     pub(super) reports: PathBuf,
     pub(super) keeps_consul_files: bool,
-    /// Held while a report is written or removed.
+    /// Held while the file of a TTL report is written or removed.
     reports_lock: Mutex<()>,
 }
 
@@ -79,8 +79,9 @@ impl Files {
         self.reports_lock.lock()
     }
 
-    /// Writes the report that `report` gives, if any. `report` runs under the lock that [`Self::remove_report`] takes:
-    /// if it finds the check registered, no file is left behind once the check is removed.
+    /// Writes the TTL report that the closure `report` returns, if any. The closure runs under the lock that
+    /// [`Self::remove_report`] takes. So if it finds the check still registered, the check's removal comes later and
+    /// deletes the file.
     pub(super) fn save_report(&self, report: impl FnOnce() -> Option<CheckReport>) -> io::Result<()> {
         let _lock = self.lock_reports();
         report().map_or(Ok(()), |report| write(&self.reports, &report.id, &report))

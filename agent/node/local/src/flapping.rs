@@ -9,7 +9,8 @@ use shared_time::Moment;
 
 const WINDOW: Duration = Duration::from_secs(600);
 const TURNS_MAX: usize = 1_000;
-/// A check stops flapping after three of its intervals without a change. These constants bound that time.
+/// A check stops flapping after three of its intervals without a change of status. `CALM_MIN` and `CALM_MAX` are the
+/// lower and upper bounds of that time.
 const CALM_MIN: Duration = Duration::from_secs(30);
 const CALM_MAX: Duration = Duration::from_secs(300);
 
@@ -50,7 +51,8 @@ mod tests {
 
     use super::*;
 
-    /// The check begins as critical, and takes each status after `seconds`. `expected` has turns and seconds of calm.
+    /// Simulates a check that begins as critical and takes the next of `statuses` every `seconds`. If it must end up
+    /// flapping, `expected` has its number of turns and the seconds without a change that end the flapping.
     #[track_caller]
     fn check(statuses: &[CheckStatus], seconds: u64, expected: Option<(usize, u64)>) {
         let mut turns = Turns::default();

@@ -45,7 +45,8 @@ enum Kind {
 }
 
 impl Change {
-    /// Successive changes of one kind may be written at once: none reads what another one writes.
+    /// Returns the kind by which changes are grouped. Successive changes of one kind, except `Alone`, are written to
+    /// the journal together.
     fn kind(&self) -> Kind {
         match self {
             Self::RegisterService { replace_existing_checks: true, .. } => Kind::Alone,
@@ -138,7 +139,8 @@ impl Registry {
         outcomes.collect()
     }
 
-    /// Refuses an invalid change, or appends its journal line. `new_services` are those that the lines register.
+    /// Refuses an invalid change, or appends its journal line to `lines`. `new_services` has the IDs of the services
+    /// that the earlier changes of this group register.
     fn validate(
         &self,
         change: &Change,

@@ -28,7 +28,7 @@ fn register(id: &str, port: u16, checks: usize) -> Change {
     Change::RegisterService { service: Box::new(service(id, port, checks)), replace_existing_checks: false }
 }
 
-/// The services with their ports, the checks with their services and notes.
+/// Describes what is registered: each service with its port, and each check with its service and notes.
 fn registered(local: &Local) -> Vec<String> {
     let services = local.services().into_iter().map(|service| format!("{} {}", service.id, service.port));
     let checks = local.checks().into_iter().map(|(check, of)| {

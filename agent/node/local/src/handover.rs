@@ -34,7 +34,8 @@ pub fn export(data_dir: &Path) -> io::Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// Removes the files that [`crate::Settings::keeps_consul_files`] has kept, unless the journal could not be written.
+/// Removes the Consul agent's files that [`crate::Settings::keeps_consul_files`] has kept. Its services and checks stay
+/// if there is no journal, which would hold their copies.
 pub fn remove_consul_files(data_dir: &Path) -> io::Result<()> {
     let files = Files::new(data_dir);
     if data_dir.join(journal::NAME).exists() {
@@ -44,7 +45,8 @@ pub fn remove_consul_files(data_dir: &Path) -> io::Result<()> {
     remove_all(&files.reports, None)
 }
 
-/// Removes Quorate's journal and TTL reports, which would later bring back what the Consul agent deregisters.
+/// Removes Quorate's journal and TTL reports before Consul runs here again. A later Quorate agent would otherwise
+/// restore from them what the Consul agent has deregistered in the meantime.
 pub fn remove_own_files(data_dir: &Path) -> io::Result<()> {
     remove_all(&Files::new(data_dir).reports, Some("json"))?;
     atomic_file::remove(&data_dir.join(journal::NAME))

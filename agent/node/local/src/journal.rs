@@ -17,7 +17,8 @@ pub(super) const NAME: &str = "registrations";
 
 const PREALLOCATED_BYTES: usize = 256 * 1024;
 
-/// The file is rewritten when it is longer than twice its length after the last rewrite, plus this.
+/// The allowance for obsolete lines. The journal is rewritten when it is longer than twice its length after the last
+/// rewrite, plus this many bytes.
 const OBSOLETE_BYTES_MAX: u64 = 1024 * 1024;
 
 #[derive(Debug)]
@@ -93,7 +94,8 @@ impl Journal {
                     Ok(()) => damages.push(format!("at byte {at}: the line feed is missing")),
                     Err(why) => {
                         damages.push(format!("at byte {at}: {why}"));
-                        // No valid line contains a zero. Where a page is missing, a valid line may follow its zeros.
+                        // A lost disk page reads as zeros, which no valid line contains. A valid line may follow them,
+                        // so try the text after the last zero.
                         let after_zeros = line.rsplit(|byte| *byte == 0).next().unwrap_or_default();
                         let _ = registrations.apply_line(after_zeros);
                     }
@@ -106,8 +108,8 @@ impl Journal {
         Ok(damages)
     }
 
-    /// Appends lines and syncs them; an error leaves none of them. `all` gives the lines of everything registered
-    /// before, for a rewrite.
+    /// Appends `lines` to the journal and syncs them. After an error, none of them is in the journal. If the file must
+    /// be rewritten, `all` is called for the lines of everything that was registered before.
     pub(super) fn append(&mut self, lines: &[u8], all: impl FnOnce() -> Vec<u8>) -> io::Result<()> {
         if self.file.is_none() {
             return self.rewrite(&[all().as_slice(), lines].concat());
@@ -146,7 +148,8 @@ impl Journal {
         }
     }
 
-    /// Has the next change rewrite the file, because a change that took effect is not in it.
+    /// Makes the next change rewrite the whole journal. Call this when a change has taken effect but could not be
+    /// written.
     pub(super) fn mark_stale(&mut self) {
         self.file = None;
     }
@@ -163,7 +166,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Replaces the contents by these lines. On an error the old ones remain.
+    /// Replaces the journal's contents by `lines`. After an error the old contents remain, unless the new file had
+    /// already been renamed into place.
     pub(super) fn rewrite(&mut self, lines: &[u8]) -> io::Result<()> {
         let header = record::header();
         let end = (header.len() + lines.len()) as u64;

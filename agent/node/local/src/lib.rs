@@ -85,8 +85,8 @@ pub struct Settings {
     pub data_dir: Option<PathBuf>,
     /// Leave the files of a Consul agent in place after reading them, because Consul may run here again.
     pub keeps_consul_files: bool,
-    /// This node's checks in the snapshot that it starts from. They keep their status, and so their sessions, until
-    /// their first run.
+    /// This node's checks in the snapshot from which the server starts. They keep their status until their first run,
+    /// so that the sessions that depend on them do not end.
     pub inherited_checks: Vec<CheckFields>,
     /// Receives registrations and changes of checks. While the channel is full, only the latest event of each is kept.
     pub events: Option<mpsc::Sender<Body>>,
@@ -116,7 +116,7 @@ struct Inner {
     sync_stop: SyncStop,
 }
 
-/// Stops the sync before the rest of the agent.
+/// The signals by which anti-entropy is stopped before the rest of the agent: the request, and its confirmation.
 #[derive(Clone, Debug, Default)]
 struct SyncStop {
     requested: CancellationToken,
@@ -141,7 +141,8 @@ impl Local {
         let _ = self.0.shared.check_runner.set(runner);
     }
 
-    /// Registers what files define and what requests registered in earlier runs. An error prevents the agent's start.
+    /// Registers the services and checks of the configuration files, and those that HTTP requests registered in earlier
+    /// runs. An error prevents the agent's start.
     pub fn open(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().restore(&self.0.shared, services, checks)?;
         self.0.shared.notify_changed();
@@ -154,7 +155,7 @@ impl Local {
         if registry.is_persistent() { Vec::new() } else { registry.requested() }
     }
 
-    /// Replaces the definitions of files. An error changes nothing.
+    /// Replaces the services and checks that the configuration files define. An error changes nothing.
     pub fn reload(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().define(services, checks, &record::Registrations::default())?;
         self.0.shared.notify_changed();
@@ -270,8 +271,9 @@ impl Local {
         replaced.map(|service| service.name.clone()).chain(reserved).collect()
     }
 
-    /// Returns the IDs of the services whose checks a registration with this check ID replaces; an empty ID stands for
-    /// the node. The IDs of gossip's check and of maintenance mode count as taken even before those checks exist.
+    /// Returns the IDs of the services that own a check which a registration with the check ID `id` would replace. An
+    /// empty ID in the result stands for the node. The IDs of `serfHealth` and of the maintenance checks count as taken
+    /// even before those checks exist.
     pub fn owners_replaced_by(&self, id: &str) -> Vec<String> {
         let state = self.0.shared.lock();
         let replaced = state.checks().values().filter(|check| is_same_name(&check.id, id));
@@ -300,7 +302,8 @@ impl Local {
         Ok(())
     }
 
-    /// Starts or ends maintenance mode for a service, or for the node. `reason` is given to start it.
+    /// Starts or ends maintenance mode for a service, or for the node if `service` is `None`. With a `reason` the mode
+    /// starts, and with `None` it ends.
     pub async fn set_maintenance(
         &self,
         service: Option<&str>,
@@ -366,7 +369,8 @@ impl Local {
         outcomes
     }
 
-    /// Runs work that may write to disk on a thread for blocking work. `None` if the agent ends.
+    /// Runs `work`, which may write to the disk, on a thread for blocking work. Returns `None` if the agent is
+    /// stopping.
     pub async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> T + Send + 'static) -> Option<T> {
         if self.0.shared.files.is_none() {
             return Some(work(self));

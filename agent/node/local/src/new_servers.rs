@@ -34,8 +34,8 @@ pub(super) async fn follow(mut members: watch::Receiver<Arc<Vec<MemberState>>>, 
     }
 }
 
-/// Returns the name and ID of each live server, and whether it runs Quorate. A server that takes over a data directory
-/// changes only the last.
+/// Returns the name and ID of each live server, and whether it runs Quorate. That flag is included because a Quorate
+/// server that takes over a Consul server's data directory keeps the name and the ID.
 fn servers(members: &[MemberState]) -> BTreeSet<(String, String, bool)> {
     let alive = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
     alive.map(|server| (server.member.name.clone(), server.tags.id.to_owned(), server.tags.is_quorate)).collect()

@@ -21,8 +21,8 @@ const CHECKSUM_DIGITS: usize = 8;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record<S, C> {
-    /// The format number. Every line has it, because a journal of an earlier version, which has it in its first line
-    /// only, may be continued.
+    /// The number of the journal's format. Every line has it, because new lines may be appended to the journal of an
+    /// earlier version, which names its format only in the first line.
     pub(super) format: u32,
     /// IDs of removed services. Their checks are removed only if `gone_checks` names them.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -29,7 +29,7 @@ use super::record::{self, RecordRef, Registrations};
 use super::shared_state::SharedState;
 use super::state::{EntryId, Source};
 
-/// How long the removal of an instance is reported as a condition.
+/// How long the agent's conditions report that a service instance was removed or replaced.
 const REMOVAL_SHOWN: Duration = Duration::from_secs(15 * 60);
 
 /// The longest label of a DNS name.
@@ -90,7 +90,7 @@ struct Registered<T> {
 /// The status of a check until its first result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InitialStatus {
-    /// The status of the check that it replaces, or else that of its definition.
+    /// The status of the check that the new check replaces, or else the initial status in the new check's definition.
     Inherited,
     /// Critical whatever the definition says: nothing has checked the service while the agent was down.
     Critical,
@@ -117,8 +117,8 @@ impl Registry {
         self.services.contains_key(id)
     }
 
-    /// Reports a condition if `new` replaces an instance that has the same ID but another name, address or port.
-    /// Registering a further instance clears the report about a removed one.
+    /// Reports a condition if `new` replaces an instance that has the same ID but another name, address or port. If
+    /// `new` has an unused ID, clears the condition about a removed instance of its service instead.
     pub(super) fn report_replacement(&self, new: &ServiceFields) {
         let Some(old) = self.services.get(&new.id).map(|service| &service.definition.fields) else {
             return conditions::clear(Kind::InstanceRemoved, &new.name);
@@ -202,8 +202,8 @@ impl Registry {
         }
     }
 
-    /// Replaces the definitions of files. `restored` is what `restore` will register afterwards. An error changes
-    /// nothing.
+    /// Replaces the services and checks that the configuration files define. A check may belong to a service in
+    /// `restored`, which the caller registers afterwards. An error changes nothing.
     pub(super) fn define(
         &mut self,
         services: &[ServiceDefinition],
@@ -249,7 +249,7 @@ impl Registry {
             self.remove_check(&id, None);
         }
         for id in gone_services {
-            // Requests may have registered checks of this service.
+            // Remove the service's remaining checks from the journal: HTTP requests may have registered checks for it.
             let gone_checks = self.check_ids_of(&id);
             if !gone_checks.is_empty() {
                 self.persist_removal(&RecordRef { gone_checks, ..RecordRef::default() });
@@ -296,7 +296,8 @@ impl Registry {
         if source == Source::File && old.is_some_and(|old| old.source == Source::Request) {
             self.persist_removal(&RecordRef { gone_services: vec![id.clone()], ..RecordRef::default() });
         }
-        // After a reload, an unchanged service keeps the tags that it adopted from the catalog.
+        // Skip a service of a file that a reload has not changed, so that it keeps the tags that it adopted from the
+        // catalog.
         if !(source == Source::File && is_same) {
             warn_of_dns_names(&service.fields);
             let mut state = self.shared.lock();
@@ -386,7 +387,7 @@ impl Registry {
         self.shared.send_check_event(id, CheckEvent::Deregistered);
         self.checks.remove(id);
         self.shared.lock().set_remover(EntryId::Check(id.to_owned()), requester);
-        // Remove the check before its report, so that a report that arrives now is no longer saved.
+        // Remove the check before the file of its TTL report, so that a report that arrives now is no longer saved.
         self.shared.lock().remove_check(id);
         self.shared.remove_report(id);
         self.shared.forget_turns(id);
@@ -402,8 +403,8 @@ fn journal_lines(
     suspended: &[Check],
 ) -> Vec<u8> {
     let mut lines = Vec::new();
-    // Checks first. If the end of the file is lost, a start drops checks without a service, but would take a service
-    // without its checks for healthy.
+    // Write the checks before the services. If the end of the file is lost, the next start then drops the checks that
+    // lack their service. In the other order it would take a service that lacks its checks for healthy.
     let requested = checks.values().filter(|check| check.source == Source::Request).map(|check| &check.definition);
     for check in requested.chain(suspended) {
         record::append_line(&RecordRef { checks: vec![check], ..RecordRef::default() }, &mut lines);

@@ -32,8 +32,8 @@ impl Registry {
         let warnings = [&recovered.warnings, &old_services.warnings, &old_checks.warnings, &reports.warnings];
         log_errors(warnings.into_iter().flatten());
         let mut registrations = recovered.registrations;
-        // The per-registration files take precedence over the journal: the agent that wrote them ran later, or the
-        // journal's writer would have moved them into it.
+        // The files in `services/` and `checks/` take precedence over the journal, because they are newer: had they
+        // existed when the journal was written, they would have been moved into it.
         registrations
             .services
             .extend(old_services.items.iter().map(|service| (service.fields.id.clone(), service.clone())));
@@ -55,7 +55,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Registers what no file defines. Returns whether all of it was registered or suspended.
+    /// Registers the saved services and checks, except those that a configuration file defines. Returns whether every
+    /// one of them was registered or suspended.
     fn restore_registrations(&mut self, registrations: Registrations) -> bool {
         let mut is_complete = true;
         for StoredService { fields, token } in registrations.services.into_values() {

@@ -35,7 +35,8 @@ pub(super) struct SharedState {
     pub(super) check_runner: OnceLock<Box<dyn CheckRunner>>,
     pub(super) events: EventQueue,
     sync_requests: watch::Sender<SyncRequests>,
-    /// [`SyncRequests::awaited`] at the start of the last sync that has ended. None while no syncs run.
+    /// The value that [`SyncRequests::awaited`] had when the last completed sync began. `None` while anti-entropy is
+    /// not running.
     pub(super) synced: watch::Sender<Option<u64>>,
     pub(super) sync_status: Mutex<SyncStatus>,
     /// The record of flapping for each check whose status has changed, by check ID.
@@ -118,7 +119,8 @@ impl SharedState {
         let Settings { update_interval, .. } = &self.settings;
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
         let now = clock::now();
-        // Consul: between half the interval and one and a half, so that agents do not write together.
+        // As in Consul, a changed output is deferred by a random 0.5 to 1.5 times `check_update_interval`, so that
+        // agents do not all write at once.
         let defer_until = (!update_interval.is_zero()).then(|| {
             let share: f64 = SmallRng::from_os_rng().random();
             now + *update_interval / 2 + update_interval.mul_f64(share)
@@ -147,7 +149,7 @@ impl SharedState {
         });
     }
 
-    /// Forgets the changes of a check that was removed.
+    /// Forgets the status changes of a removed check, and clears its flapping condition.
     pub(super) fn forget_turns(&self, check_id: &str) {
         self.turns.lock().remove(check_id);
         conditions::clear(Kind::CheckFlapping, check_id);

@@ -8,11 +8,12 @@ use std::time::Duration;
 use agent_store::command::{CheckFields, CheckStatus, NodeFields, Secret, ServiceFields};
 use shared_time::Moment;
 
-/// The token that writes an entry, where that is not the agent's usual one.
+/// The ACL token with which a service or check is written to the catalog, if that is not one of the agent's usual
+/// tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EntryToken {
     Own(Secret),
-    /// The agent's `config_file_service_registration` token, while it has one.
+    /// The agent's `config_file_service_registration` token. While that is not set, the usual token is used.
     OfFiles,
 }
 
@@ -26,7 +27,8 @@ pub struct LocalState {
     out_of_sync: BTreeSet<EntryId>,
     /// The entries that the catalog has on this node, and that are not registered here.
     orphans: BTreeSet<EntryId>,
-    /// For each check whose output changed without its status, the time at which it becomes out of sync.
+    /// For each check whose output has changed while its status has not, the time at which the new output is due to be
+    /// written to the catalog.
     outputs_due: BTreeMap<String, Moment>,
     /// Since when a critical check has been critical, by its ID.
     critical_since: BTreeMap<String, Moment>,
@@ -113,7 +115,8 @@ impl LocalState {
         }
     }
 
-    /// Sets the token of the request that is about to remove the entry. None: the agent removes it by itself.
+    /// Records the token of the request that is about to deregister the entry. `None` means that the agent removes the
+    /// entry by itself.
     pub fn set_remover(&mut self, entry: EntryId, token: Option<&Secret>) {
         match token {
             Some(token) => self.removers.insert(entry, token.clone()),
@@ -178,8 +181,8 @@ impl LocalState {
     /// still be on its way.
     fn mark_unregistered(&mut self, entry: EntryId) {
         self.out_of_sync.remove(&entry);
-        // IDs that differ only in case are one entry of the catalog. Removing it would remove the other registration,
-        // which is therefore written again instead.
+        // IDs that differ only in case are one entry of the catalog. If such an ID is still registered here, a removal
+        // would take its entry away too, so that registration is written again instead.
         let same_in_catalog = match &entry {
             EntryId::Node => None,
             EntryId::Service(id) => {
@@ -293,7 +296,8 @@ impl LocalState {
         }
     }
 
-    /// Takes over the tags of the catalog, for a service that lets others change them (`enable_tag_override`).
+    /// Replaces the service's tags by those in the catalog. This is for a service with `enable_tag_override`, whose
+    /// tags others may change.
     pub fn adopt_tags(&mut self, service_id: &str, catalog: &ServiceFields) {
         if let Some(service) = self.services.get_mut(service_id) {
             service.tags.clone_from(&catalog.tags);
@@ -301,8 +305,9 @@ impl LocalState {
         }
     }
 
-    /// Records a check result. A change of status is out of sync at once; a change of output alone at `defer_until`, if
-    /// given. The first output is not deferred: a check starts as critical, so its first failure changes no status.
+    /// Records a check result. A changed status marks the check as out of sync at once. If only the output has changed,
+    /// that is deferred to `defer_until`, if given. The first output is never deferred: a check starts as critical, so
+    /// its first failure changes only the output.
     pub fn update_check(
         &mut self,
         check_id: &str,

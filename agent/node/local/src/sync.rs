@@ -30,10 +30,11 @@ use super::sync_status::SyncFailure;
 /// Consul: the interval of full syncs in pools of up to [`UNSCALED_POOL_MAX`] members.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Consul: each doubling of the pool beyond this adds one [`SYNC_INTERVAL`], to spare the servers.
+/// The largest pool that syncs at the base interval. As in Consul, each doubling of the pool beyond this size adds one
+/// [`SYNC_INTERVAL`], to spare the servers.
 const UNSCALED_POOL_MAX: usize = 128;
 
-/// Consul: the pause after a failure, plus up to as much again.
+/// The shortest pause after a failed sync, as in Consul. A random time of up to the same length is added.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The pause after a request that failed because there was no leader. It is short, because the servers have already
@@ -74,8 +75,8 @@ pub(super) struct Syncer {
     has_written: bool,
     /// A full sync has read the catalog before.
     has_compared: bool,
-    /// Whether there was no leader recently, so that the next one may still be creating the tokens of the
-    /// configuration.
+    /// Whether there was no leader recently. A new leader may still be creating the tokens of the configuration, so the
+    /// first "ACL not found" counts as transient.
     expects_tokens: bool,
     /// The entries whose token may not write them. They are not tried again before the next full sync, unless their
     /// token changes.
@@ -177,7 +178,7 @@ impl Syncer {
         pending_writes(&state).iter().find_map(|write| Some(failure_of(write, self.denial(&state, write)?.clone())))
     }
 
-    /// The error with which the entry's current token was denied.
+    /// Returns the error with which ACLs denied the write's entry, unless the entry's token has changed since.
     fn denial(&self, state: &LocalState, write: &CatalogWrite) -> Option<&Error> {
         let entry = entry_of(write);
         let denied = self.blocked.get(entry)?;
@@ -205,8 +206,8 @@ impl Syncer {
             let mut state = self.shared.lock();
             let pending = pending_services(&state);
             compare(&mut state, reply.answer.as_ref());
-            // Report differences as undone by others only if that is certain: the first sync finds what an earlier run
-            // has left, and ACLs may hide services that are there.
+            // Report that this sync undoes another writer's change to the catalog only if that is certain. The first
+            // sync finds what an earlier run has left, and ACLs may hide services that are there.
             if self.has_compared && !reply.is_filtered && reply.answer.is_some() {
                 report_undone(pending_services(&state).difference(&pending));
             }
@@ -267,8 +268,9 @@ impl Syncer {
         self.backend.with_agent_token()
     }
 
-    /// The backend with the permissions of the entry's token. Without one, the node and its checks are written with the
-    /// `agent` token, and services with the `default` one. Consul uses the `default` token for all checks.
+    /// Returns the backend with the permissions of the entry's token. If the entry has no token, the node and its own
+    /// checks are written with the `agent` token, and services and their checks with the `default` token. Consul uses
+    /// the `default` token for all checks.
     fn backend_of(&self, entry: &EntryId) -> Backend {
         let state = self.shared.lock();
         let tokens = self.backend.agent_tokens().current();

@@ -10,8 +10,8 @@ use shared_api::conditions::Kind;
 use super::state::{EntryId, EntryToken, LocalState};
 use super::sync_status::SyncFailure;
 
-/// How long an undone registration is reported. The time outlasts the pause between two comparisons with the catalog in
-/// a small pool.
+/// How long a condition reports that anti-entropy has undone another writer's change to the catalog. The time is longer
+/// than the pause between two full syncs in a small pool.
 const UNDONE_TIME: Duration = Duration::from_secs(150);
 
 pub(super) fn report_undone(service_id: &str) {
@@ -62,7 +62,7 @@ pub(super) fn report<'a>(
     conditions::replace(Kind::CatalogSync, &unwritten);
 }
 
-/// Whether the check is one of the node, without a token of its own.
+/// Whether the check is written with the `agent` token: it belongs to the node and has no token of its own.
 fn has_agent_token(state: &LocalState, entry: &EntryId, id: &str) -> bool {
     let has_own = matches!(state.token_of(entry), Some(EntryToken::Own(_)));
     !has_own && state.checks().get(id).is_some_and(|check| check.service_id.is_empty())

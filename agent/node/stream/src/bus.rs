@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::snapshot::{self, Change, Key};
 
-/// Events kept for readers that resume.
+/// The most events that are buffered for readers that resume a stream.
 pub const RING_EVENTS_MAX: usize = 10_000;
 /// The size of the separate buffer for log lines, which are frequent and would displace elections from the ring. As
 /// many debug lines are kept in a further buffer, so that they do not displace the warnings that the doctor reads.
@@ -25,7 +25,7 @@ pub const LOG_LINES_MAX: usize = 2_000;
 pub const LOCK_EVENTS_MAX: usize = 2_000;
 /// The kinds of events that go to the buffer for sessions and locks.
 const LOCK_KINDS: [&str; 2] = ["session", "lock"];
-/// Finished elections in the snapshot.
+/// The most finished elections that are kept in the event stream's snapshot.
 const ELECTIONS_MAX: usize = 100;
 /// Queue length of a reader. Events that exceed it are dropped and counted.
 const READER_QUEUE_MAX: usize = 1_024;
@@ -47,7 +47,7 @@ struct Frame {
     text: Bytes,
 }
 
-/// Decodes the event of a frame. None for the frames that structure a stream.
+/// Decodes the event in a frame. Returns `None` for control frames such as `snapshot-end`, `reset` and `lagged`.
 pub fn event_in(frame: &[u8]) -> Option<Event> {
     let data = frame.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "))?;
     serde_json::from_slice(data).ok()
@@ -135,7 +135,7 @@ struct Inner {
     snapshot: BTreeMap<Key, Arc<Frame>>,
     subscribers: Vec<Subscriber>,
     next_subscriber: u64,
-    /// For each agent whose events are relayed: its boot, and the sequence of the last event of each kind.
+    /// For each agent whose events are relayed: its boot ID, and the sequence number of its last event of each kind.
     relayed: BTreeMap<String, (String, BTreeMap<&'static str, u64>)>,
 }
 
@@ -218,7 +218,7 @@ impl Bus {
         }
     }
 
-    /// Removes the Raft state of other agents from the snapshot, except of those that `is_present`.
+    /// Removes from the snapshot the Raft state of each other agent for whose node name `is_present` returns false.
     pub fn retain_raft_states(&self, is_present: impl Fn(&str) -> bool) {
         self.lock().snapshot.retain(|key, _| !matches!(key, Key::PeerRaft(node) if !is_present(node)));
     }
@@ -229,8 +229,8 @@ impl Bus {
         let relayed = header.origin.boot != *self.boot;
         let change = snapshot::change(&body, relayed.then_some(header.origin.node.as_str()));
         if !relayed && matches!(&body, Body::Raft(RaftEvent::State(state)) if state.role != Role::Leader) {
-            // Drop this server's replication progress from the snapshot: a deposed leader's reports would replace those
-            // of its successor at the agents that import them later.
+            // This server is not the leader, so drop its reports of replication progress from the snapshot. Agents that
+            // import them later would otherwise replace the current leader's reports with them.
             inner.snapshot.retain(|key, frame| frame.relayed || !matches!(key, Key::Progress(_)));
         }
         let frame = self.frame(seq, header, body);
@@ -272,8 +272,8 @@ impl Bus {
             Some(id) => match self.resume(&inner, &filter, id) {
                 Ok(frames) => frames,
                 Err(reason) => {
-                    // The frame has the ID `<boot>-0`, so that a reader that loses the connection within the snapshot
-                    // starts over.
+                    // The `reset` frame has the ID `<boot>-0`, so that a reader that loses the connection before the
+                    // snapshot has arrived starts over.
                     let mut frames = vec![self.framing(
                         RESET,
                         0,
@@ -302,7 +302,7 @@ impl Bus {
         Ok(Subscription { frames, reader: Reader { bus: self.clone(), id, queue: rx, missed, log_level, is_counted } })
     }
 
-    /// The state events that a new stream would start with, in order, of the keys that are wanted.
+    /// Returns the state events that a new stream would start with, in order, but only those whose key `is_wanted`.
     pub fn state(&self, is_wanted: impl Fn(&Key) -> bool) -> Vec<Event> {
         let inner = self.lock();
         let mut frames: Vec<_> = inner.snapshot.iter().filter(|(key, _)| is_wanted(key)).map(|(_, it)| it).collect();
@@ -359,7 +359,8 @@ impl Bus {
     }
 
     fn snapshot_frames(&self, inner: &Inner, filter: &Filter) -> Vec<Bytes> {
-        // Ordered by sequence, so that a reader can resume after a connection loss within the snapshot.
+        // Send the frames in the order of their sequence numbers, so that a reader that loses the connection within the
+        // snapshot can resume.
         let mut frames: Vec<_> = inner.snapshot.values().filter(|f| filter.matches(f)).collect();
         frames.sort_by_key(|frame| frame.seq);
         let mut texts: Vec<_> = frames.into_iter().map(|frame| frame.text.clone()).collect();
@@ -402,7 +403,8 @@ impl Bus {
         let event = Event { id, origin: header.origin.clone(), time: header.at, node: header.node.clone(), body };
         // Serialization cannot fail: events are maps with text keys and plain values.
         let data = serde_json::to_string(&event).unwrap_or_default();
-        // The buffers keep this allocation. `concat` makes it exact; `format!` would double it for the last piece.
+        // Use `concat`, which allocates the exact size, because the event buffers keep this allocation. `format!` would
+        // double its capacity for the last piece.
         let text = Bytes::from(["id: ", &event.id.to_string(), "\nevent: ", kind, "\ndata: ", &data, "\n\n"].concat());
         Arc::new(Frame { seq, kind, node: event.node, level, relayed, text })
     }
@@ -434,7 +436,7 @@ impl Inner {
         is_new
     }
 
-    /// Removes the elections of the lowest terms beyond the limit.
+    /// Removes the election with the lowest term from the snapshot if that holds more than `ELECTIONS_MAX`.
     fn limit_elections(&mut self) {
         let elections = self.snapshot.range(Key::Election(0, String::new())..);
         if elections.count() > ELECTIONS_MAX {

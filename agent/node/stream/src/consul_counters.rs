@@ -80,7 +80,8 @@ impl ConsulCounters {
         // Consul: a learner is a follower without a vote.
         let role = if role == Role::Learner { Role::Follower } else { role };
         let before = self.role.replace(role);
-        // Every server starts as a follower. A single server leaves that state before its first state event.
+        // Count the first event as a start as follower whatever its role: every server starts as one, but a single
+        // server has left that role before its first state event.
         if before.is_none() || role == Role::Follower && before != Some(role) {
             counter!("consul.raft.state.follower").increment(1);
         }

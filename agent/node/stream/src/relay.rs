@@ -52,9 +52,10 @@ struct EventsRequest {
     since: Option<String>,
     /// Excludes events that the server itself relays.
     own_only: bool,
-    /// Includes [`FREQUENT_KINDS`]. Earlier versions have only `replication` among them.
+    /// Whether the response includes the [`FREQUENT_KINDS`] of events. The field has this name because earlier versions
+    /// had only `replication` among them.
     replication: bool,
-    /// The tokens of a client's readers.
+    /// The ACL tokens of those who read the event stream at the requesting client agent.
     tokens: Vec<Secret>,
 }
 
@@ -92,7 +93,7 @@ fn decode(call: &Call) -> Result<EventsRequest, Refusal> {
     Ok(payload::decode(&call.payload)?)
 }
 
-/// The permissions of the anonymous token, and of those secrets that are tokens.
+/// Resolves the permissions of each secret and of the anonymous token. Secrets that do not resolve are skipped.
 async fn resolve(backend: &Backend, secrets: &[Secret]) -> Vec<Arc<Authorizer>> {
     let mut tokens = Vec::new();
     for secret in secrets.iter().take(READER_TOKENS_MAX).map(Secret::as_str).chain([""]) {
@@ -121,8 +122,8 @@ async fn answer(bus: &Bus, request: EventsRequest, is_readable: impl Fn(&Bytes) 
     {
         text.extend_from_slice(if is_readable(&frame) { &frame } else { &[] });
     }
-    // Events that this reader loses are harmless: they follow with the next response, since each request names the last
-    // known event.
+    // It is harmless if this reader's queue drops events. The next response has them, since each request names the last
+    // event that the caller has received.
     while text.len() < RESPONSE_BYTES_MAX
         && let Some(Some(Item::Frame(frame))) = reader.next().now_or_never()
     {
@@ -141,7 +142,7 @@ pub struct Relay {
     pub node_name: String,
     /// Whether this agent is a server.
     pub server: bool,
-    /// The tokens of those who read events here. Empty on a server, and without ACLs.
+    /// The ACL tokens of the readers of this agent's event stream. Empty on a server, and without ACLs.
     pub tokens: watch::Receiver<VecDeque<Secret>>,
 }
 
@@ -244,7 +245,7 @@ impl Relay {
         loop {
             let replication = *reader_count.borrow_and_update() > 0;
             if replication && !had_replication {
-                // Request a new snapshot: progress that does not change is sent only there.
+                // Request a new snapshot, because replication progress that does not change is sent only in a snapshot.
                 *since = None;
             }
             had_replication = replication;
@@ -294,8 +295,8 @@ impl Relay {
     }
 }
 
-/// Waits until `server` has left the pool or, without a server, until there is one. Returns false when gossip has
-/// ended.
+/// Waits until `server` has left the pool or, if `server` is `None`, until the pool has any server. Returns false when
+/// gossip has ended.
 async fn server_changed(
     members: &mut watch::Receiver<Arc<Vec<MemberState>>>,
     server: Option<SocketAddr>,

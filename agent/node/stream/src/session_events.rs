@@ -19,7 +19,7 @@ const BATCHES_MAX: usize = 1_024;
 /// Notices of applied commands, in order.
 pub type SessionNotices = mpsc::Receiver<Vec<SessionNotice>>;
 
-/// Extends Raft's callback so that it sends the notices, too.
+/// Wraps Raft's `on_applied` callback so that it also sends the notices of sessions and locks to the returned channel.
 pub fn observe(on_applied: OnApplied) -> (OnApplied, SessionNotices) {
     let (sender, receiver) = mpsc::channel(BATCHES_MAX);
     let observed: OnApplied = Arc::new(move |store, changes| {
@@ -52,7 +52,7 @@ pub fn start(bus: Bus, mut notices: SessionNotices, raft: Option<&Raft>, tasks: 
     });
 }
 
-/// The node of the session, and the event.
+/// Converts a notice to an event. Also returns the node of the notice's session.
 fn to_event(notice: SessionNotice) -> (String, Body) {
     let identity = |session: &Session| SessionIdentity {
         session_id: session.fields.id.to_string(),

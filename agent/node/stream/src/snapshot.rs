@@ -17,9 +17,9 @@ pub enum Key {
     PeerRaft(String),
     Progress(String),
     Member(Pool, String),
-    /// By service ID.
+    /// A service of this agent, by service ID.
     Service(String),
-    /// By check ID.
+    /// A check of this agent, by check ID.
     Check(String),
     /// A finished election, by term and candidate.
     Election(u64, String),
@@ -92,7 +92,8 @@ pub fn change(body: &Body, from: Option<&str>) -> Change {
         Body::Replication(ReplicationEvent::Progress(progress)) => {
             Change::Set(Key::Progress(progress.server_id.clone()), body.clone())
         }
-        // `Past` is relayed from another agent's snapshot.
+        // Keep each finished election in the snapshot as `Past`. An incoming `Past` is relayed from another agent's
+        // snapshot.
         Body::Election(
             ElectionEvent::Past(record) | ElectionEvent::Ended(record) | ElectionEvent::FirstCommit(record),
         ) => {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{Kind, Series, Snapshot, Summary};
 
-/// Consul has a second counter for these endpoints.
+/// The HTTP endpoints for which Consul also has a `consul.client.api` counter: the name of the endpoint's latency
+/// metric, and that of the counter.
 const CLIENT_API_COUNTERS: [(&str, &str); 8] = [
     ("consul.http.GET.v1.catalog.datacenters", "consul.client.api.catalog_datacenters"),
     ("consul.http.GET.v1.catalog.node._", "consul.client.api.catalog_node_services"),
@@ -31,15 +32,15 @@ pub struct Role {
 }
 
 impl Role {
-    /// Adds the labels that Consul has and that are the same for all values.
+    /// Adds the label `node` to the DNS and client API metrics, as Consul does.
     pub(super) fn add_labels(&self, series: &mut Series) {
         if series.name.starts_with("consul.dns.") || series.name.starts_with("consul.client.api.") {
             series.labels.insert("node".to_owned(), self.node_name.clone());
         }
     }
 
-    /// The other series that a sample of `name` belongs to. A derived counter counts the sample, and a derived sample
-    /// has its value.
+    /// Returns the metrics that are derived from the sample metric `name`. For each recorded value, a derived counter
+    /// grows by one, and a derived sample gets the same value.
     pub(super) fn derived(&self, name: &str) -> Vec<(Series, Kind)> {
         let mut found = Vec::new();
         let mut add = |name: &str, kind| {
@@ -61,7 +62,7 @@ impl Role {
             add(if self.is_leader { leader } else { "consul.raft.rpc.appendEntries.storeLogs" }, Kind::Sample);
         }
         if let Some((method, path)) = name.strip_prefix("consul.http.").and_then(|rest| rest.split_once('.')) {
-            // Consul: a prefix ends with one underscore, as in `v1_kv_`.
+            // As in Consul, the label for a path that takes an argument ends in a single underscore, such as `v1_kv_`.
             let path = path.strip_suffix('_').unwrap_or(path).replace('.', "_");
             let labels = [("method".to_owned(), method.to_owned()), ("path".to_owned(), path)].into();
             found.push((Series { name: "consul.api.http".to_owned(), labels }, Kind::Sample));
@@ -71,7 +72,7 @@ impl Role {
 }
 
 impl Snapshot {
-    /// Adds the derived series and the labels.
+    /// Adds the derived metrics to the snapshot, and the labels that Consul has on the recorded ones.
     pub fn complete(&mut self, role: &Role) {
         let mut counters = BTreeMap::<Series, Summary>::new();
         let mut samples = Vec::new();

@@ -149,7 +149,7 @@ impl Summary {
 }
 
 impl Telemetry {
-    /// Installs the recorder of this process. Later calls return the first one.
+    /// Installs the metrics recorder of this process. Later calls return the recorder that the first call installed.
     pub fn install(config: &Config, hostname: &str) -> Result<Self, Error> {
         static INSTALLED: OnceLock<Telemetry> = OnceLock::new();
         if let Some(first) = INSTALLED.get() {
@@ -185,12 +185,12 @@ impl Telemetry {
         self.0.naming.reload(&config.telemetry);
     }
 
-    /// Whether metrics are sent to a server.
+    /// Whether metrics are sent to any sink, such as statsd.
     pub fn is_pushed(&self) -> bool {
         !self.0.queues.is_empty()
     }
 
-    /// Sends these gauges and the recorded ones.
+    /// Sends the recorded gauges, and `gauges` in addition, to the metric sinks.
     pub fn push_gauges(&self, gauges: Vec<(Series, f64)>) {
         for (series, value) in self.gauges().into_iter().chain(gauges) {
             Feed { series: Arc::new(series), queues: Arc::clone(&self.0.queues) }.push(Kind::Gauge, value, 1);
@@ -208,7 +208,7 @@ impl Telemetry {
         snapshot.samples.retain_mut(|(series, _)| rename(series, Kind::Sample));
     }
 
-    /// The recorded gauges, and those of this module.
+    /// Returns the recorded gauges, and the telemetry's own counts of dropped series and lost lines.
     fn gauges(&self) -> Vec<(Series, f64)> {
         let table = self.table();
         let mut gauges: Vec<_> = table.gauges.iter().map(|(id, level)| (id.clone(), level.get())).collect();
@@ -258,7 +258,8 @@ fn interval(now: Moment) -> u64 {
     now.micros() / micros(INTERVAL)
 }
 
-/// Returns the series and creates it if it is new. None if there are too many.
+/// Returns the series for `key`, and creates it if it is new. Returns `None` if that would exceed `SERIES_MAX`, toward
+/// which the `others` series of the other kinds count too.
 fn entry<T>(
     series: &mut BTreeMap<Series, Arc<T>>,
     others: usize,
@@ -355,7 +356,7 @@ impl Buckets {
         self.0[at] = self.0[at].saturating_add(u32::try_from(times).unwrap_or(u32::MAX));
     }
 
-    /// The middle of the bucket with the value of this rank.
+    /// Estimates a quantile as the middle of the bucket that holds it, clamped to the minimum and maximum in `of`.
     fn quantile(&self, quantile: f64, of: &Summary) -> f64 {
         let mut left = quantile * of.count as f64;
         let found = self.0.iter().position(|count| {
@@ -391,7 +392,7 @@ struct Sampled {
     feed: Option<Feed>,
 }
 
-/// Hands the values of a series to the senders.
+/// Passes the values of one series to the queues of the metric sinks.
 struct Feed {
     series: Arc<Series>,
     queues: Queues,
@@ -409,7 +410,7 @@ impl Feed {
 struct Intervals {
     running: u64,
     now: Interval,
-    /// The interval `running - 1`.
+    /// The values of the interval before the running one.
     last: Interval,
     total_count: u64,
     total_sum: f64,

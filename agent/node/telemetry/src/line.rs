@@ -21,7 +21,8 @@ impl Protocol {
         }
     }
 
-    /// Consul: the most bytes of a packet with several lines. Each line for DogStatsD has a packet of its own.
+    /// The most bytes of a packet with several lines, as in Consul. It is 0 for DogStatsD, where each line has a packet
+    /// of its own.
     pub(super) fn packet_bytes_max(&self) -> usize {
         match self {
             Self::Statsd => 1400,

@@ -4,7 +4,7 @@ use parking_lot::RwLock;
 
 use super::Kind;
 
-/// The first word of Consul's names, for which the configured prefix stands.
+/// The first word of Consul's metric names, which `metrics_prefix` replaces.
 const CONSUL: &str = "consul";
 
 pub(super) struct Naming {
@@ -14,7 +14,7 @@ pub(super) struct Naming {
     host: Option<String>,
     /// Whether metrics are kept that no rule matches.
     default: bool,
-    /// The start of a name, and whether such metrics are kept.
+    /// The rules of `prefix_filter`: each has a prefix of metric names, and whether the matching metrics are kept.
     rules: RwLock<Vec<(String, bool)>>,
 }
 
@@ -47,7 +47,8 @@ impl Naming {
         self.keeps(&name).then_some(name)
     }
 
-    /// Like [`Self::name`], but without the host name. Consul: the filter still sees the name with the host.
+    /// Like [`Self::name`], but the returned name lacks the host name. As in Consul, the filter is still applied to the
+    /// name with the host name in it.
     pub(super) fn name_without_host(&self, name: &str, kind: Kind) -> Option<String> {
         self.name(name, kind).map(|_| self.join(name, None))
     }

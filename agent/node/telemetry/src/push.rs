@@ -29,10 +29,10 @@ const BLOCKED_TIME_MAX: Duration = Duration::from_secs(1);
 /// Values that wait to be sent. Further ones are lost and counted.
 const VALUES_MAX: usize = 65_536;
 const UNIX_SCHEME: &str = "unix://";
-/// The gauge that also tells the sender whether this agent leads.
+/// The name of the gauge from whose values the sending thread also learns whether this agent is the leader.
 const IS_LEADER: &str = "consul.server.isLeader";
 
-/// The values for one server.
+/// The queue of the values that wait to be sent to one metric sink.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: Mutex<Vec<Value>>,
@@ -43,7 +43,7 @@ pub(super) struct Value {
     pub series: Arc<Series>,
     pub kind: Kind,
     pub value: f64,
-    /// How many equal values there were.
+    /// How many times `value` was recorded.
     pub times: u64,
 }
 
@@ -62,7 +62,8 @@ impl Queue {
     }
 }
 
-/// The servers of the configuration. Consul: only an invalid address for DogStatsD is an error.
+/// Returns the protocol and address of each configured metric sink. As in Consul, an invalid address is an error only
+/// for DogStatsD.
 pub(super) fn destinations(settings: &agent_config::Telemetry) -> Result<Vec<(Protocol, String)>, Error> {
     let dogstatsd = &settings.dogstatsd_addr;
     if !dogstatsd.is_empty() && !dogstatsd.starts_with(UNIX_SCHEME) {
@@ -106,7 +107,7 @@ struct Sender {
     attempts: usize,
     /// Nothing is sent before this time.
     retry_at: Moment,
-    /// The lines that were lost since the server cannot be reached.
+    /// The number of lines lost in the current outage of the metric sink; `None` while there is no outage.
     outage: Option<u64>,
 }
 
@@ -150,7 +151,7 @@ impl Sender {
         lost
     }
 
-    /// The lines for a value, and for those that Consul derives from it.
+    /// Returns the protocol lines for a recorded value, and for the metrics that Consul derives from it.
     fn lines(&self, value: &Value) -> Vec<String> {
         let mut series = Series::clone(&value.series);
         self.role.add_labels(&mut series);

@@ -26,7 +26,7 @@ pub fn compile(which: &'static str, filter: &str) -> Result<Regex, InvalidFilter
     regex::compile(filter).map_err(|reason| InvalidFilter { which, filter: filter.to_owned(), reason })
 }
 
-/// Whether all filters of the event match this node. The service and the tag filter must match one service.
+/// Whether all filters of the event match this node. The service filter and the tag filter must match the same service.
 pub fn matches_node(event: &ConsulEvent, node: &str, services: &[Service]) -> Result<bool, InvalidFilter> {
     if !event.node_filter.is_empty() && !compile("node", &event.node_filter)?.is_match(node) {
         return Ok(false);

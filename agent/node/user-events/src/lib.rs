@@ -108,7 +108,7 @@ impl UserEvents {
 }
 
 impl ConsulEvent {
-    /// The event as it is fired, with a new ID.
+    /// Returns the event with a new random ID and the current version of the encoding, ready to be fired.
     #[must_use]
     pub fn identified(self) -> Self {
         Self { id: uuid::Uuid::new_v4().to_string(), version: payload::VERSION, ..self }

@@ -43,7 +43,7 @@ pub struct HttpHandler {
     pub tls_skip_verify: bool,
 }
 
-/// An entry that does not prevent the start.
+/// A parsed entry of `watches` that has no error. It may still have warnings, and be unable to run.
 #[derive(Debug)]
 pub struct Parsed {
     /// The watch, or `None` if it cannot run, in which case a warning has the reason.
@@ -122,7 +122,8 @@ fn timeout(from: &mut Map<String, Value>) -> Result<Option<Duration>, ParameterE
     Ok((!timeout.is_zero()).then_some(timeout))
 }
 
-/// The handler and its time limit. Consul: unlike in the watch itself, keys may be in any case, null or unknown.
+/// Parses `http_handler_config` into the handler and its time limit. As in Consul, its keys may be in any letter case,
+/// null or unknown, which the keys of the watch itself may not.
 fn parse_http(
     config: Value,
     warnings: &mut Vec<DefinitionWarning>,

@@ -16,7 +16,7 @@ pub enum DefinitionError {
     NoHandler,
 }
 
-/// A part of a watch that Consul accepts at its start, and that has no effect here.
+/// A part of a watch definition that does not keep Consul from starting, but has no effect in this agent.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DefinitionWarning {
     #[error("{0:?} in http_handler_config has no effect: use path, method, header, timeout and tls_skip_verify")]

@@ -29,7 +29,7 @@ pub struct Plan {
     pub token: Option<String>,
     request: Request,
     shape: &'static Shape,
-    /// Whether a 404 means that there is nothing yet.
+    /// Whether a 404 is a valid response, which means that the watched data does not exist yet.
     may_be_missing: bool,
 }
 
@@ -79,12 +79,13 @@ impl Plan {
         Ok(Self { name, token, request: Request { path, parameters }, shape, may_be_missing })
     }
 
-    /// Whether each value is a list of events, of which only new ones are handed over.
+    /// Whether this is a watch of user events. Its values are lists of events, of which the handler gets only the new
+    /// ones.
     pub(super) fn is_of_events(&self) -> bool {
         self.name == "event"
     }
 
-    /// The request for the current value, or with an index for the next one.
+    /// Returns the request for the current value or, with an `index`, the blocking query for the next value.
     pub fn request(&self, index: Option<u64>) -> Request {
         let mut request = self.request.clone();
         request.parameters.extend(index.map(|index| ("index", index.to_string())));

@@ -14,18 +14,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The index of the last response. 0: the next request does not wait.
+    /// The index of the last response. If it is 0, the next request is not a blocking query.
     index: u64,
-    /// The value that was handed over last. None before the first one.
+    /// The last value that was passed to the handler; `None` before the first call.
     value: Option<Bytes>,
-    /// The ID of the last event that was handed over.
+    /// The ID of the last user event that was passed to the handler.
     event: Option<String>,
     /// Errors since the last response.
     failures: u32,
 }
 
 impl Progress {
-    /// The index that the next request waits for. None: it returns at once.
+    /// The index for the next blocking query; `None` if the next request must return at once.
     pub fn index(&self) -> Option<u64> {
         (self.index > 0).then_some(self.index)
     }
@@ -35,8 +35,8 @@ impl Progress {
     pub fn accept(&mut self, plan: &Plan, response: &Response) -> Result<Option<Bytes>, ResponseError> {
         let mut value = plan.value(response)?;
         self.failures = 0;
-        // An index that went back comes from a restored snapshot or another server, so start over. The indexes of
-        // events have no order.
+        // An index that went back comes from a restored snapshot or another server, so start over. This does not apply
+        // to a watch of user events, whose indexes have no order.
         let went_back = response.index < self.index && !plan.is_of_events();
         self.index = if went_back { 0 } else { response.index };
         if plan.is_of_events() {
@@ -55,7 +55,8 @@ impl Progress {
         Ok(Some(line))
     }
 
-    /// Starts over after a reload: the current value is handed over again. An event is not, since it happened once.
+    /// Starts over after a reload, so that the handler gets the current value again. A watch of user events keeps its
+    /// position, because each event must be handled only once.
     pub fn restart(&mut self, plan: &Plan) {
         if !plan.is_of_events() {
             *self = Self::default();
@@ -72,9 +73,9 @@ impl Progress {
         events.drain(..known.map_or(0, |at| at + 1));
     }
 
-    /// Notes an error, and returns the pause before the next request, which does not wait for a change.
+    /// Records an error, and returns the pause before the next request. That request is not a blocking query.
     ///
-    /// Consul: pauses 5, 20, 45 and 80 seconds, and then calls the handler even if nothing changed.
+    /// Consul differs: it pauses 5, 20, 45 and 80 seconds, and then calls the handler even if nothing has changed.
     pub fn fail(&mut self) -> Duration {
         self.index = 0;
         let pause = shared_time::backoff(PAUSE_MIN, PAUSE_MAX, self.failures);

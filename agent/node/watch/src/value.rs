@@ -142,7 +142,7 @@ pub(super) const CHECKS: Shape = List(&CHECK);
 pub(super) const EVENTS: Shape = List(&EVENT);
 
 impl Shape {
-    /// Brings a value into this form. Go: null counts as absent. A value of another type is kept as it is.
+    /// Converts a value to this shape. As in Go, null counts as absent. A value of an unexpected type is kept as it is.
     pub(super) fn apply(&self, value: Value) -> Value {
         match (self, value) {
             (Text(default), Value::Null) => json!(default),

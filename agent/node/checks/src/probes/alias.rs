@@ -17,8 +17,8 @@ pub struct NodeChecks {
     pub checks: Vec<CheckFields>,
 }
 
-/// The status and output of the alias `alias_id` of `service` on `node`, which is empty for this node.
-/// Without a `service`, the checks of the node alone count.
+/// Returns the status and output of the alias check `alias_id`, which follows `service` on `node`. An empty `node`
+/// means this node. With an empty `service`, only the checks of the node itself count.
 pub(crate) fn status(alias_id: &str, node: &str, service: &str, checks: &NodeChecks) -> (CheckStatus, String) {
     if service.is_empty() && checks.services.is_empty() && checks.checks.is_empty() {
         return (CheckStatus::Critical, format!("Node {node} could not be found, or has no services and no checks"));

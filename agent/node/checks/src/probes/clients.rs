@@ -47,7 +47,8 @@ impl Clients {
         })
     }
 
-    /// Connects with HTTP/2 as the only protocol, which no old version of TLS has.
+    /// Opens a TLS connection that offers only HTTP/2. There is no fallback to the client for old versions of TLS,
+    /// because HTTP/2 does not run over them.
     pub(super) async fn connect_h2(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
         let mut config = ClientConfig::clone(&self.tls(tls.skip_verify));
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -121,7 +122,7 @@ fn server_name(address: &str, tls: &Tls) -> Result<ServerName<'static>, TlsError
 /// is offered. An untrusted certificate stays untrusted.
 fn may_be_legacy(error: &std::io::Error) -> bool {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        // rustls refuses signatures of short RSA keys, s2n-tls accepts them.
+        // A bad signature is worth a retry: rustls refuses the signatures of short RSA keys, which s2n-tls accepts.
         Some(rustls::Error::InvalidCertificate(reason)) => {
             cfg!(feature = "legacy-tls") && *reason == CertificateError::BadSignature
         }

@@ -111,7 +111,8 @@ fn connect_error(network: &'static str, address: SocketAddr) -> impl Fn(io::Erro
     move |cause| DialError::Connect { network, address, cause }
 }
 
-/// Connects to the first address that accepts. A silent one does not delay the next (RFC 8305).
+/// Resolves `address` and connects to the first of its IP addresses that accepts. While one does not answer, the next
+/// is tried in parallel after a short delay (RFC 8305).
 pub(super) async fn open(address: &str) -> Result<TcpStream, DialError> {
     let mut targets = resolve("tcp", address).await?.into_iter();
     let mut attempts = FuturesUnordered::new();

@@ -277,8 +277,8 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    /// Status and body of the Engine API's response. The container's name says what happens to it, and is also the ID
-    /// of its exec instance.
+    /// Returns the status and body with which the mock Docker API answers `request`. The container's name selects the
+    /// scenario, and is also the ID of its exec instance.
     fn answer(request: &str, inspections: usize) -> (&'static str, String) {
         let words: Vec<_> = request.split(['/', ' ']).collect();
         let kind = words[2];

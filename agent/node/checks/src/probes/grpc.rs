@@ -19,7 +19,7 @@ const FRAME_HEADER: usize = 5;
 const RESPONSE_BYTES_MAX: usize = 4096;
 /// The value of `ServingStatus.SERVING` in gRPC's health protocol.
 const SERVING: u64 = 1;
-/// The names of the serving statuses and of the statuses of a call, by their numbers.
+/// The names of the values of gRPC's `ServingStatus`, separated by spaces, in the order of their numbers.
 const SERVING_STATUSES: &str = "UNKNOWN SERVING NOT_SERVING SERVICE_UNKNOWN";
 const CALL_STATUSES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists \
     PermissionDenied ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable \

@@ -32,7 +32,7 @@ pub(super) struct LegacyTls {
 }
 
 impl LegacyTls {
-    /// `trusted` are the root certificates; `None` accepts every certificate.
+    /// Creates the client. `trusted` are the root certificates; with `None` the client accepts every certificate.
     pub(super) fn new(trusted: Option<Vec<CertificateDer<'static>>>) -> Result<Self, Error> {
         let mut config = Config::builder();
         // Turn off s2n-tls's delay after a failed handshake, or the check would time out before it learns the reason.
@@ -113,7 +113,8 @@ mod tests {
 
     use super::*;
 
-    /// Requests a page, trusting the certificate in this file alone, or every one. Returns the first line.
+    /// Requests a page and returns the first line of the response. The client trusts only the certificate in the file
+    /// `trusted`, or every certificate for `None`.
     async fn request(address: &str, trusted: Option<&Path>, name: &'static str) -> Result<String, String> {
         let trusted = trusted.map(|path| vec![CertificateDer::from_pem_file(path).expect("a certificate")]);
         let client = LegacyTls::new(trusted).expect("a client");

@@ -61,15 +61,16 @@ pub(super) fn public(host: &Host) -> Vec<Interface> {
     up(by_range(host, false))
 }
 
-/// Keeps the interfaces that are up, with that of the default route first. Consul does so for `GetPrivateInterfaces`,
-/// but not for `GetPrivateIPs`.
+/// Keeps the interfaces that are up, and sorts the interface of the default route first. Consul does this for
+/// `GetPrivateInterfaces`, but not for `GetPrivateIPs`.
 fn up(mut list: Vec<Interface>) -> Vec<Interface> {
     list.retain(Interface::is_up);
     list.sort_by_key(|one| !one.has_default_route);
     list
 }
 
-/// All forwardable addresses that are private, or all that are public. The widest network comes first.
+/// Returns the host's forwardable addresses that are private or, without `is_private`, those that are public. The
+/// widest network comes first.
 pub(super) fn by_range(host: &Host, is_private: bool) -> Vec<Interface> {
     let wanted = |one: &&Interface| is_forwardable(one.addr) && is_in(RFC_6890, one.addr) == is_private;
     widest_first(host.interfaces.iter().filter(wanted).cloned().collect())
@@ -191,7 +192,8 @@ fn family(one: &Interface) -> &'static str {
     if one.addr.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
-/// Flags that depend on the address, and `down`.
+/// The values of the selector `flags` that are not interface flags of the kernel: properties of the address, and
+/// `down`.
 const SCOPES: &[&str] = &[
     "down",
     "forwardable",
@@ -250,7 +252,8 @@ impl Bits {
     }
 }
 
-/// Changes an address. `address` adds to it, `network` adds to the first or last address of its network.
+/// Implements the template function `math`. The operation `address` adds `value` to the address, `network` counts from
+/// the first or last address of its network, and `mask` applies a prefix length.
 pub(super) fn math(one: &mut Interface, operation: &str, value: &str) -> Result<(), FunctionError> {
     let bits = Bits::of(one.addr);
     let hosts = bits.host_mask(one.prefix);

@@ -100,7 +100,7 @@ fn token(text: &str) -> Result<(Token, &str), TemplateError> {
     }
 }
 
-/// Parses a string in double quotes. `text` starts after the opening one.
+/// Parses a string in double quotes. `text` starts after the opening quote.
 fn quoted(text: &str) -> Result<(Token, &str), TemplateError> {
     let mut value = String::new();
     let mut chars = text.char_indices();

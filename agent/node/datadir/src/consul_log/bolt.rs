@@ -17,7 +17,7 @@ const HEADER_BYTES: u64 = 16;
 const BRANCH: u64 = 1;
 const LEAF: u64 = 2;
 
-/// The places of fields in a page.
+/// The offsets of fields from the start of a BoltDB page, in this and the following constants.
 const FLAGS_AT: u64 = 8;
 const COUNT_AT: u64 = 10;
 const MAGIC_AT: u64 = 16;
@@ -75,7 +75,7 @@ impl Database<'_> {
         Ok(if root == 0 { bucket.offset + HEADER_BYTES } else { root })
     }
 
-    /// Walks a tree backwards, down to the key `first`.
+    /// Returns the entries of the B+ tree at `root` whose keys are at least `first`, the highest key first.
     fn values_from(&self, root: u64, first: &[u8]) -> io::Result<Vec<Value>> {
         let mut values = Vec::new();
         let mut visited = BTreeSet::new();

@@ -13,7 +13,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use agent_state_file::kind;
 
-/// Raft's type of an entry for the state machine.
+/// The number by which hashicorp/raft marks a log entry as a command for the state machine.
 const COMMAND: u64 = 0;
 /// The flag in the first byte of a command by which Consul lets servers skip a command type that they do not know.
 const IGNORE_IF_UNKNOWN: u8 = 0x80;

@@ -5,7 +5,7 @@ use std::fs;
 use super::*;
 
 const SEGMENT: &str = "wal/00000000000000000001-0000000000000000.wal";
-/// The entries from index 1 on.
+/// The command types of the test log's entries, from index 1 on.
 const KINDS: [u8; 4] = [kind::KEY, kind::SESSION, kind::COORDINATES | IGNORE_IF_UNKNOWN, kind::KEY];
 
 fn words(words: &[u32]) -> Vec<u8> {

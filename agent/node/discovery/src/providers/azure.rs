@@ -60,7 +60,8 @@ fn has_same_origin(one: &str, other: &str) -> bool {
     matches!((Url::parse(one), Url::parse(other)), (Ok(one), Ok(other)) if one.origin() == other.origin())
 }
 
-/// The private addresses of the interfaces, of those with the tag if there is one, and the URL of the next page.
+/// Returns the private addresses of the network interfaces on one page, and the URL of the next page. With a `tag`,
+/// only the interfaces that have it count.
 fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<String>, Option<String>) {
     let has_tag = |interface: &&Value| tag.is_none_or(|(name, value)| interface["tags"][name] == value);
     let interfaces = items(json, "/value").iter().filter(has_tag);
@@ -68,7 +69,8 @@ fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<String>, Opt
     (addresses.filter_map(|it| string(it, "/properties/privateIPAddress")).collect(), string(json, "/nextLink"))
 }
 
-/// A token of the application, of the pod's service account (AKS), or of the managed identity.
+/// Gets an Azure access token: with the application's secret, with the pod's service account (AKS), or else from the
+/// managed identity.
 async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<String, Error> {
     let tenant = context.get("tenant_id");
     let client = context.get("client_id");

@@ -55,7 +55,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         pairs.extend(label.as_deref().map(|label| ("filter", label)));
         pairs.push(("pageToken", page));
         let query = query(&pairs);
-        // One list for all zones needs neither a request for each zone nor permission to list them.
+        // Request the aggregated list of all zones, which needs neither a request for each zone nor the permission to
+        // list zones.
         Request::get(
             "compute instances.aggregatedList",
             format!("{endpoint}/projects/{project}/aggregated/instances?{query}"),

@@ -62,7 +62,7 @@ impl Request {
         Self { method: Method::POST, body, ..Self::get(call, url) }.header("content-type", content_type)
     }
 
-    /// Sends the pairs as a form.
+    /// Creates a POST request whose body is the URL-encoded form of `pairs`.
     pub(super) fn form(call: &'static str, url: String, pairs: &[(&str, &str)]) -> Self {
         Self::post(call, url, "application/x-www-form-urlencoded", query(pairs))
     }

@@ -15,7 +15,7 @@ pub(super) struct Credentials {
     pub token: Option<String>,
 }
 
-/// The words in which Alibaba Cloud and Tencent Cloud differ.
+/// The parts in which the instance roles of Alibaba Cloud and Tencent Cloud differ: a path, field names and advice.
 pub(super) struct RoleService {
     /// The provider's own name in the path of its metadata service.
     pub name: &'static str,
@@ -25,7 +25,7 @@ pub(super) struct RoleService {
 }
 
 impl RoleService {
-    /// The key in the arguments, or else that of the role.
+    /// Returns the access key from the entry's arguments, or else gets a temporary one for the role of this instance.
     pub(super) async fn find(&self, context: &Context<'_>) -> Result<Credentials, Error> {
         if let Some(key_id) = context.get("access_key_id") {
             let secret = context.need("access_key_secret")?;

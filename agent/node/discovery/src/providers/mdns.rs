@@ -11,7 +11,8 @@ const TIME_MAX: Duration = Duration::from_secs(60);
 /// Limit on the addresses that are collected.
 const ADDRESSES_MAX: usize = 4_096;
 
-/// Starts the crate's daemon, a thread with a few sockets, for this query only.
+/// Finds the addresses of a service by multicast DNS. The daemon of `mdns_sd`, a thread with a few sockets, runs only
+/// for the duration of this query.
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let service = context.need("service")?;
     let domain = context.need("domain")?;

@@ -40,15 +40,15 @@ pub use self::aws::{AwsLogin, AwsLoginError};
 use self::context::{Context, Environment};
 use self::error::Error;
 
-/// Limit on the addresses of one provider. The rest is dropped with a warning.
+/// The most addresses that are used of one provider. Further ones are dropped with a warning.
 const ADDRESSES_MAX: usize = 4_096;
-/// Limit on the time of one provider, unless it has an argument for it.
+/// The time limit for one provider to find its addresses, unless its entry has an argument that sets a limit.
 const TIME_MAX: Duration = Duration::from_secs(120);
-/// Shortest time between two requests to the API of a cloud. The first attempts to join follow each other faster and
-/// use the last answer.
+/// The shortest time between two requests to a cloud's API. The first attempts to join follow each other faster than
+/// this, and reuse the provider's last answer.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// The entries with their last answers.
+/// Resolves the entries of `retry_join` to addresses, and keeps the last answer of each provider.
 pub(super) struct Finder {
     entries: Vec<(JoinTarget, Option<Answer>)>,
     environment: Environment,

@@ -87,7 +87,8 @@ fn compute_url(json: &Value, region: &str) -> Option<String> {
     string(endpoints.find(is_wanted)?, "/url").map(|url| url.trim_end_matches('/').to_owned())
 }
 
-/// The fixed addresses of the servers with the metadata, and the last server if there are more.
+/// Returns the fixed addresses of the servers on one page whose metadata has `key` set to `value`. If more pages
+/// follow, also returns the ID of the last server, after which the next page begins.
 fn read_servers(json: &Value, key: &str, value: &str) -> (Vec<String>, Option<String>) {
     let servers = items(json, "/servers");
     let tagged = servers.iter().filter(|server| server["metadata"][key] == value);

@@ -55,7 +55,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     Ok(addresses)
 }
 
-/// The addresses without the length of their network.
+/// Returns the IP addresses in the response, without their prefix lengths such as `/24`.
 fn read_addresses(json: &Value) -> Vec<String> {
     let addresses = items(json, "/ips").iter().filter_map(|ip| string(ip, "/address"));
     addresses.map(|address| address.split('/').next().unwrap_or_default().to_owned()).collect()

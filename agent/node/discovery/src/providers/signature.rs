@@ -21,8 +21,8 @@ pub(super) fn chain(secret: &str, parts: &[&str]) -> Vec<u8> {
     })
 }
 
-/// The canonical form of a request without a query string, and the names of its signed headers: all that are set, and
-/// the host.
+/// Returns the canonical form in which a request without a query string is signed, and the names of the signed headers,
+/// which are `host` and all headers of the request.
 pub(super) fn canonical(request: &Request) -> (String, String) {
     let url = Url::parse(&request.url).ok();
     let host = url.as_ref().and_then(|url| Some((url.host_str()?.to_owned(), url.port())));

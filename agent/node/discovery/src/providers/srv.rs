@@ -118,8 +118,8 @@ fn targets(response: &Message) -> Vec<String> {
         RData::SRV(srv) if !srv.target.is_root() => Some(srv),
         _ => None,
     });
-    // Prefer the addresses in the response, because this host's resolver may not know the targets of another name
-    // server.
+    // Prefer the targets' IP addresses from the additional section. The response may come from a configured name server
+    // whose names this host's resolver does not know.
     let address_of = |target: &Name| {
         response.additionals.iter().filter(|record| record.name == *target).find_map(|record| record.data.ip_addr())
     };

@@ -21,7 +21,8 @@ async fn discover(entry: &ProviderEntry, environment: &Environment) -> Result<Ve
     find(entry, &context).await.map_err(|error| context.describe(&error))
 }
 
-/// Asks the provider of an entry, with `first` before the answers of the cloud.
+/// Runs the provider of `entry` against a mock of `cloud`, in which the exchanges in `first` precede the cloud's usual
+/// ones. Returns the result and the requests that the mock received.
 async fn ask_mock(entry: &str, cloud: &Cloud<'_>, first: &[Exchange]) -> (Result<Vec<String>, String>, Vec<String>) {
     let mock = Mock::start(cloud, &MEMBERS.map(str::to_owned), first);
     let found = discover(&parse(entry), &Environment::of(&mock.environment(cloud))).await;
@@ -49,7 +50,7 @@ const fn error(request: &'static str, head: &'static str, body: &'static str) ->
     Exchange { request, head, body, is_once: false }
 }
 
-/// A provider, an answer of its API, and the error.
+/// Each row has a provider, a response of its API that refuses the request, and the expected error.
 const REFUSALS: &[(&str, Exchange, &str)] = &[
     (
         "aws",

@@ -34,7 +34,7 @@ pub struct FileSettings {
 pub struct LogFile {
     settings: FileSettings,
     directory: PathBuf,
-    /// The stem of the name, and its extension.
+    /// The stem and the extension of the log file's name.
     name: (String, String),
     current: PathBuf,
     file: File,

@@ -66,7 +66,8 @@ impl LogLine {
         Self { at, level, logger: logger.to_owned(), message, plain_len, fields: BTreeMap::new() }
     }
 
-    /// The message without its fields, also those that memberlist writes into it: `from=…` and `(from: …)`.
+    /// Returns the message without its `key=value` fields, and without the sender that memberlist's messages have in
+    /// their text as `from=…` or `(from: …)`.
     fn subject(&self) -> &str {
         let plain = &self.message[..self.plain_len];
         [" from=", " (from: "].iter().find_map(|field| plain.split_once(field)).map_or(plain, |(start, _)| start)
@@ -143,7 +144,8 @@ struct SubscriptionSender {
 
 struct Inner {
     stdout: AtomicU8,
-    /// The lowest level that standard output or a subscriber wants. Below it, only warnings are formatted.
+    /// The lowest level that standard output or a subscriber wants. Lines below it are not even formatted, except for
+    /// warnings and errors.
     lowest: AtomicU8,
     subscriptions: Mutex<Vec<SubscriptionSender>>,
     /// Buffered lines; None after the banner was printed.
@@ -395,7 +397,8 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         if self.wants(metadata) { Interest::always() } else { Interest::never() }
     }
 
-    /// Lets call sites below this level cost only one comparison. A single write passes hundreds of them in openraft.
+    /// Tells `tracing` the most verbose level that is wanted, so that a more verbose log statement costs only one
+    /// comparison. A single Raft write passes hundreds of such statements in openraft.
     fn max_level_hint(&self) -> Option<LevelFilter> {
         let is_verbose = self.logs.inner.lowest.load(Ordering::Relaxed) < rank(Level::Info);
         Some(if is_verbose { LevelFilter::TRACE } else { LevelFilter::INFO })

@@ -58,7 +58,7 @@ fn hash<'a>(parts: impl IntoIterator<Item = &'a str>) -> u64 {
 pub(super) struct RecentLines(VecDeque<RecentLine>);
 
 impl RecentLines {
-    /// Adds a line, and returns the one that made room for it.
+    /// Adds a line. If that exceeds a limit, removes an older line and returns it.
     pub(super) fn push(&mut self, line: RecentLine) -> Option<RecentLine> {
         self.expire(line.at);
         let replaced = self

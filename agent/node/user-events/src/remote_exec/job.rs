@@ -15,7 +15,7 @@ pub struct Announcement {
     pub session: Uuid,
 }
 
-/// The value of the key `job`. One of its first three fields is set.
+/// The command of a `consul exec`, which is stored in the key `job`. One of `command`, `args` and `script` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Job {
@@ -28,7 +28,8 @@ pub struct Job {
     /// A file to run, in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub script: String,
-    /// The time in nanoseconds after which a command without output must send an empty answer.
+    /// How long, in nanoseconds, a command may be silent before the agent writes an empty part of output as a
+    /// heartbeat.
     pub wait: u64,
 }
 

@@ -27,7 +27,7 @@ use crate::payload::ConsulEvent;
 /// Commands that run at the same time. Further ones wait.
 const RUNNING_MAX: usize = 8;
 const WAITING_MAX: usize = 32;
-/// Consul: the bytes of one part of the output, and how long an incomplete part waits for more.
+/// The size of one part of a command's output, as in Consul. An incomplete part waits `PART_TIME` for more.
 const PART_BYTES: usize = 4096;
 const PART_TIME: Duration = Duration::from_millis(500);
 /// The shortest interval between the empty answers that show that a quiet command still runs.
@@ -114,7 +114,7 @@ impl Settings {
         self.answer(&announcement, "exit", code.to_string().into()).await
     }
 
-    /// Reads the job from any server, and from the leader if that one does not have it yet.
+    /// Reads the job with a stale read, and again from the leader if the first server does not have the job yet.
     async fn job(&self, announcement: &Announcement) -> Result<Job, Error> {
         for consistency in [Consistency::Stale, Consistency::Default] {
             let call = KvGet { key: announcement.job_key() };
@@ -151,7 +151,8 @@ impl Settings {
         Ok(exit.code().unwrap_or(-1))
     }
 
-    /// Writes the output in parts. A quiet command sends empty ones, so that the caller knows that it runs.
+    /// Writes the command's output to keys, in parts. While the command is silent, empty parts are written, so that the
+    /// caller knows that it still runs.
     async fn send_output(&self, announcement: &Announcement, job: &Job, command: &mut Subprocess) -> Result<(), Error> {
         let mut part = Vec::with_capacity(PART_BYTES);
         let mut chunk = [0; PART_BYTES];

@@ -60,7 +60,8 @@ impl Caller {
     }
 }
 
-/// Returns the subject of a watch's condition. It includes a short hash that tells watches with the same program apart.
+/// Returns the name under which a watch appears in the agent's conditions: its handler's name, and a short hash that
+/// tells watches with the same handler apart.
 pub(super) fn subject(watch: &Definition) -> String {
     let mut hasher = DefaultHasher::new();
     format!("{watch:?}").hash(&mut hasher);
@@ -86,7 +87,7 @@ fn log_program(watch_handler: &str, result: &Result<(), ProgramError>, tail: Tai
     tracing::debug!(target: "agent", watch_handler, output = tail.into_output(), "watch handler output");
 }
 
-/// Returns the failure, unless the server has accepted the value.
+/// Logs the response of an HTTP handler. Returns the reason of the failure, or `None` for a 2xx status.
 fn log_response(watch: &str, result: &Result<reqwest::StatusCode, HttpError>, tail: Tail) -> Option<String> {
     let output = tail.into_output();
     match result {

@@ -124,7 +124,7 @@ mod tests {
         let hanging =
             futures_util::future::join_all((0..STARTING_MAX).map(|_| run(&programs, "sleep 600", LONG, &end)));
         let other = async {
-            // Yield first, so that this call is polled after the others.
+            // Yield first, so that this program is started after the hanging ones.
             tokio::task::yield_now().await;
             run(&programs, "true", LONG, &end).await.0
         };

@@ -107,7 +107,7 @@ struct Request<'a> {
     origin: String,
 }
 
-/// Head and body, once the head has arrived.
+/// The head and body of a response; `None` until the head has arrived.
 type Response = Option<(Head, Output)>;
 
 impl<'a> Request<'a> {

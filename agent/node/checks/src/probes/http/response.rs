@@ -91,7 +91,7 @@ impl Head {
     }
 }
 
-/// Reads the head of the response after up to five informational ones, with Go's errors.
+/// Reads the head of the final response, skipping up to five informational (1xx) responses. Errors have Go's texts.
 pub(super) async fn read_head(method: &str, from: &mut (impl AsyncBufRead + Unpin)) -> Result<Head, ResponseError> {
     for _ in 0..=INFORMATIONAL_MAX {
         let mut lines = Lines { from: &mut *from, left: HEAD_BYTES_MAX };

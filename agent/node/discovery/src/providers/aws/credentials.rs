@@ -77,7 +77,8 @@ async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &st
     Ok(Credentials { key_id, secret, token: text("SessionToken") })
 }
 
-/// From the credentials file, or else from the configuration file. Amazon's tools skip a file that does not exist.
+/// Reads the profile's credentials from the AWS credentials file, or else from the AWS configuration file. A file that
+/// does not exist is skipped, as Amazon's tools do.
 async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error> {
     let profile = context.variable("AWS_PROFILE").unwrap_or("default");
     for (variable, default) in [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
@@ -92,7 +93,7 @@ async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error
     Ok(None)
 }
 
-/// The region in the configuration file.
+/// Reads the profile's region from the AWS configuration file.
 pub(super) async fn profile_region(context: &Context<'_>) -> Result<Option<String>, Error> {
     let profile = context.variable("AWS_PROFILE").unwrap_or("default");
     let path = context.variable("AWS_CONFIG_FILE").map(PathBuf::from).or_else(|| context.in_home(".aws/config"));
@@ -150,8 +151,8 @@ pub(super) struct InstanceMetadata {
     pub headers: Vec<(&'static str, String)>,
 }
 
-/// Gets a session token for the metadata service, or goes on without one as Amazon's SDKs do. Older services refuse the
-/// request, and with a hop limit of 1 the answer does not reach a container.
+/// Gets a session token for the metadata service. If that fails, it goes on without a token, as Amazon's SDKs do: older
+/// services refuse the request, and with a hop limit of 1 the response does not reach a container.
 pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static str) -> Result<InstanceMetadata, Error> {
     let url = context.url("metadata_endpoint", "http")?;
     let request = || {

@@ -1,4 +1,4 @@
-//! Lists the running tasks of ECS with a tag: the clusters, the tasks of each, and the details of each hundred tasks.
+//! Lists the running ECS tasks with a tag: requests the clusters, their tasks, and the tasks' details in batches.
 
 use agent_runtime::clock;
 use serde_json::{Value, json};

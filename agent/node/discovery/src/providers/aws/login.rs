@@ -116,7 +116,7 @@ impl AwsLogin<'_> {
     }
 }
 
-/// IAM has one host for all regions of a partition.
+/// Returns IAM's host and the region to sign for. All regions of an AWS partition share one IAM host.
 fn iam_host_and_region(region: &str) -> (&'static str, &'static str) {
     if region.starts_with("cn-") {
         ("iam.cn-north-1.amazonaws.com.cn", "cn-north-1")

@@ -40,7 +40,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     context.http.pages(String::new(), request, |_, answer| read_instances(&answer.text(), kind)).await
 }
 
-/// The region of this instance or task, if none is set.
+/// Returns the configured AWS region, or else asks the metadata service for the region of this ECS task or EC2
+/// instance.
 async fn region(context: &Context<'_>) -> Result<String, Error> {
     const ADVICE: &str = "set region=…, unless this is an instance of EC2";
     if let Some(region) = context.get("region") {

@@ -9,7 +9,7 @@ pub(super) struct Kubeconfig {
     pub server: String,
     pub ca_certificates: Option<Content>,
     pub is_insecure: bool,
-    /// The name in the certificate of the server, if it is not its host.
+    /// The name to verify in the API server's certificate, if that is not the server's host name.
     pub server_name: Option<String>,
     pub certificate: Option<Content>,
     pub key: Option<Content>,
@@ -99,7 +99,8 @@ fn named<'y>(config: &'y Yaml, key: &'static str, name: &str) -> Result<&'y Yaml
     found.ok_or_else(|| KubeconfigError::MissingEntry { list: key, name: name.to_owned() })
 }
 
-/// `KEY-data` has the content in base64, `KEY` the path of a file.
+/// Reads a kubeconfig value that is either inline, in base64 under `KEY-data`, or in the file whose path is under
+/// `KEY`.
 fn content(value: &Yaml, key: &str) -> Result<Option<Content>, KubeconfigError> {
     let name = format!("{key}-data");
     match (value[name.as_str()].as_str(), value[key].as_str()) {

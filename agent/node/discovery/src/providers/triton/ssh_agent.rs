@@ -73,13 +73,13 @@ async fn ask(agent: &mut UnixStream, message: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// Appends the length and the bytes.
+/// Appends `bytes` as a string of the SSH protocol: a 32-bit length, then the bytes.
 fn put(message: &mut Vec<u8>, bytes: &[u8]) {
     message.extend(u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes());
     message.extend(bytes);
 }
 
-/// Removes bytes with their length from the front.
+/// Takes a string of the SSH protocol, which has a 32-bit length in front, from the start of `rest`.
 fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, after) = rest.split_first_chunk()?;
     let (bytes, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
