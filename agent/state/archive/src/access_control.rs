@@ -11,16 +11,16 @@ use agent_store::query::{AclRole, AclRoleRow, AclToken, AclTokenRow};
 use agent_store::{InvalidRecord, Store};
 use shared_api::acl::{Policy, Role, Token};
 
-/// The name of the table index with the last command that created a first token.
+/// The name of the table index in an archive that holds the index of the last ACL bootstrap.
 pub(super) const BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";
 
-/// The command that puts restored ACL records to use, which an earlier version kept without using them. `None` if there
-/// are none.
+/// Returns the command that activates the ACL records which an earlier version restored from an archive but only kept
+/// as unused records. `None` if there are none.
 pub fn adoption(view: &Store) -> Option<AdoptedAcl> {
     let mut adopted = AdoptedAcl { restore: view.restore_id(), ..AdoptedAcl::default() };
     for (at, (kind, value)) in (0..).zip(view.unused_records()) {
         adopted.unused = at + 1;
-        // A record that does not decode stays where it is.
+        // A record that cannot be decoded or converted stays among the unused records.
         let is_adopted = match decode_record(*kind, value) {
             Ok(Record::AclPolicy(policy)) if has_present_syntax(&policy) => {
                 policy.try_into().map(|policy| adopted.policies.push(policy))

@@ -16,7 +16,8 @@ use shared_api::login::{AuthMethod, BindingRule};
 
 use super::{access_control, ca};
 
-/// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
+/// The tables for which every exported archive has an index record. Each gets the archive's last index, so that
+/// Consul's answers for these tables change after a restore.
 const TABLES: [&str; 7] = ["checks", "kvs", "nodes", "prepared-queries", "services", "sessions", "tombstones"];
 
 /// The tables of ACLs whose indexes an archive has, if there are any ACLs.
@@ -58,7 +59,8 @@ impl Export {
             Topic::Ca,
         ];
         let authority = view.authority().1.cloned();
-        // A CA that is in use has replaced the restored one.
+        // If the state has a CA, leave out the CA records that were kept from a restored archive, since that CA has
+        // replaced them.
         let is_current = |(kind, value): &&(u8, Bytes)| match *kind {
             _ if authority.is_none() => true,
             kind::TABLE_INDEX => {
@@ -71,7 +73,7 @@ impl Export {
             nodes: view.node_dump(),
             sessions: view.sessions(),
             keys: view.kv_entries(""),
-            // The history's own index is left out, since a restore gives every answer a new one.
+            // The index record of the key history is left out, since a restore gives every answer a new index anyway.
             history: view.history_records().filter(|record| !matches!(record, HistoryRecord::Index(_))).collect(),
             prepared_queries: view.prepared_queries(),
             autopilot: view.autopilot(),
@@ -91,7 +93,7 @@ impl Export {
         self.last_index
     }
 
-    /// Writes `state.bin`, which is the same each time.
+    /// Writes `state.bin`. Repeated calls write the same bytes.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = StateWriter::new(out, self.last_index)?;
         for NodeHealth { node, services, checks } in &self.nodes {
@@ -137,7 +139,7 @@ impl Export {
         let methods = self.auth_methods.iter().map(|method| Record::AuthMethod((**method).clone()));
         let rules = self.binding_rules.iter().map(|rule| Record::BindingRule((**rule).clone()));
         let ca = self.authority.as_deref().into_iter().flat_map(ca::records);
-        // The indexes come last, because reading other records changes them.
+        // The table indexes come last, because Consul changes them while it restores the other records.
         for record in methods.chain(rules).chain(ca).chain(unused(false)).chain(unused(true)) {
             out.write(&record)?;
         }

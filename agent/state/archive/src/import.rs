@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::access_control;
 
-/// A piece ends with the record that makes it longer than this.
+/// The size of a piece of a restore. A piece ends with the record that takes it beyond this size.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// The contents of an archive.
@@ -29,10 +29,11 @@ pub struct Contents {
     /// The size of `state.bin`, from which the archive was read.
     pub size: u64,
     pub last_index: u64,
-    /// Sessions by ID. A lock of another session is released, since nothing would ever end it.
+    /// The IDs of the sessions in the archive. A lock held by any other session is released on import, since nothing
+    /// would ever end that session.
     sessions: HashSet<Uuid>,
     pub unused: Unused,
-    /// The number of records of access control. Only servers of format 3 and later read them.
+    /// The number of ACL records in the archive. Only servers that read state format 3 or later can store them.
     pub access_control: u64,
     /// The format of the state that servers must read for the optional fields in the pieces; 0 without any.
     pub format: u32,
@@ -41,7 +42,8 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// The argument of the first run for servers that read at most this format.
+    /// Returns the `known` argument for the first run of `convert`, for servers that read at most state format
+    /// `format`.
     pub fn for_format(format: u32) -> Self {
         Self { format_max: Some(format), ..Self::default() }
     }
@@ -50,9 +52,9 @@ impl Contents {
 /// The numbers of records that this version keeps for Consul and does not use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Unused {
-    /// Tokens and policies of Consul before 1.4.
+    /// The number of legacy tokens and policies, from Consul before 1.4.
     pub access_control: u64,
-    /// Tokens, policies and roles in a cluster whose access control is off.
+    /// The number of tokens, policies and roles that have no effect because ACLs are disabled in this cluster.
     pub switched_off: u64,
     /// Config entries and intentions.
     pub service_mesh: u64,
@@ -97,8 +99,8 @@ impl Unused {
     }
 }
 
-/// Reads the state, and calls `send` with each piece, whose number counts from 0. `known` has the contents as the
-/// first run returned them.
+/// Reads the `state.bin` of an archive, and calls `send` with each piece of the restore, in order. In the second run,
+/// `known` must be the contents that the first run returned.
 pub fn convert(
     input: impl Read,
     known: &Contents,
@@ -167,8 +169,8 @@ impl Import<'_> {
                     Some(older) if !self.use_format(TIMELINE_FORMAT) => older,
                     _ => record,
                 };
-                // If the servers cannot read the history, it is dropped: kept for later, it would lack the writes in
-                // between.
+                // Drop the key history if the servers cannot read its format. If it were kept for a later version, it
+                // would lack the writes made in the meantime.
                 if self.use_format(HISTORY_FORMAT) {
                     self.pieces.history(record);
                 }
@@ -236,7 +238,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Notes that a record needs this format, and returns whether the servers read it.
+    /// Returns whether the servers can read the state format `format`. If they can, records that the restore needs it.
     fn use_format(&mut self, format: u32) -> bool {
         let is_read = self.known.format_max.is_none_or(|max| format <= max);
         if is_read {
@@ -307,7 +309,7 @@ impl Import<'_> {
     }
 }
 
-/// Whether the index belongs to a table of this version.
+/// Whether a table index in the archive belongs to a table that this version has too.
 fn is_used(index: &TableIndex) -> bool {
     let names = [
         "acl-auth-methods",

@@ -6,7 +6,8 @@ use agent_store::history::HistoryRecord;
 use serde_json::{Value, json};
 use shared_api::ca::{HIDDEN, PrivateKey, ProviderState};
 
-/// The record as the HTTP API would show it. Null for one that has binary data and is not used here.
+/// Converts a record to JSON as the HTTP API would show it. A record of a kind that this version does not use becomes
+/// null if it holds binary data.
 pub fn to_json(record: Record) -> Value {
     match record {
         Record::Registration(it) => json!(it),

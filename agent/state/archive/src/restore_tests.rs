@@ -75,7 +75,8 @@ fn restored() -> (Server, Contents) {
     (server, contents)
 }
 
-/// The compared part of a record: not the fields that Consul leaves out, and no map whose order is random.
+/// Returns the part of a record that the tests compare, without the fields that Consul leaves out and without maps
+/// whose order is random. `None` for a record that is not compared.
 fn comparable(record: &Record) -> Option<String> {
     match record {
         Record::Registration(registration) => {
@@ -92,7 +93,8 @@ fn comparable(record: &Record) -> Option<String> {
             }
             Some(text)
         }
-        // Consul has nanoseconds, and a type for the old API that is part of the hash.
+        // Do not compare the creation time, which Consul has in nanoseconds, nor the token type of the old ACL API and
+        // the hash that includes it.
         Record::AclToken(token) => {
             let token =
                 Token { create_time: Time::default(), hash: String::new(), kind: String::new(), ..(**token).clone() };
@@ -166,7 +168,7 @@ fn later_writes_have_higher_indexes_than_the_archive() {
     let index = server.store.index_of(&key);
     assert!(index > restored_at);
     assert_eq!(server.store.kv_entry("a").map(|entry| entry.modify_index), Some(index));
-    // An archive with lower indexes does not set them back.
+    // Restoring an archive with lower indexes does not lower the indexes of the state.
     server.restore(GENUINE);
     assert!(server.store.index_of(&key) > index);
 }
@@ -202,7 +204,7 @@ fn a_restore_takes_effect_whole_or_not_at_all() {
     assert_eq!(server.store.kv_entries(""), []);
 }
 
-/// Restores the access control of the archive as versions did that had none: as records without a use.
+/// Returns a server that has restored the archive's ACL records as versions without ACLs did: as unused records.
 fn restored_by_an_earlier_version() -> Server {
     let mut pieces = PieceWriter::default();
     let collected = read(GENUINE, STATE_BYTES_MAX, |input| {

@@ -33,7 +33,7 @@ fn state_file(records: &[Record]) -> Vec<u8> {
     bytes
 }
 
-/// The files of the genuine archive.
+/// The names and contents of the files in the archive that Consul wrote.
 fn files() -> Vec<(String, Vec<u8>)> {
     let mut archive = tar::Archive::new(GzDecoder::new(GENUINE));
     let read = |entry: io::Result<tar::Entry<'_, _>>| {

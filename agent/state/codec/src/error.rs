@@ -21,7 +21,7 @@ pub(crate) enum Cause {
     Surplus(u32),
     #[error("unknown field `{0}`")]
     UnknownField(String),
-    /// The type refuses the value.
+    /// The `Deserialize` implementation of the target type has rejected the value, with this message.
     #[error("{0}")]
     Refused(String),
 }

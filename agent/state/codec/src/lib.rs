@@ -54,7 +54,7 @@ pub fn decode_seed<'a, S: DeserializeSeed<'a>>(seed: S, bytes: &'a [u8]) -> Resu
     seed.deserialize(&mut Reader::new(bytes, any_field))
 }
 
-/// Fails for a value that is nested so deeply that a message or record with it could not be decoded.
+/// Fails for a value that is nested so deeply that it could not be decoded once it is wrapped in a message or record.
 pub fn check_depth(bytes: &[u8]) -> Result<(), DecodeError> {
     const ENVELOPE_LEVELS: u8 = 16;
     Reader::new(bytes, any_field).check_depth(ENVELOPE_LEVELS)

@@ -5,10 +5,11 @@ use std::fmt;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The name of the newtype by which serializer and deserializer recognize it.
+/// The name of the newtype struct by which the serializer and the deserializer recognize a `Raw` value.
 pub(crate) const NAME: &str = "$agent_codec::Raw";
 
-/// The bytes of one whole value. A message with it has the same bytes as one with that value.
+/// The encoded bytes of one complete value. A message that holds a `Raw` is encoded exactly as if it held the value
+/// itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Raw<'a>(pub &'a [u8]);
 

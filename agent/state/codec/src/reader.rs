@@ -89,7 +89,8 @@ impl<'de> Reader<'de> {
             Marker::FixMap(count) => Token::Map(count.into()),
             Marker::Map16 => Token::Map(self.big_endian(2)?),
             Marker::Map32 => Token::Map(self.big_endian(4)?),
-            // Extensions, which neither Consul nor we write.
+            // The remaining markers are MessagePack's extension types and a reserved byte, which neither Consul nor
+            // this codec writes.
             _ => return Err(Cause::UnsupportedType(marker).into()),
         })
     }
@@ -151,7 +152,7 @@ impl<'de> Reader<'de> {
         }
     }
 
-    /// The name of a field or variant. One that is not UTF-8 is unknown to every type.
+    /// Reads the name of a field or variant. A name that is not UTF-8 becomes U+FFFD, which no type knows.
     pub(crate) fn name(&mut self) -> Result<&'de str> {
         self.name = std::str::from_utf8(self.bytes()?).unwrap_or("\u{fffd}");
         Ok(self.name)
@@ -205,7 +206,7 @@ impl<'de> Reader<'de> {
         Ok(&start[..start.len() - self.rest.len()])
     }
 
-    /// Skips the next value, and fails if it would be nested too deeply below `levels` more.
+    /// Skips the next value, and fails if its nesting, added to the `levels` around it, exceeds `DEPTH_MAX`.
     pub(crate) fn check_depth(&mut self, levels: u8) -> Result<()> {
         let contents = match self.inlined_token()? {
             Token::List(count) => u64::from(count),

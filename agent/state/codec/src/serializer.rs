@@ -176,7 +176,7 @@ impl<'a> Serializer for &'a mut Writer {
     }
 }
 
-/// Implements the traits for tuples and structs. The method of a struct has the name of the field too.
+/// Implements serde's traits for serializing tuples and structs. For a struct, the method also writes the field's name.
 macro_rules! fields {
     ($($trait:ident::$method:ident($($name:ident)?);)*) => {
         $(impl ser::$trait for &mut Writer {
@@ -206,7 +206,8 @@ fields! {
 /// The entries of a list or map.
 pub(crate) struct Entries<'a> {
     writer: &'a mut Writer,
-    /// Where the head belongs, if the number of entries is known only at the end.
+    /// The kind of container and the offset at which its header must be inserted, if the number of entries is known
+    /// only at the end.
     missing_head: Option<(Container, usize)>,
     count: usize,
 }

@@ -53,7 +53,7 @@ pub fn check_bytes(bytes: &[u8]) {
     }
 }
 
-/// Compares texts, since NaN does not equal itself.
+/// Asserts that two values have the same `Debug` text. `==` would not do, since NaN does not equal itself.
 fn assert_same<T: Debug>(left: &T, right: &T) {
     assert_eq!(format!("{left:?}"), format!("{right:?}"));
 }

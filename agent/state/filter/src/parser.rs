@@ -24,7 +24,7 @@ struct ParseState {
     farthest: usize,
     /// Tokens that failed at that offset, in Consul's notation.
     expected: BTreeSet<&'static str>,
-    /// The end of the input would have been valid there too.
+    /// Whether the end of the input would have been valid at the offset `farthest`.
     expects_end: bool,
     /// Offset, grammar rule and message of each semantic error.
     errors: Vec<(usize, &'static str, String)>,

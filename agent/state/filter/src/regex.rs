@@ -63,7 +63,7 @@ enum Previous {
     None,
     /// An item that can be repeated, with the largest product of the nested counts in it.
     Atom(u32),
-    /// Another repetition operator, with its offset and the product up to it.
+    /// Another repetition operator, with its offset in the pattern and the product of the nested counts up to it.
     Repetition(usize, u32),
 }
 
@@ -71,15 +71,17 @@ struct Translator<'a> {
     pattern: &'a str,
     at: usize,
     out: String,
-    /// The capturing groups so far. None: groups capture nothing.
+    /// The number of capturing groups so far; `None` if groups are translated to non-capturing ones.
     groups: Option<usize>,
-    /// The offset of the last `:]`. Without it, each later `[:` would search the rest of the pattern in vain.
+    /// The offset of the last `:]` in the pattern. It is kept so that a later `[:` does not search the rest of the
+    /// pattern for its end in vain.
     last_ascii_class_end: Option<usize>,
 }
 
 impl<'a> Translator<'a> {
     fn translate(mut self) -> Result<String, Error> {
-        // The largest product of nested counts in the current group, and in those around it.
+        // `product` is the largest product of nested repetition counts in the current group; `around` has that of each
+        // enclosing group.
         let mut product = 1;
         let mut around = Vec::new();
         let mut previous = Previous::None;
@@ -235,7 +237,8 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    /// Copies the escape if its letter is one of these, which mean the same to `regex_lite`.
+    /// Copies the next escape unchanged if its letter is in `letters`, the escapes that mean the same in Go and in
+    /// `regex_lite`. Returns whether it did.
     fn keep_escape(&mut self, letters: &str) -> bool {
         let Some(letter) = self.rest().chars().next().filter(|letter| letters.contains(*letter)) else { return false };
         self.at += 1;
@@ -262,7 +265,7 @@ impl<'a> Translator<'a> {
         character.ok_or_else(|| self.error("invalid escape sequence", start))
     }
 
-    /// Reads two digits, or any number of them in braces.
+    /// Reads the character code of a `\x` escape: two hexadecimal digits, or any number of them in braces.
     fn hexadecimal(&mut self) -> Option<char> {
         let limit = if self.accept("{") { usize::MAX } else { 2 };
         let digits = &self.rest()[..self.rest().bytes().take(limit).take_while(u8::is_ascii_hexdigit).count()];
@@ -401,7 +404,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn no_pattern_panics_or_hides_an_unclosed_group(parts in proptest::collection::vec(proptest::sample::select(PARTS), 0..10)) {
-            // After `\Q` the parenthesis may be literal.
+            // An added `(` must make a valid pattern invalid, except after `\Q`, where it may be literal.
             let pattern = parts.concat();
             let is_valid = compile(&pattern).is_ok();
             assert!(!is_valid || pattern.contains(r"\Q") || compile(&format!("{pattern}(")).is_err(), "{pattern}");

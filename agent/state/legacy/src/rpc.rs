@@ -24,12 +24,12 @@ const EVENTS_WITH_TOKENS: u8 = 2;
 /// over HTTP has half as many.
 const STRUCTURE_BYTES_MAX: usize = 1 << 20;
 
-/// The response that the sender of a request understands.
+/// What is known about the sender of a request, which decides the form of the response that it understands.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Caller {
     service: u8,
     wants_sessions: bool,
-    /// False for a caller of commit a8fd702, which has no ACLs.
+    /// Whether the caller knows ACL tokens. False for an agent of commit a8fd702, which has no ACLs.
     knows_tokens: bool,
 }
 
@@ -66,13 +66,14 @@ pub fn upgrade_request(service: u8, bytes: &[u8]) -> Result<(Vec<u8>, Caller), E
 
 pub fn downgrade_request(service: u8, bytes: &[u8]) -> Result<Vec<u8>, Error> {
     match service {
-        // The stamps may be omitted: without them, a follower only skips a check of its own history.
+        // The field `stamps` may be omitted for an old release: without it, a follower only skips the comparison of its
+        // earlier log entries with the leader's.
         RAFT => write(&read_tagged::<raft::Request>(bytes, |field| field == "stamps")?),
         BOOTSTRAP => write(&read_tagged::<raft::BootstrapRequest>(bytes, |_| false)?),
         BACKEND => {
             let mut envelope: Envelope = read_tagged(bytes, |_| false)?;
-            // Only a request with a token asks for the sessions of its keys. Servers that are sent no token are those
-            // of commit a8fd702, which have no sessions.
+            // Ask for the sessions of keys only in a request with a token. Requests without a token go to servers of
+            // commit a8fd702, which have no sessions.
             if let Request::WithToken { request, .. } = &mut envelope.request {
                 **request = match std::mem::replace(&mut **request, Request::Health) {
                     Request::Read(read) if matches!(read.query, Query::KvGet { .. } | Query::KvList { .. }) => {
@@ -149,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_request_may_have_long_values_but_not_many() {
-        // A transaction of operations `Invalid("")`, and a key with a value of 2 MiB.
+        // `many` is a transaction of very many operations `Invalid("")`. `long` sets a key to a value of 2 MiB.
         let many = [&[FORMAT, 0, 1, 5, 0x80, 0x80, 0x40][..], &[0; 3 << 20]].concat();
         assert!(matches!(upgrade_request(BACKEND, &many), Err(Error::TooManyValues)));
         let long = [&[FORMAT, 0, 1, 2, 0, 0, 0x80, 0x80, 0x80, 0x01][..], &[0; 2 << 20], &[0]].concat();
@@ -159,7 +160,7 @@ mod tests {
     #[test]
     fn deeply_nested_requests_are_refused() {
         let decodes = |tokens: usize, filters: usize| {
-            // `WithToken` around a `Read`, and `OnNodes` around its query.
+            // Nest a `Read` in `tokens` levels of `WithToken`, and its query in `filters` levels of `OnNodes`.
             let bytes = [&[FORMAT, 0][..], &[10, 0, 0].repeat(tokens), &[0], &[13, 0].repeat(filters), &[0; 4]];
             upgrade_request(BACKEND, &bytes.concat()).is_ok()
         };

@@ -20,15 +20,17 @@ const LOCK: u8 = 13;
 /// The first byte of a `Record::Staged`, after which the records are those of another state.
 const STAGED: u8 = 19;
 
-/// Boxed, so that the translation is compiled in this package alone.
+/// An iterator of translated records. It is boxed so that the translation is compiled only in this package.
 type Records<'a> = Box<dyn Iterator<Item = Result<Vec<u8>, Error>> + 'a>;
 
-/// Whether records are positional. A tagged one begins with a map or a string, whose markers have the highest bit.
+/// Whether the records are in the positional format. A tagged record begins with a MessagePack map or string, whose
+/// first byte has the highest bit set.
 pub fn is_positional(records: &[u8]) -> bool {
     records.get(4).is_some_and(|first| *first < 0x80)
 }
 
-/// Returns the tagged records, without their lengths. Takes them all at once, because a lock follows its key.
+/// Translates positional records to tagged ones, which are returned without their lengths. It needs all records at
+/// once, because the positional format has a key's lock in a separate record after the key.
 pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
     let mut locks = HashMap::new();
     let mut lock_records = 0;
@@ -102,7 +104,8 @@ fn split(mut rest: &[u8]) -> impl Iterator<Item = Result<&[u8], Error>> {
     })
 }
 
-/// False if the input is too short. The buffer grows as bytes arrive, so that a damaged length allocates nothing.
+/// Reads `length` bytes into `bytes`. Returns false if nothing was read, as at the end of the input, and fails if the
+/// input ends midway. The buffer grows as bytes arrive, so that a damaged length allocates nothing.
 fn read_exactly(input: impl Read, length: u32, bytes: &mut Vec<u8>) -> io::Result<bool> {
     bytes.clear();
     match input.take(length.into()).read_to_end(bytes)? {

@@ -49,7 +49,8 @@ pub(crate) fn read_tagged<T: DeserializeOwned>(bytes: &[u8], may_omit: fn(&str) 
     })
 }
 
-/// A record whose fields differ between the encodings. It is read in either and then holds the other one.
+/// A record whose fields differ between the positional and the tagged encoding. Decoding converts it to the form of the
+/// other encoding, so that it can then be written in that one.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(crate) enum Dual<P, T> {
@@ -59,7 +60,8 @@ pub(crate) enum Dual<P, T> {
 
 impl<'de, P: Deserialize<'de> + From<T>, T: Deserialize<'de> + From<P>> Deserialize<'de> for Dual<P, T> {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        // postcard has no bytes for a tuple itself; MessagePack presents the map that it finds instead.
+        // Asking for a tuple tells the encodings apart: postcard, which has no bytes for a tuple itself, presents a
+        // sequence, whereas MessagePack presents the map that it finds.
         input.deserialize_tuple(1, DualVisitor(PhantomData))
     }
 }
@@ -97,7 +99,8 @@ pub(crate) fn limit_nesting<'de, D: Deserializer<'de>, T: Deserialize<'de>>(inpu
     value
 }
 
-/// An input that ends after `room` bytes were read one by one.
+/// A postcard input that ends after `room` bytes were read singly, as numbers, lengths and tags are. The bytes of
+/// strings do not count.
 struct Limited<'a> {
     bytes: Slice<'a>,
     room: usize,

@@ -10,20 +10,20 @@ const DEPTH_MAX: usize = 8;
 /// The values that an expression can name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Variables<'a> {
-    /// The name that was asked for.
+    /// The query name that the caller asked for (`name.full`).
     pub(super) full: &'a str,
-    /// The name of the template.
+    /// The name of the template (`name.prefix`).
     pub(super) prefix: &'a str,
-    /// The rest of the name that was asked for.
+    /// The part of the requested name after the template's name (`name.suffix`).
     pub(super) suffix: &'a str,
-    /// The groups of the template's regular expression in this name; the first is the whole match.
+    /// The groups that the template's regular expression captures in the requested name; the first is the whole match.
     pub(super) groups: Vec<&'a str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Error {
     Syntax(&'static str),
-    /// The line and column of the expression, from 1, and the reason.
+    /// An expression cannot be evaluated. Holds its line and column, counted from 1, and the reason.
     Evaluation(usize, usize, String),
     TooLong,
 }
@@ -250,7 +250,7 @@ mod tests {
         for text in ["${", "${}", "a${name.full", "${1 2}", "${*}", "${\"a}", "${match(1}", "${-}"] {
             refused(text, "parse error: syntax error");
         }
-        // Consul cannot restore a snapshot with one of these.
+        // These numbers are refused because Consul cannot restore a snapshot whose template contains one of them.
         for text in ["${08}", "${-.5}", "${99999999999999999999}"] {
             refused(text, "parse error: syntax error");
         }

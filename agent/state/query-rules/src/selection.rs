@@ -33,7 +33,8 @@ fn has_all(wanted: Option<&BTreeMap<String, String>>, has: &BTreeMap<String, Str
     wanted.into_iter().flatten().all(|(key, value)| has.get(key) == Some(value))
 }
 
-/// Whether an instance has all tags but those after a `!`, ignoring case. `wanted` is in lower case.
+/// Whether an instance has each of the `wanted` tags, and none of those that are marked with a leading `!`. Case is
+/// ignored; `wanted` must be in lower case.
 fn has_tags(wanted: &[String], has: &[String]) -> bool {
     wanted.iter().all(|wanted| {
         let (tag, is_wanted) = wanted.strip_prefix('!').map_or((wanted.as_str(), true), |tag| (tag, false));
@@ -41,7 +42,7 @@ fn has_tags(wanted: &[String], has: &[String]) -> bool {
     })
 }
 
-/// Moves the instance on `node` to the front, if it is among the first.
+/// Swaps the instance on `node` to the front, if it is among the first `FRONT_SEARCH_MAX` instances.
 pub fn move_to_front(instances: &mut [InstanceHealth], node: &str) {
     let is_there = |instance: &InstanceHealth| instance.node.fields.name.eq_ignore_ascii_case(node);
     if let Some(at) = instances.iter().take(FRONT_SEARCH_MAX).position(is_there) {

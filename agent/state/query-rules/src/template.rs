@@ -12,7 +12,7 @@ const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
 /// The longest name that a template is applied to. A regular expression takes time for each of its bytes.
 const NAME_BYTES_MAX: usize = 1_024;
-/// The most that all expressions of a template add to it.
+/// The most bytes that all expressions together may add to a template.
 const EXPANSION_BYTES_MAX: usize = 64 << 10;
 
 /// Why a template cannot be applied, in Consul's words. `place` is the path of a text within `Service`.
@@ -47,7 +47,7 @@ pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFi
     let variables = Variables {
         full: name,
         prefix: &query.name,
-        // Names are compared without regard to case, so that only the length of the prefix counts.
+        // Cut the prefix off by its length: the name may have it in another letter case.
         suffix: name.get(query.name.len()..).unwrap_or_default(),
         groups: groups.collect(),
     };
@@ -129,7 +129,7 @@ mod tests {
         let geo = template("geo-", "^geo-(.*?)-([^-]+?)$", "${match(1)}|${match(2)}|${name.prefix}|${name.suffix}");
         check(&geo, "geo-web-main", "web|main|geo-|web-main");
         check(&geo, "geo-web", "||geo-|web");
-        // Names are compared in any case, regular expressions are not.
+        // The template's name matches in any letter case, but its regular expression is case-sensitive.
         check(&geo, "GEO-web-main", "||geo-|web-main");
         check(&template("ab", "", "${match(0)}|${name.suffix}"), "ABé", "|é");
     }

@@ -1,4 +1,4 @@
-//! Validates a record of the history of keys without the store, which has its full form.
+//! Validates a record of the key history by decoding it into a reduced copy of its type, without needing the store.
 
 #![expect(dead_code, reason = "the fields are only decoded")]
 

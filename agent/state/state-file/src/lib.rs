@@ -22,7 +22,7 @@ use shared_api::operator::AutopilotConfiguration;
 use shared_api::prepared_query::PreparedQuery;
 use shared_api::session::Session;
 
-/// The longest record. A record holds at most one value of a key.
+/// The size limit of a record, which is enough because a record holds at most one KV value.
 const RECORD_BYTES_MAX: usize = 64 << 20;
 /// The deepest nesting of lists and maps. Consul's own records have 8 levels.
 const DEPTH_MAX: usize = 64;
@@ -44,14 +44,14 @@ pub mod kind {
     pub const AUTOPILOT: u8 = 9;
     pub const TABLE_INDEX: u8 = 16;
     pub const COORDINATES: u8 = 6;
-    /// Parts of large writes that were not complete.
+    /// The record with the chunks of large Raft writes that were incomplete when the snapshot was taken.
     pub const UNFINISHED_WRITES: u8 = 29;
     pub const ACL_TOKEN: u8 = 17;
     pub const ACL_POLICY: u8 = 19;
     pub const ACL_ROLE: u8 = 23;
     pub const BINDING_RULE: u8 = 25;
     pub const AUTH_METHOD: u8 = 27;
-    /// The kinds that may be of Consul before 1.4.
+    /// The kinds of ACL records that may have the legacy form of Consul before 1.4.
     pub const ACCESS_CONTROL: [u8; 4] = [4, 11, ACL_TOKEN, ACL_POLICY];
     pub const CA_ROOT: u8 = 13;
     pub const CA_KEY: u8 = 14;
@@ -86,7 +86,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// The name of a key that exists.
+    /// Returns the key's name if this record is a KV entry; `None` for any other record, including a tombstone.
     pub fn key(&self) -> Option<String> {
         let Self::Key(entry) = self else { return None };
         Some(String::from_utf8_lossy(&entry.key.0).into_owned())
@@ -130,7 +130,7 @@ pub enum StateError {
     Record { number: u64, kind: u8, reason: RecordError },
     #[error("its first value: {0}")]
     Header(RecordError),
-    /// The receiver of the state does not want the rest.
+    /// The receiver of the records has cancelled the restore.
     #[error("the restore was cancelled")]
     Cancelled,
 }
@@ -229,7 +229,7 @@ fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, RecordError> {
 
 /// Appends the bytes of one value to `out`. Memory grows as bytes arrive, so that a forged length allocates nothing.
 fn read_value(input: &mut impl BufRead, out: &mut Vec<u8>) -> io::Result<()> {
-    // The values that are missing in each open list or map.
+    // For each list or map that is open, the number of values that remain to be read.
     let mut open = vec![1_u64];
     while let Some(missing) = open.last_mut() {
         if *missing == 0 {

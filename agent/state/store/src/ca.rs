@@ -9,7 +9,7 @@ use super::changes::{Changes, Topic};
 use super::command::{CaCommand, Outcome};
 
 impl Store {
-    /// The CA, if one was needed so far, and the index of its last change.
+    /// Returns the index of the built-in CA's last change, and the CA, which is `None` until it is first needed.
     pub fn authority(&self) -> (u64, Option<&Arc<Authority>>) {
         (self.ca.as_ref().map_or(0, |(index, _)| *index).max(self.index_min()), self.ca.as_ref().map(|(_, ca)| ca))
     }

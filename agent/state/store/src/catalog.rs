@@ -116,7 +116,8 @@ impl Catalog {
         }
     }
 
-    /// Refuses a node whose name belongs to a node with another ID, unless that one's gossip check is critical.
+    /// Refuses a node whose name belongs to a node with another ID, unless the `serfHealth` check of that other node is
+    /// critical or missing.
     pub(super) fn validate_node_name(&self, node: &NodeFields, name: &str) -> Result<(), Box<ReservedName>> {
         let Some(row) = self.nodes.get(name) else { return Ok(()) };
         let holder = &row.node.fields;
@@ -150,7 +151,8 @@ impl WriteTxn<'_> {
         if !id.is_empty()
             && let Some(other) = self.catalog.node_ids.get(&*id).filter(|other| *other != name).cloned()
         {
-            // Consul: the ID identifies the node, so this renames it, and its services and checks are removed.
+            // The ID is registered under another name. As in Consul this renames the node, and removes its services and
+            // checks.
             create_index = self.catalog.nodes.get(&*other).map_or(create_index, |row| row.node.create_index);
             self.remove_node(&other);
         } else if let Some(row) = self.catalog.nodes.get(&**name) {
@@ -179,7 +181,8 @@ impl WriteTxn<'_> {
         match self.catalog.nodes.get_mut(&**name) {
             Some(row) => Arc::make_mut(row).node = node,
             None => {
-                // The index of a new node's checks stays what it was while the node was absent.
+                // A new node's checks start at the index of the checks table, which is what reads of them returned
+                // while the node did not exist.
                 let indexes = NodeIndexes { checks: self.catalog.indexes.checks, ..NodeIndexes::default() };
                 let row = NodeRow { node, services: OrdMap::new(), checks: NodeChecks::default(), indexes };
                 self.catalog.nodes.insert(Arc::clone(name), Arc::new(row));
@@ -278,8 +281,8 @@ impl WriteTxn<'_> {
         let Some(row) = self.catalog.nodes.get(&**name).cloned() else { return };
         // The node is listed before its checks, so that its sessions end with the node's removal as their cause.
         self.lost.push(Lost::Node(Arc::clone(name)));
-        // The checks of services are removed first, since each service would otherwise search all checks of the node
-        // for its own.
+        // Remove the checks of services first. Otherwise the removal of each service would search all checks of the
+        // node for those of that service.
         for check in row.checks.values().filter(|check| !check.fields.service_id.is_empty()) {
             self.remove_check(name, &fold(&check.fields.id));
         }
@@ -376,7 +379,8 @@ impl WriteTxn<'_> {
     /// Raises the indexes after the node's record or one of its services changed.
     fn touch_node_services(&mut self, node: &Name) {
         if self.catalog.nodes.get(&**node).is_some_and(|row| row.awaits_agent()) {
-            // This write takes the node off the list of unregistered nodes, so the topic of all nodes changes too.
+            // This write ends the node's wait for its agent to register, which lists of nodes show. So the topic of all
+            // nodes changes too.
             self.catalog.indexes.nodes = self.index;
             self.changes.touch(Topic::Nodes);
         }
@@ -421,7 +425,7 @@ impl WriteTxn<'_> {
         self.changes.touch(Topic::NodeChecks(node.to_string()));
         self.changes.touch(Topic::NodeHealth(node.to_string()));
         let services = match &*check.service_name {
-            // A check of the node is part of the health of all its services.
+            // A check of the node itself affects the health of all services on that node.
             "" => self.services_on(node),
             name => vec![fold(name).into()],
         };
@@ -443,7 +447,7 @@ impl WriteTxn<'_> {
 }
 
 impl Check {
-    /// Whether both are equal but for their indexes.
+    /// Whether two checks are equal except for their indexes.
     fn is_same(&self, other: &Self) -> bool {
         self.fields == other.fields
             && self.node == other.node

@@ -31,8 +31,8 @@ impl Store {
         self.catalog.node(node).map(|row| row.checks.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// A node as its agent's anti-entropy should see it: without the agent's metadata until the agent has registered
-    /// with these servers.
+    /// Returns a node for the anti-entropy of its agent. After a restore, the metadata that only the agent writes is
+    /// left out until the agent has registered with these servers, so that it finds a difference and does register.
     pub fn node_for_agent(&self, node: &str) -> Option<NodeHealth> {
         self.catalog.node(node).map(|row| row.for_agent())
     }
@@ -42,7 +42,8 @@ impl Store {
         self.catalog.nodes.values().map(|row| row.health()).collect()
     }
 
-    /// The first node with this address, without services. Or else the first service with it, alone on its node.
+    /// Finds an IP address for a reverse lookup. Returns the first node with this address, without its services; or
+    /// else the first service with this address, together with its node.
     pub fn at_address(&self, address: IpAddr) -> Option<NodeServices> {
         self.catalog.at_address(address)
     }
@@ -62,7 +63,8 @@ impl Store {
         instances.map(|(row, service)| instance_health(row, service)).collect()
     }
 
-    /// The proxies of a service, and its instances that are part of the mesh by themselves. Reads all instances.
+    /// Returns the mesh proxies whose destination is `service`, and the Connect-native instances of that service. Scans
+    /// the instances of all services.
     pub fn connect_health(&self, service: &str, meta: &NodeMeta) -> Vec<InstanceHealth> {
         let serves = |it: &&Arc<Service>| match it.fields.destination() {
             Some(destination) => is_same(&destination, service),

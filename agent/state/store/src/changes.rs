@@ -51,7 +51,8 @@ impl Store {
         let tables = &self.catalog.indexes;
         let node = |name: &str| self.catalog.nodes.get(name).map(|row| &row.indexes);
         let service = |name: &str| self.catalog.services.get(name).map(|row| &row.indexes);
-        // Consul: until a service is removed, unknown services have the index of the catalog.
+        // As in Consul, an unknown service has the index of the last removal of a service, or the index of the catalog
+        // if none was removed yet.
         let no_service = if tables.service_removed > 0 { tables.service_removed } else { tables.catalog };
         let index = match topic {
             Topic::Nodes => tables.nodes,
@@ -90,7 +91,8 @@ pub struct Changes {
     pub objects: Vec<Change>,
     /// Restores of a snapshot that were not finished.
     pub restores_dropped: u32,
-    /// Set only while a command writes keys that it has recorded as one tree.
+    /// Set while a command writes many keys that it has already recorded as one change of their prefix, so that they
+    /// are not also recorded one by one.
     pub is_within_tree: bool,
 }
 
@@ -125,7 +127,7 @@ impl Changes {
         }
     }
 
-    /// Records a change of many keys as one of their prefix.
+    /// Records a change of many keys as a single change of their common prefix.
     pub(super) fn record_tree(&mut self, at: LogPosition, prefix: &str, action: Action) {
         self.touch(Topic::KvPrefix(prefix.to_owned()));
         self.record(at, Object::key(if prefix.is_empty() { "/" } else { prefix }), action);

@@ -9,9 +9,11 @@ use super::log_position::LogPosition;
 use super::name::{fold, is_same};
 use super::{Changes, Store};
 
-/// The most memory that one request may take in copies of data that it names only once.
+/// The most memory that one request may take up with copies of data that it names only once, such as the tags of a
+/// service, which are copied into each of its checks.
 const COPIES_BYTES_MAX: usize = 8 << 20;
-/// Memory for a row, and for a text in a list or map, beside their contents.
+/// The estimated memory overhead of a row, in addition to its contents. `TEXT_BYTES` is that of a text in a list or
+/// map.
 const ROW_BYTES: usize = 256;
 const TEXT_BYTES: usize = 32;
 
@@ -31,7 +33,8 @@ pub enum TooLarge {
 }
 
 impl ServiceFields {
-    /// Refuses a number of checks that is too high for the size of this service.
+    /// Refuses this service with `checks` checks if the copies of its data, one in each check, would take too much
+    /// memory.
     pub fn check_copies(&self, checks: usize) -> Result<(), TooLarge> {
         if self.bytes().saturating_mul(checks) > COPIES_BYTES_MAX { Err(TooLarge::Checks) } else { Ok(()) }
     }
@@ -72,7 +75,8 @@ impl Store {
         if reads.len() > 1 { self.check_results(reads.iter().cloned().map(TxnOp::Read)) } else { Ok(()) }
     }
 
-    /// Adds up the copies in new checks, and in those of services that are renamed. Each comes with its node's name.
+    /// Refuses a write if its checks would hold too many bytes of data copied from their services. New checks count,
+    /// and so do the existing checks of renamed services. Each service and check is given with the name of its node.
     fn check_copies<'a>(
         &self,
         services: &[(&str, &ServiceFields)],
@@ -95,7 +99,8 @@ impl Store {
         room.map(drop).ok_or(TooLarge::Checks)
     }
 
-    /// Tries the operations on a copy, and adds up the rows that they return more than once.
+    /// Refuses a transaction whose results repeat too much data. It runs the operations on a copy of the state, and
+    /// adds up the sizes of the rows that they return more than once.
     fn check_results(&self, ops: impl Iterator<Item = TxnOp>) -> Result<(), TooLarge> {
         let mut copy = self.clone();
         let mut room = COPIES_BYTES_MAX;

@@ -36,7 +36,7 @@ struct Subtree {
 #[derive(Clone, Debug)]
 enum Node {
     Leaf(Vec<Arc<KvEntry>>),
-    /// Each child with the lower bound of its keys. That of the first child has no meaning.
+    /// The children, each with the lower bound of its keys. The bound of the first child is never used.
     Branch(Vec<Child>),
 }
 
@@ -89,7 +89,7 @@ impl KeyTree {
         neighbours.map(|entry| shared_prefix(key, &entry.key)).max().unwrap_or_default()
     }
 
-    /// Replaces the entry with the same key.
+    /// Inserts the entry, or replaces the entry that has the same key.
     pub(super) fn insert(&mut self, entry: Arc<KvEntry>) {
         if let Some(right) = self.root.insert(entry) {
             let left = (Arc::clone(&right.0), std::mem::take(&mut self.root));
@@ -148,7 +148,7 @@ impl KeyTree {
     }
 }
 
-/// The longest text with which both begin.
+/// Returns the longest common prefix of `key` and `other` that ends at a character boundary.
 pub(super) fn shared_prefix<'a>(key: &'a str, other: &str) -> &'a str {
     let length = key.bytes().zip(other.bytes()).take_while(|(ours, theirs)| ours == theirs).count();
     &key[..key.floor_char_boundary(length)]
@@ -257,12 +257,14 @@ fn search(entries: &[Arc<KvEntry>], key: &str) -> Result<usize, usize> {
     entries.binary_search_by(|entry| entry.key.as_str().cmp(key))
 }
 
-/// The last child whose lower bound is accepted, or the first. A branch is never empty.
+/// Returns the position of the last child whose lower bound satisfies `accepts`, or 0 if there is none. `children` must
+/// not be empty.
 fn child_at(children: &[Child], accepts: impl Fn(&str) -> bool) -> usize {
     children[1..].partition_point(|(bound, _)| accepts(bound))
 }
 
-/// Returns the positions within a child of `count` entries, and makes the rest relative to the next child.
+/// Splits a range of positions at the end of a child with `count` entries. Returns the part within that child, and
+/// leaves the rest in `positions`, relative to the next child.
 fn take_part(positions: &mut Range<usize>, count: usize) -> Range<usize> {
     let part = positions.start.min(count)..positions.end.min(count);
     *positions = positions.start - part.start..positions.end - part.end;

@@ -54,9 +54,10 @@ pub(super) struct Kv {
     index: u64,
     /// Deleted keys that were not set again, with the index of their deletion.
     deleted: OrdMap<Arc<str>, u64>,
-    /// The tombstones in the order of their deletion. That of a key that was set again stays until it expires.
+    /// The tombstones in the order of their deletion. A tombstone stays here until it expires, even if its key is set
+    /// again.
     tombstones: Vector<Tombstone>,
-    /// The highest index of the tombstones dropped.
+    /// The highest deletion index among the tombstones that were dropped.
     dropped_index: u64,
     pub(super) past_deletions: PastDeletions,
     /// The locked keys by session.
@@ -68,7 +69,7 @@ pub(super) struct Kv {
 /// An item directly under a prefix.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FolderItem<'a> {
-    /// A prefix that other keys have. Ends in `/`.
+    /// A subfolder: a prefix of further keys, which ends in `/`.
     Folder(&'a str),
     Key(&'a KvEntry),
 }
@@ -165,7 +166,8 @@ impl Kv {
         self.write(at, operation, entry, changes);
     }
 
-    /// Replaces the entry of a key, and fills in its indexes. Changes nothing if the rest is equal.
+    /// Writes the entry of a key, and fills in its create and modify indexes. Changes nothing if the value, flags and
+    /// lock are the same as before.
     pub(super) fn write(&mut self, at: LogPosition, operation: Operation, entry: KvEntry, changes: &mut Changes) {
         let old = self.entries.get(&entry.key);
         let is_same = |old: &KvEntry| {
@@ -206,8 +208,8 @@ impl Kv {
         self.history.record_tree_deletion(at, prefix, &self.entries, changes);
         changes.record_tree(at, prefix, Action::Deleted);
         self.entries.remove_range(self.entries.positions(prefix));
-        // All tombstones are dropped, since this index becomes the least one of every prefix. A remaining tombstone of
-        // a key that was set again would count again after a snapshot is loaded.
+        // Drop all tombstones, since the index of this deletion becomes the minimum index of every prefix. If the
+        // tombstone of a key that was set again remained, it would count again after a snapshot is loaded.
         self.tombstones = Vector::new();
         self.deleted = OrdMap::new();
         self.dropped_index = at.index;
@@ -319,7 +321,7 @@ impl Kv {
         live.max(dead).map_or(self.index, |index| index.max(self.past_deletions.index_of(prefix)))
     }
 
-    // Access for snapshots.
+    // The following methods give snapshots access to the table.
 
     pub(super) fn total(&self) -> Summary {
         self.entries.total()
@@ -337,7 +339,7 @@ impl Kv {
         self.tombstones.iter()
     }
 
-    /// The index of the table and that of the dropped tombstones.
+    /// Returns the index of the table's last change, and the highest index of a dropped tombstone.
     pub(super) fn indexes(&self) -> (u64, u64) {
         (self.index, self.dropped_index)
     }

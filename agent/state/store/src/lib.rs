@@ -82,7 +82,7 @@ pub struct Store {
     unused: Vector<(u8, Bytes)>,
     /// A restore that is not finished.
     staged: Option<Box<staged::Staged>>,
-    /// The newest format of a command so far. Every server of the cluster reads it.
+    /// The highest state format among the commands applied so far. Every server of the cluster can read that format.
     format: Format,
     cluster_id: Option<Uuid>,
 }
@@ -101,14 +101,15 @@ impl Default for Format {
 pub enum LoadError {
     #[error("read the state snapshot")]
     Io(#[from] io::Error),
-    /// The snapshot has this format of a later version, which alone can read it.
+    /// The snapshot has this format number, which only a later version can read.
     #[error("the state snapshot has format {0}, which this version does not read")]
     Format(u16),
     #[error("the state has format {0}, which earlier versions do not read")]
     TooNew(u16),
     #[error("the state snapshot is damaged: {0}")]
     Damaged(Damage),
-    /// `position` counts the records of a file from 0. Those of a restore have none.
+    /// A record is damaged. `position` counts the records of a snapshot file from 0, and is `None` for a record of a
+    /// restore.
     #[error(
         "the state snapshot is damaged: {}{fault}",
         .position.map(|position| format!("record {position} ")).unwrap_or_default()
@@ -164,7 +165,8 @@ impl Store {
             }
             Command::AssignClusterId(AssignClusterId(id)) => {
                 self.cluster_id.get_or_insert(id);
-                // The timelines begin here, since this is the first command of the format that has them.
+                // Start the timelines of the key histories here, since this is the first command of the format that
+                // introduced them.
                 self.begin_timelines();
                 Outcome::Done
             }
@@ -202,7 +204,8 @@ impl Store {
         self.unused.iter()
     }
 
-    /// The least index of an answer. A restore changes all answers, whatever the indexes of the restored entries.
+    /// The lowest index that any read returns: that of the last restore, or 1. A restore changes all answers, whatever
+    /// the indexes of the restored entries are.
     fn index_min(&self) -> u64 {
         self.restored.index.max(1)
     }
@@ -213,7 +216,7 @@ impl Store {
         in_log + self.restored.offset
     }
 
-    /// The newest format that a command so far had. Every server of the cluster reads it.
+    /// The highest state format among the commands applied so far. Every server of the cluster can read that format.
     pub fn format(&self) -> u32 {
         self.format.0
     }

@@ -28,10 +28,10 @@ pub enum ListOf {
     Instances {
         service: String,
     },
-    /// The nodes of the catalog, with these additions of gossip.
+    /// The nodes of the catalog, combined with what gossip knows about their agents, which the caller supplies.
     Nodes {
         members: Vec<ListedMember>,
-        /// The program and version of all members that are not listed here.
+        /// The program and version of every member that is not in `members`.
         build: String,
     },
     /// One node with its services and checks.
@@ -89,7 +89,7 @@ pub struct CheckHistory {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CheckAges {
-    /// A check that is not listed has had its status at least since then.
+    /// A check that is not listed in `checks` has had its present status at least since this time.
     pub since: WallTime,
     /// The checks with their last status change, newest first.
     pub checks: Vec<CheckAge>,
@@ -119,7 +119,8 @@ pub enum ListRows {
     Locks(Vec<ListedLock>),
 }
 
-/// Defines the rows of each list as a slice, which is empty in a list of something else.
+/// Defines a method of `ListRows` for each kind of list. It returns the rows as a slice, which is empty if the list is
+/// of another kind.
 macro_rules! rows {
     ($($name:ident: $variant:ident($row:ty),)*) => {
         impl ListRows {
@@ -187,7 +188,7 @@ impl HealthCounts {
 pub struct ListedService {
     pub name: String,
     pub tags: Vec<String>,
-    /// Instances by status, only those that the filter's node terms select.
+    /// The service's instances, counted by status. Only instances on the nodes that the filter selects are counted.
     pub counts: HealthCounts,
 }
 

@@ -1,5 +1,5 @@
-//! The time for which keys cannot be locked after the session of their last holder ended. In log time, so that it is
-//! exact whatever happens to the leader.
+//! Lock-delays: the time for which a key cannot be locked after the session of its last holder has ended. They are
+//! measured in the time of the log entries, so that they stay exact when the leader changes.
 
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::CheckStatus;
 
-/// Indexes of the topics without a name.
+/// The modify indexes of the catalog's topics that concern a whole table, and not one named node or service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TableIndexes {
     pub(super) nodes: u64,

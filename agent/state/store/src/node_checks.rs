@@ -9,9 +9,11 @@ use super::record::Check;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct NodeChecks {
-    /// Each check stands beside a hash of its service's ID, so that a search for those of one service reads no others.
+    /// The checks by ID. Each is stored with a hash of its service's ID, so that a search for the checks of one service
+    /// need not read the other checks.
     by_id: OrdMap<Name, (u32, Arc<Check>)>,
-    /// The number of checks that follow a session, so that sessions on other nodes read no checks.
+    /// The number of this node's checks whose status follows a session. While it is 0, a session that begins or ends
+    /// need not search the checks.
     session_checks: usize,
 }
 

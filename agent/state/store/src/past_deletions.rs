@@ -17,7 +17,7 @@ use super::record::KvEntry;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct PastDeletions {
-    /// The index of the last deletion whose keys are no longer known. It counts for all prefixes.
+    /// The index of the last deletion whose keys are no longer known. It counts as a deletion under every prefix.
     anywhere: u64,
     /// The marks of dropped tombstones. Each has a prefix as its key, and the index of the deletion as its modify
     /// index.
@@ -34,12 +34,12 @@ impl PartialEq for PastDeletions {
 }
 
 impl PastDeletions {
-    /// A value without marks, which knows only that no deletion came after `index`.
+    /// Creates a record without marks, in which every prefix counts as last deleted from at `index`.
     pub(super) fn anywhere(index: u64) -> Self {
         Self { anywhere: index, marks: KeyTree::default() }
     }
 
-    /// Whether this value knows no more than [`Self::anywhere`] with this index.
+    /// Whether this record has no marks, and equals what [`Self::anywhere`] creates for `index`.
     pub(super) fn is_anywhere(&self, index: u64) -> bool {
         self.anywhere == index && self.mark_count() == 0
     }
@@ -50,7 +50,8 @@ impl PastDeletions {
         self.marks.summary(self.marks.positions(prefix)).index.max(self.anywhere)
     }
 
-    /// Leaves a mark for the oldest tombstone, which is being dropped. `entries` are the existing keys.
+    /// Records that the oldest tombstone, of `key` at `index`, is being dropped. Marks the longest prefix that `key`
+    /// shares with the existing keys in `entries`, unless a key under it was written since.
     pub(super) fn add(&mut self, key: &str, index: u64, entries: &KeyTree) {
         self.remove_marks_above(key);
         let prefix = entries.longest_shared_prefix(key);
@@ -64,7 +65,8 @@ impl PastDeletions {
         self.marks.total().count
     }
 
-    /// Removes the marks on the prefixes of `key`, for which its deletion is the later change.
+    /// Removes the marks on the prefixes of `key`. The deletion of `key` is a later change under those prefixes, which
+    /// makes their marks obsolete.
     fn remove_marks_above(&mut self, key: &str) {
         let mut rest = key;
         while let Some(last) = self.marks.last_up_to(rest) {

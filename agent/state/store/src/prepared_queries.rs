@@ -15,8 +15,8 @@ use super::sessions::Sessions;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct PreparedQueries {
     queries: OrdMap<Uuid, Arc<PreparedQuery>>,
-    /// Folded names, of templates too. A query without a name is missing, unless it is a template: that one matches
-    /// every name.
+    /// The IDs of the queries and templates, by name in lower case. A query without a name is not listed here. A
+    /// template without a name is, since it matches every name.
     names: OrdMap<Name, Uuid>,
     /// Pairs of a session and a query that ends with it, ordered by session.
     by_session: OrdSet<(Uuid, Uuid)>,

@@ -45,7 +45,7 @@ pub(super) enum Refusal {
 pub(super) struct ReservedName {
     pub(super) id: String,
     pub(super) name: String,
-    /// Consul names the address only in case of a rename.
+    /// The address of the refused node. It is set only for a rename, the one case in which Consul's error text has it.
     pub(super) address: Option<String>,
     pub(super) holder: NodeFields,
 }

@@ -23,7 +23,8 @@ impl NodeRow {
         self.indexes.node == 0 && self.node.fields.meta.contains_key(AGENT_METADATA)
     }
 
-    /// The node for the anti-entropy of its agent, which writes only what differs.
+    /// Returns the node as its agent's anti-entropy should see it. While the node awaits its agent, the agent's
+    /// metadata is left out, so that anti-entropy finds a difference and writes the node.
     pub(super) fn for_agent(&self) -> NodeHealth {
         let mut health = self.health();
         if self.awaits_agent() {
@@ -34,21 +35,21 @@ impl NodeRow {
 }
 
 impl Store {
-    /// Carries the registrations over into a restored state: agents that had registered before have reached these
-    /// servers, and stay registered.
+    /// Marks the nodes of a restored state as registered if their agents had registered with these servers in `before`,
+    /// the state that the restore replaces. All other nodes await their agents.
     pub(super) fn keep_registrations(&mut self, before: &Self) {
         let registered = |name: &str| before.catalog.nodes.get(name).filter(|row| row.is_registered());
         self.set_node_indexes(|name| registered(name).map_or(0, |row| row.indexes.node));
     }
 
-    /// Gives a filtered copy of `whole` the registrations of the original. Removing services from the copy is a write,
-    /// and would otherwise count as a registration.
+    /// Copies from `whole` to this filtered copy which nodes still await their agents. Removing services from the copy
+    /// is a write, which would otherwise count as the agent's registration.
     pub fn copy_registrations(&mut self, whole: &Self) {
         self.set_node_indexes(|name| whole.catalog.nodes.get(name).map_or(0, |row| row.indexes.node));
     }
 
-    /// Marks no node as waiting for its agent. This is for the answers of Consul's servers, where the metadata alone
-    /// decides.
+    /// Clears the mark of every node that awaits its agent. This is for a state built from the answers of Consul's
+    /// servers, in which a node counts as registered if it has the agent's metadata.
     pub(super) fn await_no_agents(&mut self) {
         self.set_node_indexes(|_| 1);
     }

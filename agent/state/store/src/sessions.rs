@@ -51,7 +51,8 @@ impl Sessions {
         self.index
     }
 
-    /// The index of one session. Consul has the index of the table; this one grows only if the answer changes.
+    /// The index for a read of one session: its modify index, or the table's index if it does not exist. Consul always
+    /// returns the table's index, which also grows when other sessions change.
     pub(super) fn index_of(&self, id: &Uuid) -> u64 {
         self.sessions.get(id).map_or(self.index, |session| session.modify_index)
     }

@@ -27,7 +27,8 @@ use super::record::{
 use super::staged::{Progress, Restored, Staged};
 use super::{FORMAT, Format, LoadError, Store};
 
-/// Servers that read this format skip [`PastDeletions`] if they do not know them.
+/// The first state format whose snapshots may include [`PastDeletions`]. Servers that read this format but do not know
+/// that field skip it.
 const PAST_DELETIONS_FORMAT: Format = Format(6);
 
 const MAGIC: [u8; 8] = *b"QRTSTORE";
@@ -52,7 +53,7 @@ pub enum Damage {
     CheckWithoutNode(String),
 }
 
-/// Why one record cannot be read. Continues "the record …".
+/// Why one record cannot be read. The texts are predicates, which follow the word "record" in the full error.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     #[error("has a length of {0} bytes")]
@@ -97,7 +98,7 @@ pub(super) enum Record<'a> {
         records: u64,
     },
     Autopilot(Cow<'a, AutopilotEntry>),
-    // Format 2 from here on.
+    // The following records were added in format 2.
     /// The index of the table of sessions.
     SessionIndex(u64),
     Session(Cow<'a, Session>),
@@ -114,9 +115,9 @@ pub(super) enum Record<'a> {
     Unused(u8, Bytes),
     /// An unfinished restore. The records that follow are those of the staged state.
     Staged(Progress),
-    // Format 3 from here on.
+    // The following records were added in format 3.
     AclIndexes {
-        /// The index of the tables.
+        /// The index of the last change of any ACL table.
         index: u64,
         /// The index of the last ACL bootstrap.
         bootstrap_index: u64,
@@ -124,14 +125,14 @@ pub(super) enum Record<'a> {
     AclPolicy(Cow<'a, AclPolicy>),
     AclRole(Cow<'a, AclRole>),
     AclToken(Cow<'a, AclToken>),
-    // Format 4 from here on.
+    // The following records were added in format 4.
     AuthMethod(Cow<'a, AuthMethod>),
     BindingRule(Cow<'a, BindingRule>),
     /// The built-in CA, with the index of its last change.
     Ca(u64, Cow<'a, Authority>),
-    // Format 5 from here on.
+    // The following records were added in format 5.
     History(HistoryRecord),
-    // Format 6 from here on.
+    // The following records were added in format 6.
     ClusterId(Uuid),
 }
 
@@ -167,7 +168,7 @@ pub(super) fn dump(store: &Store, out: &mut dyn Write) -> io::Result<()> {
 
 type Sink<'a, E> = dyn FnMut(&Record<'_>) -> Result<(), E> + 'a;
 
-/// Passes on all records of a snapshot but its end.
+/// Calls `write` for each record of a snapshot, except the final `End` record.
 pub(super) fn for_each_record<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     dump_tables(store, write)?;
     let Some(staged) = &store.staged else { return Ok(()) };
@@ -250,7 +251,8 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     store.history_records().try_for_each(|record| write(&Record::History(record)))
 }
 
-/// Whether the records are positional, and the format of the state.
+/// Reads the header of a snapshot. Returns whether its records have the old positional encoding, and the state's
+/// format.
 fn read_header(mut input: impl Read) -> Result<(bool, u16), LoadError> {
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;

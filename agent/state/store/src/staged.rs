@@ -11,7 +11,8 @@ use super::Store;
 pub(super) struct Restored {
     /// The ID of the last restore.
     pub(super) id: Uuid,
-    /// Added to the index in the log, so that new entries come after all restored ones.
+    /// The number that is added to each index of the Raft log, so that new entries get higher indexes than all restored
+    /// ones.
     pub(super) offset: u64,
     /// The index of the last restore, which changed the answer to every query.
     pub(super) index: u64,
@@ -24,7 +25,7 @@ pub(super) struct Progress {
     pub(super) pieces: u32,
     /// CRC-32 of all pieces.
     pub(super) checksum: u32,
-    /// The time of the last command in microseconds.
+    /// The log time of the restore's last command, in microseconds.
     pub(super) at: i64,
 }
 

@@ -52,7 +52,7 @@ impl StatusChanges {
         self.complete_since.get_or_insert(now);
     }
 
-    /// Records the status of a check, unless it is the old one. A new check has no old one.
+    /// Records a change of a check's status, and does nothing if `new` equals `old`. `old` is `None` for a new check.
     pub(super) fn record(&mut self, node: &Name, check: &Name, old: Option<CheckStatus>, new: CheckStatus) {
         if old == Some(new) {
             return;
@@ -87,7 +87,7 @@ impl StatusChanges {
         if self.changes.is_empty() {
             return Vec::new();
         }
-        // The time of the last change, and the number of recent ones.
+        // For each node and check: the time of its last status change, and the number of its recent changes.
         let mut by_check: HashMap<(&str, &str), (i64, u32)> = HashMap::with_capacity(self.changes.len());
         for change in self.changes.iter().rev() {
             let (_, recent) = by_check.entry((&change.node, &change.check)).or_insert((change.at, 0));

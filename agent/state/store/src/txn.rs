@@ -19,7 +19,8 @@ pub(super) type Results = Result<Vec<TxnResult>, OpError>;
 /// Why an operation failed, in Consul's words. A [`TxnError`] carries the text.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpError {
-    /// A text that came with the operation, or in the [`Outcome`] of a key's command.
+    /// An error text that is passed on unchanged: that of an invalid operation, or that in the [`Outcome`] of a KV
+    /// command.
     #[error("{0}")]
     Verbatim(String),
     #[error("{0} doesn't exist")]
@@ -116,7 +117,7 @@ impl Store {
     }
 
     fn apply_kv_op(&mut self, at: LogPosition, command: KvCommand, changes: &mut Changes) -> Results {
-        // The key whose entry is the result, and the error for a condition that is not met.
+        // Determine the key whose entry is the operation's result, and the error to return if its condition is not met.
         let (key, unmet) = match &command {
             KvCommand::Set { key, .. } => (Some(key), None),
             KvCommand::Cas { key, .. } => (Some(key), Some(OpError::StaleSet(Subject::Key(key.clone())))),
@@ -281,7 +282,8 @@ impl Store {
                     (check.map(|check| check.modify_index), Subject::Check { node: node.clone(), id: id.clone() })
                 }
             };
-            // Consul: unlike a key, an absent node, service or check is a failure.
+            // As in Consul, a check-and-set deletion fails for a node, service or check that does not exist, whereas it
+            // succeeds for a missing key.
             if current != Some(index) {
                 return Err(OpError::StaleDelete(subject));
             }

@@ -25,7 +25,7 @@ frozen! {
         RemovePeer(PeerSelector),
         Health,
         RenewSession(Uuid),
-        /// Positional only: a read whose response has the sessions of its keys.
+        /// A read whose response also has the sessions of its keys. This variant exists only in the positional format.
         ReadWithSessions(Read),
         OpenSnapshot { stale: bool },
         ReadSnapshot { id: Uuid, number: u32 },
@@ -45,7 +45,8 @@ frozen! {
         Operated(String),
         Health(OperatorHealth),
         Session(Option<Session>),
-        /// Positional only: the sessions by the position of their keys in the answer.
+        /// A reply with the sessions of its keys, each by the key's position in the reply. This variant exists only in
+        /// the positional format.
         ReadWithSessions(Reply, Vec<(u32, Uuid)>),
         SnapshotOpened { server: Uuid, id: Uuid, index: u64, known_leader: bool, last_contact_ms: u64 },
         SnapshotChunk(Option<Bytes>),
@@ -181,7 +182,7 @@ frozen! {
     struct ListedSession { session: Session, locks: u32 }
     struct ListedLock { key: String, session: Session }
 
-    /// The positional format 1 ends before the tokens.
+    /// A request for events. In format 1 of the positional encoding it ends before the field `tokens`.
     pub(crate) struct EventsRequest {
         pub(crate) since: Option<String>, pub(crate) own_only: bool, pub(crate) replication: bool,
         pub(crate) tokens: Vec<String>,

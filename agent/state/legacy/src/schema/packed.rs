@@ -63,7 +63,8 @@ frozen! {
     }
 }
 
-/// Whether a name is made of NUL alone. The positional format has such a tagged address with one NUL more.
+/// Whether the name of a tagged address consists only of NULs. The positional format stores such a name with one more
+/// NUL, because a single NUL names the entry that holds the added fields.
 fn is_reserved(name: &str) -> bool {
     name.starts_with('\0') && name.bytes().all(|byte| byte == 0)
 }
@@ -106,7 +107,7 @@ impl From<TaggedService> for PositionalService {
             service.tagged_addresses.into_iter().map(|(name, at)| (escape(name), at)).collect();
         let flags = (u16::from(service.has_empty_tags) * EMPTY_TAGS) | (u16::from(service.has_empty_meta) * EMPTY_META);
         if flags != 0 || !kind.is_empty() || !proxy.is_empty() || !connect.is_empty() {
-            // NUL cannot occur in JSON, and the kind comes last.
+            // NUL is a safe separator: `proxy` and `connect` are JSON, which cannot contain it, and `kind` comes last.
             tagged_addresses.insert(ADDED_FIELDS.to_owned(), (format!("{proxy}\0{connect}\0{kind}"), flags));
         }
         Self { id, name, tags, address, tagged_addresses, meta, port, weights, enable_tag_override }
@@ -154,7 +155,7 @@ impl From<TaggedKey> for KeyAndSession {
 }
 
 impl KvEntry {
-    /// The key and its session.
+    /// Returns the key's name, and the session that holds its lock for the caller to read or set.
     pub(crate) fn lock(&mut self) -> (&str, &mut Option<Uuid>) {
         match self {
             Self::Positional(PositionalKey { key, session, .. }) | Self::Tagged(TaggedKey { key, session, .. }) => {

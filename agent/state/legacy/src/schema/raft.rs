@@ -41,7 +41,8 @@ frozen! {
     struct SnapshotFileId { last: Option<LogId>, size: u64, crc: u32 }
     pub(crate) enum Operation { Remove(u128), Transfer(Option<u128>) }
 
-    /// The wrapper has no bytes, and keeps the types of the variants private.
+    /// The response to a Raft request. The wrapper adds no bytes to the encoding; it only keeps the types of the
+    /// variants private.
     pub(crate) struct Response(Reply);
     enum Reply {
         Append(AppendResponse),

@@ -48,7 +48,8 @@ frozen! {
         #[serde(rename = "IgnoreCheckIDs")] ignore_check_ids: Option<Vec<String>>, near: String,
         tags: Option<Vec<String>>, node_meta: Option<Texts>, service_meta: Option<Texts>, connect: bool,
     }
-    /// Positional: the same bytes as two fields of the service.
+    /// The failover of a prepared query. In the positional format it has the same bytes as two fields directly in
+    /// `QueriedService`.
     #[serde(rename_all = "PascalCase")]
     struct Failover { nearest_n: i64, datacenters: Option<Vec<String>> }
     pub(crate) struct PreparedQuery { fields: PreparedQueryFields, create_index: u64, modify_index: u64 }
@@ -89,7 +90,8 @@ frozen! {
         Autopilot(AutopilotEntry),
         SessionIndex(u64),
         Session(Session),
-        /// Positional only: the session of a key that came before.
+        /// The session that holds the lock of an earlier key in the snapshot. This record exists only in the positional
+        /// format.
         Lock { key: String, session: Uuid },
         LockDelay { key: String, until: i64 },
         PreparedQueryIndex(u64),

@@ -69,7 +69,7 @@ pub(super) enum AclError {
     LinkToUnknownId { kind: Kind, id: Uuid },
     #[error("No such ACL {} with name {name:?}", .kind.name())]
     LinkToUnknownName { kind: Kind, name: String },
-    /// A role links to a policy that does not exist. Consul has another text for this than for a token.
+    /// A role links to a policy that does not exist. Consul's text for this differs from its text for such a token.
     #[error("No such policy with ID: {0}")]
     RoleLinksToUnknownPolicy(Uuid),
 

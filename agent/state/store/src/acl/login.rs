@@ -102,7 +102,8 @@ impl Acl {
         self.rules.insert(id_of(&rule), rule);
     }
 
-    /// Adds the entries of an archive, unless a method with the name was created since then.
+    /// Adds the auth methods of an archive with their binding rules. A method is skipped if one with its name was
+    /// created since the restore.
     pub(super) fn adopt_logins(&mut self, mut methods: Vec<AuthMethod>, mut rules: Vec<BindingRule>) {
         methods.retain(|method| !self.methods.contains_key(&*fold(&method.name)));
         rules.retain(|rule| methods.iter().any(|method| is_same(&method.name, &rule.auth_method)));

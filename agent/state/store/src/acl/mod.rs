@@ -107,7 +107,7 @@ impl Acl {
         self.index
     }
 
-    /// The tables as a snapshot has them.
+    /// Returns the snapshot records of the ACL tables.
     pub(super) fn records(&self) -> impl Iterator<Item = Record<'_>> {
         let indexes = Record::AclIndexes { index: self.index, bootstrap_index: self.bootstrap_index };
         let policies = self.policies.values().map(|policy| Record::AclPolicy(Borrowed(policy)));
@@ -136,7 +136,8 @@ impl Acl {
         resolve(references, Kind::Policy, |id| self.policies.contains_key(id), &self.policy_names)
     }
 
-    /// Whether a token has this accessor or secret. Consul: both count, since either may stand where the other belongs.
+    /// Whether any token has `id` as its accessor or as its secret. As in Consul both count, so that an ID cannot be
+    /// one token's accessor and another's secret.
     fn is_used(&self, id: &str) -> bool {
         let as_accessor = Uuid::try_parse(id).is_ok_and(|id| self.tokens.contains_key(&id));
         as_accessor || self.by_secret.contains_key(&hash(&id.into()))
@@ -178,14 +179,15 @@ impl Store {
 enum Change {
     /// Nothing to do.
     None,
-    /// A change without a row to return.
+    /// The tables have changed, but there is no entry to return, as after a deletion.
     Removed,
     Stored(AclOutcome),
     /// The entry is as requested already, or the request came too late.
     Unchanged(AclOutcome),
 }
 
-/// Returns the IDs of the references, each once.
+/// Resolves references to policies or roles, given by ID or by name, and returns the IDs without duplicates. Fails if
+/// one does not exist.
 fn resolve(
     references: &[AclReference],
     kind: Kind,

@@ -65,7 +65,7 @@ impl Store {
             .collect()
     }
 
-    /// The tokens that expire until this time, in microseconds, first the earliest.
+    /// The tokens that expire at or before `until`, a time in microseconds, ordered by their expiration time.
     pub fn expiring_acl_tokens(&self, until: i64) -> Vec<AclTokenRow> {
         let expiring = self.acl.expiring.iter().take_while(|(at, _)| *at <= until);
         expiring.filter_map(|(_, id)| self.acl_token(*id)).collect()

@@ -72,8 +72,8 @@ impl Acl {
                             self.remove_token(&id);
                         }
                         let create_index = old.map_or(index, |old| old.create_index);
-                        // A replicated token counts as a bootstrap. Otherwise anybody could bootstrap this datacenter
-                        // once it becomes the primary.
+                        // A replicated token counts as an ACL bootstrap. Otherwise anybody could bootstrap the ACLs of
+                        // this datacenter once it becomes the primary.
                         self.bootstrap_index = if self.bootstrap_index == 0 { index } else { self.bootstrap_index };
                         self.insert_token(Arc::new(AclToken { fields, create_index, modify_index: index }));
                         is_changed = true;

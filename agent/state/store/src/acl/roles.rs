@@ -79,7 +79,8 @@ impl Acl {
     }
 }
 
-/// The grants of a token or role, with its policies found and its identities validated.
+/// Builds the grants of a token or role from its draft and the IDs of its policies. Validates its identities and
+/// templated policies.
 pub(super) fn grant(draft: AclDraft, policies: Vec<Uuid>, of: Kind, is_local: bool) -> Result<AclGrants, AclError> {
     let AclDraft { service_identities, node_identities, templated_policies, .. } = draft;
     Ok(AclGrants {

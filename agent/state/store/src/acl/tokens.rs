@@ -183,7 +183,8 @@ impl Acl {
         }
     }
 
-    /// Adds the entries of an archive. Those that were created since then are kept.
+    /// Adds the ACL entries of a restored archive. An entry is skipped if one with the same ID, name or secret was
+    /// created since the restore.
     pub(super) fn adopt(&mut self, adopted: AdoptedAcl) -> Change {
         for policy in adopted.policies {
             let is_named = self.policy_names.contains_key(&*fold(&policy.fields.name));

@@ -36,7 +36,7 @@ pub(super) fn service_identities(
         if !is_identity_name(&service) {
             return Err(AclError::InvalidServiceIdentity(service));
         }
-        // An identity without datacenters is valid in all.
+        // Merge the datacenters of the identities of one service. An empty list means all datacenters, so it wins.
         match merged.get_mut(&service) {
             Some(merged) if merged.is_empty() || datacenters.is_empty() => merged.clear(),
             Some(merged) => merged.extend(datacenters),

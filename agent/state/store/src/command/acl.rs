@@ -17,7 +17,7 @@ use crate::record::{
 pub const MANAGEMENT_POLICY: Uuid = Uuid::from_u128(1);
 /// The policy that lets a token read everything.
 pub const READ_ONLY_POLICY: Uuid = Uuid::from_u128(2);
-/// The accessor of the token that counts for requests without one.
+/// The accessor of the anonymous token, which applies to requests without a token.
 pub const ANONYMOUS_TOKEN: Uuid = Uuid::from_u128(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,8 +58,9 @@ pub enum AclCommand {
     Login(LoginCommand),
     /// Applies rows of the primary datacenter. The leader of a secondary datacenter proposes it.
     Replicate(Replicated),
-    /// The leader's wrapper for a command that [`Self::exceeds_earlier_limits`]. Without the wrapper such a command
-    /// stays refused, since it then comes from the log of a release that has refused it.
+    /// The leader's wrapper for a command that [`Self::exceeds_earlier_limits`]. Such a command is refused if it lacks
+    /// the wrapper: it then comes from the log of an earlier release, which refused it, and a replay must have the same
+    /// result.
     BeyondEarlierLimits(Box<Self>),
 }
 
@@ -106,7 +107,8 @@ impl AclCommand {
     }
 }
 
-/// Rows of the primary datacenter, which are taken as they are, or the IDs of those that it has deleted.
+/// ACL changes that are replicated from the primary datacenter: entries to store as they are, or the IDs of entries
+/// that the primary has deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Replicated {
     Policies(Vec<AclPolicyFields>),
@@ -160,7 +162,8 @@ impl From<LoginCommand> for super::Command {
 pub struct AdoptedAcl {
     /// The ID of the archive's restore. Another restore since then makes the command obsolete.
     pub restore: Uuid,
-    /// The number of unused records at that time, and the positions of the adopted ones.
+    /// The number of unused records in the state when the command was made. The command is obsolete if that has
+    /// changed, because `records` names the adopted records by their positions.
     pub unused: u32,
     pub records: Vec<u32>,
     pub policies: Vec<AclPolicy>,
@@ -177,7 +180,7 @@ pub struct AdoptedAcl {
 pub enum AclBuiltin {
     ManagementPolicy,
     AnonymousToken,
-    /// The master token of the configuration. It counts as the first token.
+    /// The master token of the configuration. Creating it counts as the ACL bootstrap.
     MasterToken {
         accessor: Uuid,
         secret: Secret,
@@ -206,7 +209,7 @@ pub struct AclDraft {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclTokenDraft {
     pub accessor: Uuid,
-    /// The accessor as it was given, if that had upper case.
+    /// The accessor ID as the request spelled it, if that had upper-case letters; otherwise empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub spelling: String,
     /// The token's secret. Empty in an update that leaves it unchanged.
@@ -218,7 +221,7 @@ pub struct AclTokenDraft {
     pub ttl: i64,
     /// When the token expires, in microseconds.
     pub expires_at: Option<i64>,
-    /// The leader's wall clock in microseconds, if the log's time is ahead of it.
+    /// The leader's wall clock in microseconds. It is set only if the time of the Raft log is ahead of that clock.
     #[serde(default, skip_serializing_if = "is_default")]
     pub now: Option<i64>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -244,7 +247,8 @@ pub enum AclOutcome {
     Token(AclTokenRow),
     Policy(Arc<AclPolicy>),
     Role(AclRoleRow),
-    /// The cluster has its first token already. A bootstrap that names this index may create another one.
+    /// The bootstrap was refused, because ACLs are already bootstrapped. A bootstrap that names `reset_index` is
+    /// allowed.
     Bootstrapped {
         reset_index: u64,
     },

@@ -80,8 +80,8 @@ pub const TIMELINE_FORMAT: u32 = 6;
 pub(crate) const RANGE_DELETION_FORMAT: u32 = 6;
 
 impl Command {
-    /// The format that a server must read to apply this command. The state keeps the highest one, so the number of a
-    /// command never changes.
+    /// The state format that a server must be able to read to apply this command. The result for an existing command
+    /// must never change, because the state records the highest format that it has applied.
     pub fn format(&self) -> u32 {
         match self {
             Self::Register(registration) => {
@@ -115,7 +115,7 @@ impl Command {
         }
     }
 
-    /// Removes what servers that read only `format` cannot store, and what the command can go without.
+    /// Removes the optional fields of the command that servers which read only `format` cannot store.
     pub fn drop_optional_fields(&mut self, format: u32) {
         match self {
             Self::Register(registration) => {
@@ -359,7 +359,8 @@ impl From<AutopilotCommand> for Command {
 pub enum CaCommand {
     /// Replaces the CA. Refused if `Store::authority` has another index by now.
     Set { authority: Box<Authority>, index: u64 },
-    /// Changes nothing. Gives a certificate its index, by which agents tell a newer one.
+    /// Changes nothing in the state. The command's log index becomes the index of a new certificate, by which agents
+    /// recognise the newer of two certificates.
     Issue,
 }
 
@@ -375,8 +376,8 @@ pub enum Outcome {
     Cas(bool),
     /// The command was refused, with Consul's error text, and changed nothing.
     Refused(String),
-    /// The key was not locked, because its last holder ended too recently. Cannot be locked before this time, in
-    /// microseconds. `backend` logs it and returns `Cas(false)`.
+    /// The key was not locked, because the lock-delay of its last holder lasts until `until`, a time in microseconds.
+    /// `backend` logs this and returns `Cas(false)`.
     LockDelayed {
         until: i64,
     },

@@ -38,7 +38,8 @@ pub enum TxnOp {
 /// An operation that changes nothing. A transaction of these alone is a query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TxnRead {
-    /// Fails with this text: an operation that is invalid by itself, and whose error belongs among the others.
+    /// Always fails with this text. It stands in for an invalid operation, so that its error is reported among those of
+    /// the transaction's other operations.
     Invalid(String),
     Get {
         key: String,

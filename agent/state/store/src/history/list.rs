@@ -36,8 +36,8 @@ impl Store {
     pub fn kv_history(&self, query: &HistoryQuery, is_readable: &dyn Fn(&str) -> bool) -> History {
         let history = &self.kv.history;
         let logs = history.logs.iter().filter(|log| log.overlaps(&query.keys));
-        // A history's prefix is listed if the caller may read it, or if it covers the name that the caller has given
-        // anyway.
+        // List a history's prefix if the caller may read it. Also list a prefix of the requested name, since that tells
+        // the caller nothing new.
         let logs = logs.filter(|log| log.covers(query.keys.name()) || is_readable(&log.head.prefix));
         let rows = self.history_rows(query, is_readable);
         let mut versions = Vec::new();

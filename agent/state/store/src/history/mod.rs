@@ -34,7 +34,7 @@ pub enum HistoryCommand {
     Enable { prefix: String, limits: Limits },
     /// Drops the history of the prefix.
     Disable { prefix: String },
-    /// Erases the former values of these keys. Who changed them and when stays.
+    /// Erases the former values of these keys. The record of who changed them, and when, is kept.
     Purge(Selection),
     /// Restores keys from their history. Refused if a selected key has changed after `preview_index`.
     Restore { target: RestoreTarget, preview_index: Option<u64> },
@@ -118,7 +118,8 @@ impl Histories {
         self.logs.iter().any(|log| log.covers(key))
     }
 
-    /// Records a change of `key`, which was `before`.
+    /// Records a change of `key` in each undo log that covers the key. `before` is the replaced entry, if there was
+    /// one.
     pub(crate) fn record(
         &mut self,
         at: LogPosition,
@@ -153,8 +154,8 @@ impl Histories {
         for log in &mut self.logs {
             let covered = keys.positions(&log.head.prefix);
             let end = deleted.end.min(covered.end);
-            // One more version than the limit is recorded. That pushes out all earlier versions, and marks the deletion
-            // as incomplete.
+            // Record one more deleted key than the limit of versions. Trimming then pushes out all earlier versions,
+            // and marks the deletion as incompletely recorded.
             let kept_max = usize::try_from(log.head.limits.versions).unwrap_or(usize::MAX).saturating_add(1);
             let start = deleted.start.max(covered.start).max(end.saturating_sub(kept_max));
             if start >= end {
@@ -195,7 +196,7 @@ impl Histories {
         changes.touch(Topic::KvHistory);
     }
 
-    /// The log with all keys below `name` that reaches furthest back.
+    /// Returns the undo log that reaches furthest back among those that cover all keys below `name`.
     fn covering(&self, name: &str) -> Option<&UndoLog> {
         let covering = self.logs.iter().filter(|log| log.covers(name));
         covering.min_by_key(|log| log.head.since.index).map(Arc::as_ref)
@@ -250,7 +251,7 @@ impl Store {
         self.kv.history.logs.iter().map(|log| log.status())
     }
 
-    /// Whether a version is too old after this tick.
+    /// Whether applying this tick would expire at least one version in the key history.
     pub fn expires_versions(&self, tick: Tick) -> bool {
         self.kv.history.logs.iter().any(|log| log.expiry().is_some_and(|expiry| expiry <= log.aged_by(tick)))
     }

@@ -14,9 +14,9 @@ use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 use crate::{Changes, Store, Topic};
 
-/// Limits the list of a plan, which travels in one message.
+/// The size limit of the list of changes in a restore's plan, because the plan must fit into one message.
 const LISTED_BYTES_MAX: usize = 8 << 20;
-/// Counted for each row of that list, beside its key.
+/// The bytes that each listed change counts toward `LISTED_BYTES_MAX`, in addition to its key.
 const ROW_BYTES: usize = 32;
 /// A restore of more keys than this is reported as one change of their prefix.
 const KEY_CHANGES_MAX: usize = 2_048;
@@ -43,7 +43,7 @@ impl Point {
     }
 }
 
-/// The entry to write, or to delete.
+/// One step of a restore: the action, and the entry to write or to delete.
 type Step = (Action, Arc<KvEntry>);
 
 impl Store {
@@ -109,7 +109,8 @@ impl Store {
             timeline.check(*point)?;
         }
         let states = states_at(log, keys, *point);
-        // A key is known from the write of its oldest entry on, even if that is older than the log.
+        // A single key's state is known from the write of its oldest recorded entry on, even if that write happened
+        // before the undo log began.
         let is_key_known = match (keys, point) {
             (Selection::Key(key), Point::Index(index)) => {
                 let oldest = states.get(key.as_str()).map_or_else(|| self.kv.entry(key), |state| state.entry());

@@ -11,8 +11,8 @@ use crate::log_position::LogPosition;
 
 /// The most gaps that are kept. Beyond this, the two oldest are merged.
 const GAPS_MAX: usize = 64;
-/// How much faster than real time versions age until they have caught up with the wall clock. They do not jump, since a
-/// period in which no server ran cannot be told from a clock that is ahead.
+/// How many times faster than real time the history's clock runs until it has caught up with the wall clock. It does
+/// not jump ahead, because a period in which no server ran looks the same as a wall clock that is wrongly ahead.
 const CATCH_UP_FACTOR: i64 = 2;
 
 /// The leader's report on its clocks.
@@ -21,15 +21,16 @@ pub struct Tick {
     pub wall: WallTime,
     /// The monotonic time for which the leader has led since its last tick, in microseconds.
     pub elapsed: i64,
-    /// The log's time differed from the wall clock. It is unknown since when, and which of them was right.
+    /// Whether the time of the Raft log differed from the leader's wall clock. It is unknown since when, and which of
+    /// the two was right.
     pub has_time_jumped: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Timeline {
-    /// Versions expire as if this were the time.
+    /// The time of the history's own clock, in microseconds. Versions expire by this time and not by the wall clock.
     pub(super) aged_to: i64,
-    /// Points up to this time cannot be looked up by time, since the clock may have been wrong.
+    /// Points of the history up to this time can be looked up only by index, since the clock may have been wrong.
     pub(super) untimed_through: i64,
     gaps: Vec<Gap>,
 }
@@ -46,7 +47,8 @@ impl Timeline {
         Self { aged_to: time, ..Self::default() }
     }
 
-    /// The value of `aged_to` after this tick. `oldest` is the time of the oldest version.
+    /// Returns the time to which this tick advances the history's clock, `aged_to`. `oldest` is the time of the oldest
+    /// version.
     pub(super) fn aged_by(&self, tick: Tick, oldest: Option<i64>) -> i64 {
         let known = self.aged_to.max(oldest.unwrap_or(0));
         known.saturating_add(tick.elapsed.saturating_mul(CATCH_UP_FACTOR)).min(tick.wall.micros())
@@ -57,7 +59,8 @@ impl Timeline {
     }
 
     pub(super) fn add_gap(&mut self, gap: Gap) {
-        // The snapshot is from a clock that was ahead.
+        // A gap that ends before it begins means that the restored snapshot comes from a clock that was ahead, so its
+        // times cannot be trusted.
         if gap.after.time > gap.before.time {
             self.distrust_times_through(gap.after.time);
         }

@@ -28,7 +28,7 @@ pub enum HistoryRecord {
 pub struct Head {
     pub(super) prefix: String,
     pub(super) limits: Limits,
-    /// The position after which the log has every change.
+    /// The position in the Raft log after which this undo log has every change.
     pub(super) since: LogPosition,
     /// The periods that the history can answer for. `None` until all servers read [`crate::command::TIMELINE_FORMAT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,7 +36,8 @@ pub struct Head {
 }
 
 impl HistoryRecord {
-    /// The record without its timeline, for servers that read none. `None` if it needs no change.
+    /// Returns this record without its timeline, for servers whose format has no timelines. `None` if the record has
+    /// none anyway.
     pub fn without_timeline(&self) -> Option<Self> {
         let Self::Head(head @ Head { timeline: Some(_), .. }) = self else { return None };
         Some(Self::Head(Head { timeline: None, ..head.clone() }))
@@ -123,7 +124,8 @@ impl UndoLog {
         self.changes.push_back(undo);
     }
 
-    /// The last position up to `index` at which the state is known.
+    /// Returns the position of the last recorded change at or before `index`, or else the position at which this log
+    /// begins.
     fn last_known(&self, index: u64) -> LogPosition {
         self.newest_first().map(|undo| undo.at).find(|at| at.index <= index).unwrap_or(self.head.since)
     }
@@ -133,7 +135,8 @@ impl UndoLog {
         self.head.timeline.get_or_insert(Timeline::aged_to(newest.time))
     }
 
-    /// Gives a timeline to the log of an earlier version, which has kept only the index of its last restore.
+    /// Adds a timeline to an undo log that an earlier version wrote. Such a version kept only the index of the last
+    /// snapshot restore, `restore_index`, which becomes a gap.
     pub(super) fn begin_timeline(&mut self, restore_index: u64, now: i64) {
         if self.head.timeline.is_none() && self.head.since.index < restore_index {
             let later = self.changes.iter().find(|undo| undo.at.index > restore_index);

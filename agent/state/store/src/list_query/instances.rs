@@ -31,7 +31,7 @@ pub(super) fn list(catalog: &Catalog, service: &str, query: &ListQuery, filter: 
     ListPage { total, matched, counts, rows: ListRows::Instances(rows), ..ListPage::default() }
 }
 
-/// Whether the check decides about the instance: its own, or one of its node.
+/// Whether the check affects the health of the instance `service_id`: it is a check of that instance or of its node.
 fn is_of(check: &Check, service_id: &str) -> bool {
     check.fields.service_id.is_empty() || check.is_of(service_id)
 }
@@ -67,7 +67,7 @@ fn compare(a: &Instance<'_>, b: &Instance<'_>, order: Order<'_>) -> std::cmp::Or
         "node" => a.row.node.fields.name.cmp(&b.row.node.fields.name),
         "id" => one.id.cmp(&other.id),
         "address" => (a.address(), one.port).cmp(&(b.address(), other.port)),
-        // Worst first.
+        // By default, sort the instances with the worst status first.
         _ => b.status.cmp(&a.status),
     };
     let names = || (&a.row.node.fields.name, &one.id).cmp(&(&b.row.node.fields.name, &other.id));

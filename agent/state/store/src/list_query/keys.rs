@@ -26,7 +26,7 @@ pub(super) fn list(kv: &Kv, prefix: &str, query: &ListQuery, filter: &RowFilter)
     }
     let order = Order::of(query);
     if !order.column.is_empty() {
-        // Stable: rows that compare equal stay in the order of their names.
+        // The sort is stable, so rows that compare equal stay in the order of their names.
         rows.sort_by(|a, b| compare(a, b, order));
     }
     let matched = count(rows.len());

@@ -20,7 +20,7 @@ use super::record::{CheckStatus, Node, Service};
 /// The most rows of a page, whatever the request says.
 const ROWS_MAX: usize = 500;
 
-/// The column by which a list is ordered. Lists have an order of their own for unknown columns.
+/// The column by which a list is ordered, and the direction. For an unknown column each list uses its default order.
 #[derive(Clone, Copy)]
 struct Order<'a> {
     column: &'a str,
@@ -65,7 +65,7 @@ pub(super) fn list(store: &Store, query: &ListQuery) -> ListPage {
     page
 }
 
-/// Takes the rows of the page out of all admitted ones.
+/// Returns the requested page of `rows`, which are all rows that the filter admits.
 fn take<T>(rows: Vec<T>, query: &ListQuery) -> Vec<T> {
     rows.into_iter().skip(query.skip as usize).take((query.rows_max as usize).min(ROWS_MAX)).collect()
 }
@@ -86,7 +86,7 @@ impl Instance<'_> {
     /// Whether a field of the node passes the test. None when the field is not the node's.
     fn node_field(&self, field: &str, test: &dyn Fn(&str) -> bool) -> Option<bool> {
         node_field(&self.row.node, field, test).map(|passes| {
-            // An instance has metadata of its own.
+            // A `meta.` field also matches the metadata of the instance itself, not only that of its node.
             let own = field.strip_prefix(META).and_then(|key| meta(&self.service.fields.meta, key));
             passes || own.is_some_and(test)
         })

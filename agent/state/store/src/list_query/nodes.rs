@@ -48,7 +48,7 @@ pub(super) fn list(
 fn node_row<'a>(row: &'a NodeRow, member: Option<&'a ListedMember>, build: &'a str) -> Row<'a> {
     let mut checks = HealthCounts::default();
     row.checks.values().for_each(|check| checks.add(check.fields.status));
-    // Only nodes with an agent have this check.
+    // Only a node with an agent has the check `serfHealth`.
     let has_agent = row.checks.contains_key(&fold(SERF_HEALTH));
     Row {
         name: &row.node.fields.name,
@@ -79,7 +79,7 @@ impl Row<'_> {
             Some("address") => test(self.address),
             Some("status") => status(),
             Some("type") => kind(),
-            // `Consul 1.8.7`: as a whole, the program or the version.
+            // Match a build such as `Consul 1.8.7` as a whole, or its program or version alone.
             Some("agent" | "build") => test(self.build) || self.build.split(' ').any(test),
             Some("registered") => {
                 self.status.is_some() && test(if self.row.is_some_and(NodeRow::is_registered) { "yes" } else { "no" })
@@ -139,7 +139,7 @@ fn compare(a: &Row<'_>, b: &Row<'_>, order: Order<'_>) -> Ordering {
         "agent" | "build" => a.build.cmp(b.build),
         "services" => services(b).cmp(&services(a)),
         "checks" => (b.checks.critical, b.checks.warning).cmp(&(a.checks.critical, a.checks.warning)),
-        // Most urgent first, then servers.
+        // By default, sort the most urgent nodes first, and among equally urgent ones the servers first.
         _ => (urgency(a), !a.is_server).cmp(&(urgency(b), !b.is_server)),
     })
 }

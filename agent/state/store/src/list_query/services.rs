@@ -22,7 +22,8 @@ pub(super) fn list(catalog: &Catalog, query: &ListQuery, filter: &RowFilter) -> 
     for (of_nodes, of_service) in filter.split(is_node_field) {
         for (name, counts) in count_instances(catalog, &of_nodes) {
             if of_service.matches(|field, test| service_field(catalog, (name, counts), field, test)) {
-                // Several alternatives may admit the service. The one with the most instances counts.
+                // Several alternatives of the filter may admit the service. Keep the counts of the one that selects the
+                // most instances.
                 let known = admitted.entry(name).or_default();
                 if counts.total() >= known.total() {
                     *known = counts;
@@ -91,7 +92,7 @@ fn compare(a: &Row<'_>, b: &Row<'_>, order: Order<'_>) -> std::cmp::Ordering {
         "passing" => by(|counts| counts.passing),
         "warning" => by(|counts| counts.warning),
         "critical" => by(|counts| counts.critical),
-        // Worst first. Passing services and those without instances are equal.
+        // By default, sort the services with the worst status first. A service without instances ranks as passing.
         _ => {
             let urgency = |row: &Row<'_>| row.counts.worst().unwrap_or(CheckStatus::Passing);
             order.apply(urgency(b).cmp(&urgency(a)))

@@ -72,7 +72,8 @@ pub struct AclGrants {
     pub templated_policies: Vec<TemplatedPolicy>,
 }
 
-/// The rules of a templated policy in a datacenter. None if it is for others, or of a template that is not known.
+/// Renders the rules of a templated policy for a datacenter. Returns `None` if the policy is limited to other
+/// datacenters, or if its template is unknown.
 pub fn templated_rules(policy: &TemplatedPolicy, datacenter: &str) -> Option<String> {
     let is_here = policy.datacenters.is_empty() || policy.datacenters.iter().any(|one| one == datacenter);
     if !is_here {
@@ -99,7 +100,7 @@ pub struct AclRole {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclTokenFields {
     pub accessor: Uuid,
-    /// The accessor as it was given, if that had upper case. See [`upper_case_spelling`].
+    /// The accessor ID as the request spelled it, if that had upper-case letters. See [`upper_case_spelling`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub spelling: String,
     pub secret: Secret,
@@ -119,13 +120,15 @@ pub struct AclTokenFields {
 }
 
 impl AclTokenFields {
-    /// Consul: `AccessorID` is shown as it was given, and found in any case.
+    /// Returns the accessor ID in the letter case in which it was given. Consul shows it that way too, although lookups
+    /// ignore case.
     pub fn accessor_id(&self) -> String {
         spell(self.accessor, &self.spelling)
     }
 }
 
-/// The text of a UUID if it has upper case, otherwise empty, so that earlier versions can hold all other tokens.
+/// Returns the text of a UUID if it has upper-case letters, and otherwise an empty string. Tokens with a lower-case
+/// accessor then need no extra field, so that earlier versions can store them.
 pub fn upper_case_spelling(text: &str) -> String {
     let is_hyphenated = text.len() == uuid::fmt::Hyphenated::LENGTH;
     if is_hyphenated && text.bytes().any(|byte| byte.is_ascii_uppercase()) { text.to_owned() } else { String::new() }

@@ -50,8 +50,8 @@ pub struct CheckFields {
     /// is in the cluster.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timing: Option<Box<CheckTiming>>,
-    /// Sessions set this check's status. The flag is not derived from `kind`, because before format 5 checks of that
-    /// kind had no effect.
+    /// Whether this check's status is set by sessions. The flag is not derived from `kind`, because before format 5
+    /// checks of the kind `session` had no effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_session: bool,
 }
@@ -91,8 +91,8 @@ pub struct Check {
 }
 
 impl Check {
-    /// The check in Consul's form. `services` are needed because the check cannot tell absent from empty tags of its
-    /// service.
+    /// Converts the check to Consul's form. `services` are needed because the check does not record whether the tags of
+    /// its service were absent or an empty list.
     pub fn to_consul_with(&self, services: &[Arc<Service>]) -> HealthCheck {
         let mut check = HealthCheck::from(self);
         if services.iter().any(|service| service.fields.id == check.service_id && service.fields.has_empty_tags) {

@@ -21,7 +21,7 @@ pub struct PreparedQueryFields {
 }
 
 impl PreparedQueryFields {
-    /// Takes all but the IDs from Consul's form.
+    /// Creates the record from a query in Consul's form. `id` and `session` replace the IDs in `query`.
     pub fn new(id: Uuid, session: Option<Uuid>, query: api::PreparedQuery) -> Self {
         let api::PreparedQuery { name, token, template, service, dns, .. } = query;
         Self { id, name, session, token, template, service, dns_ttl: dns.ttl }
@@ -31,8 +31,8 @@ impl PreparedQueryFields {
         !self.template.kind.is_empty()
     }
 
-    /// The part of `service` that the expressions in this template's service name stand for. `None` if the fixed texts
-    /// around them do not match.
+    /// Returns the part of the service name `service` that the `${…}` expressions in this template's service name stand
+    /// for. `None` if the fixed text before or after the expressions does not match.
     pub fn variable_part<'a>(&self, service: &'a str) -> Option<&'a str> {
         let (before, rest) = self.service.service.split_once('$')?;
         service.strip_prefix(before)?.strip_suffix(rest.rsplit('}').next()?)

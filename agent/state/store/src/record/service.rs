@@ -22,7 +22,7 @@ pub struct ServiceFields {
     pub tagged_addresses: BTreeMap<String, (String, u16)>,
     pub meta: BTreeMap<String, String>,
     pub port: u16,
-    /// Weights while passing and while warning.
+    /// The service's DNS weights while it is passing and while it has a warning.
     pub weights: (u32, u32),
     #[serde(default, skip_serializing_if = "is_default")]
     pub options: ServiceOptions,
@@ -35,7 +35,8 @@ pub struct ServiceFields {
     /// The JSON of Consul's `Connect`, stored for clients. Empty when none was given.
     #[serde(default, skip_serializing_if = "is_default")]
     pub connect: String,
-    /// The tags were given as an empty list, not left out. Consul's clients compare the two.
+    /// Whether the tags were given as an empty list instead of being left out. Consul's clients treat these two cases
+    /// as different.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_empty_tags: bool,
     /// The metadata were given as an empty map, not left out.
@@ -49,7 +50,8 @@ impl ServiceFields {
         self.options.default_port().unwrap_or(self.port)
     }
 
-    /// Lets a client register a service as it has read it: answers repeat the default named port as `Port`.
+    /// Clears `port` if it equals the default one of the named ports. Responses repeat that port as `Port`, so this
+    /// lets a client register a service exactly as it has read it.
     pub fn drop_repeated_port(&mut self) {
         if self.options.default_port() == Some(self.port) {
             self.port = 0;
@@ -121,8 +123,8 @@ impl Service {
     }
 }
 
-/// HashiCorp's clients compare what they registered with what comes back, and register it again if it differs. So
-/// absent lists and maps stay apart from empty ones.
+/// Converts a service to Consul's form, keeping absent lists and maps distinct from empty ones. HashiCorp's clients
+/// compare what they registered with what they read back, and register again if it differs.
 impl From<&ServiceFields> for NodeService {
     fn from(fields: &ServiceFields) -> Self {
         let address = |(tag, (address, port)): (&String, &(String, u16))| {
@@ -134,7 +136,8 @@ impl From<&ServiceFields> for NodeService {
             service: fields.name.clone(),
             tags: (fields.has_empty_tags || !fields.tags.is_empty()).then(|| fields.tags.clone()),
             address: fields.address.clone(),
-            // Consul: agents register an empty map, not none.
+            // Always a map and never null, because Consul's agents register an empty map if there are no tagged
+            // addresses.
             tagged_addresses: Some(fields.tagged_addresses.iter().map(address).collect()),
             meta: (fields.has_empty_meta || !fields.meta.is_empty()).then(|| fields.meta.clone()),
             port: fields.port.into(),

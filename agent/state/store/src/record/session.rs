@@ -23,11 +23,11 @@ pub struct SessionFields {
     pub behavior: SessionBehavior,
     /// The TTL as it was given, such as `3600s`. Empty if the session does not expire.
     pub ttl: String,
-    /// The checks by ID with which the session ends. `None` and an empty list have the same effect and are shown as
-    /// `null` and `[]`. This holds for the next two fields, too.
+    /// The IDs of the checks whose failure ends the session. `None` and an empty list have the same effect, but are
+    /// shown as `null` and `[]`. The same holds for the next two fields.
     pub node_checks: Option<Vec<String>>,
     pub service_checks: Option<Vec<ServiceCheck>>,
-    /// Consul: the old name of `node_checks`. Both count.
+    /// More check IDs, under Consul's old name for `node_checks`. The session depends on the checks of both lists.
     pub checks: Option<Vec<String>>,
 }
 

@@ -240,7 +240,7 @@ fn the_first_token_is_created_once_unless_its_index_is_known() {
     let second = bootstrap(11, first).expect("permitted");
     assert_eq!(bootstrap(12, first), Err(second));
     assert!(identity(&replica, &secret(10), "dc1").is_some(), "the earlier one stays");
-    // A master token counts as the first one.
+    // A master token counts as the ACL bootstrap.
     let mut replica = cluster();
     let master = AclBuiltin::MasterToken { accessor: id(10), secret: "any text".into() };
     replica.apply(AclCommand::AddBuiltin(master).into());

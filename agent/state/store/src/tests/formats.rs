@@ -242,7 +242,8 @@ fn later_fields_of_a_service_are_a_tagged_address_for_earlier_versions() {
         },
         "016901730000020100087b7d005b5d006b0002036c616e0161010000010100",
     );
-    // Names that look like the one with the later fields stay as they are.
+    // Tagged addresses whose names resemble the reserved name `"\0"`, which holds the later fields, survive the
+    // translation unchanged.
     check_service(
         |s| s.tagged_addresses = ["", "\0", "\0\0", "\0a"].map(|n| (n.to_owned(), at())).into(),
         "0169017300000400016101020000016101030000000161010200610161010000010100",
@@ -345,7 +346,8 @@ fn tagged_commands_and_snapshots_have_these_bytes() {
     assert_eq!(Store::load(&*golden).expect("loads"), second());
 }
 
-/// A store in the middle of a restore of a key that it has too, locked by another session.
+/// A store in the middle of a restore. The restore contains a key that the store has too, but locked by another
+/// session.
 fn restoring(is_tagged: bool) -> Store {
     let id = Uuid::from_u128(9);
     let mut replica = Replica::at(20);

@@ -110,7 +110,7 @@ proptest! {
     #[test]
     fn a_lock_has_one_living_holder_and_its_index_grows_with_each(log in log()) {
         let mut replica = Replica::at(2);
-        // Until when a key cannot be locked, in milliseconds.
+        // For each key with a lock-delay, the time in milliseconds until which it cannot be locked.
         let mut delayed = BTreeMap::new();
         for command in log {
             let before = locks(&replica);

@@ -190,12 +190,14 @@ proptest! {
             if let Command::Register(registration) = &command
                 && registration.checks.len() > 1
             {
-                // Two checks with one ID replace each other each time.
+                // Skip a registration with several checks: two checks with one ID would replace each other at every
+                // repetition.
                 continue;
             }
             let (again, changes) = replica.apply(command.clone());
             prop_assert!(changes.is_empty(), "{command:?} changed {changes:?}");
-            // Sessions, prepared queries and entries of access control are created and deleted once.
+            // Sessions, prepared queries and ACL entries can be created or deleted only once, so repeating such a
+            // command may have another outcome.
             let is_once = matches!(command, Command::Session(_) | Command::PreparedQuery(_) | Command::Acl(_));
             if !is_once && !matches!(outcome, Outcome::Cas(_)) {
                 prop_assert_eq!(outcome, again);

@@ -24,7 +24,7 @@ impl Read {
         Self { topic, run: Box::new(move |store| Box::new(run(store).into_iter().collect::<Vec<_>>())) }
     }
 
-    /// The index and the rows.
+    /// Runs the read on `store`, and returns the index of its topic and its rows.
     pub(super) fn of(&self, store: &Store) -> (u64, Box<dyn Rows>) {
         (store.index_of(&self.topic), (self.run)(store))
     }

@@ -34,7 +34,7 @@ fn a_key_has_its_own_index_and_an_absent_key_the_tables() {
     check_answer(&replica, &kv_get("zz"), 14, 0);
     check_answer(&replica, &kv_list("a/x"), 13, 1);
     check_answer(&replica, &kv_list("b"), 14, 0);
-    // At 15 an equal write changes nothing. At 16 new flags do.
+    // The write at index 15 is equal and changes nothing. The write at index 16 has new flags, which is a change.
     replica.apply(set("a/y", "1"));
     check_answer(&replica, &kv_get("a/y"), 14, 1);
     check_answer(&replica, &kv_get("zz"), 14, 0);
@@ -81,7 +81,8 @@ fn a_deleted_tree_raises_the_index_of_every_prefix_in_it() {
     check_answer(&replica, &kv_list(""), 31, 0);
     replica.apply(set("a/x", "1"));
     check_answer(&replica, &kv_list("a"), 32, 1);
-    // Consul answers 27 here, the last deletion under the prefix. An unknown prefix has the table's index.
+    // Consul returns index 27 here, that of the last deletion under the prefix. This store returns the table's index
+    // for a prefix that it no longer knows.
     check_answer(&replica, &kv_list("a/y"), 32, 0);
 }
 
@@ -193,12 +194,12 @@ fn a_service_has_its_own_indexes() {
     check_web(&replica, [(11, 1), (11, 1), (11, 1), (1, 0), (11, 2)]);
     // An equal registration changes nothing, as in Consul.
     assert!(replica.apply(only(web)).1.is_empty());
-    // 13: a check of the instance. Consul raises the index of the catalog's answer too.
+    // Index 13 adds a check of the instance. Unlike this store, Consul also raises the index of the catalog's answer.
     let critical = Registration { checks: vec![check("c1", "web", CheckStatus::Critical)], ..node("n2", "2") };
     replica.apply(only(critical.clone()));
     check_web(&replica, [(11, 1), (13, 1), (13, 0), (13, 1), (11, 2)]);
     assert!(replica.apply(only(critical)).1.is_empty());
-    // 15: a check of the node.
+    // Index 15 adds a check of the node.
     replica.apply(only(Registration { checks: vec![check("n", "", CheckStatus::Passing)], ..node("n2", "2") }));
     check_web(&replica, [(11, 1), (15, 1), (15, 0), (13, 1), (11, 2)]);
     // 16: the node's address changes.
@@ -276,7 +277,7 @@ fn the_name_of_a_live_node_cannot_be_taken_over() {
     );
     assert_eq!(refused, Outcome::Refused(text));
     check_nodes(&replica, &[("n1", ID_1, 13, 13)]);
-    // Consul: a registration without an ID takes the ID away.
+    // As in Consul, a registration without a node ID clears the node's ID.
     assert_eq!(replica.register(with_id("N1", "")), Outcome::Done);
     check_nodes(&replica, &[("N1", "", 13, 15)]);
     assert_eq!(replica.register(with_id("n1", ID_2)), Outcome::Done);

@@ -122,7 +122,8 @@ fn a_session_without_its_node_or_a_healthy_check_is_refused() {
     check_refused(|s| s.node_checks = Some(vec!["disk".to_owned()]), "Check 'disk' is in critical state");
 }
 
-/// The state after `end`, for two keys of session 1, which releases them, and two of session 2, which deletes them.
+/// Creates four sessions that each lock a key, applies `end`, and asserts that exactly the sessions in `ended` have
+/// ended. Session 2 deletes its key when it ends; the others release theirs.
 #[track_caller]
 fn check_ended(end: Command, ended: &[u128]) {
     let mut replica = Replica::at(10);
@@ -178,7 +179,7 @@ fn a_key_cannot_be_locked_for_the_lock_delay_after_its_session_ended() {
     replica.apply(unlock("released", "", 3));
     replica.apply(destroy(3));
     let until = i64::try_from(replica.index).expect("small") * 1000 + 3000;
-    // Each command is a millisecond later than the last.
+    // Each command is a millisecond later than the previous one, so the lock-delay of 3 ms is over at the third.
     assert_eq!(replica.apply(lock("released", "", 1)).0, Outcome::Cas(true));
     assert_eq!(replica.apply(lock("held", "", 1)).0, Outcome::LockDelayed { until });
     assert_eq!(replica.apply(lock("held", "", 1)).0, Outcome::Cas(true));
