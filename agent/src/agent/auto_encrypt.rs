@@ -30,12 +30,14 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for a change of the roots. After it the wall clock is read again, since that may have jumped.
 const WAIT_MAX: Duration = Duration::from_secs(300);
-/// After a rotation, clients renew within this time. The old root stays trusted for much longer.
+/// After a rotation of the CA's root, each client renews its certificate at a random point within this time. The old
+/// root stays trusted for much longer.
 const ROTATION_SPREAD: Duration = Duration::from_secs(30);
-/// After so many failed reads of the roots, servers may be refusing the certificate, as after the restore of a
-/// snapshot.
+/// After this many failed reads of the CA's roots in a row, the client requests a new certificate. The servers may be
+/// refusing its current one, as they do after the restore of a snapshot.
 const FAILURES_MAX: u32 = 3;
-/// How many servers are tried with an offered token, as long as none of them answers.
+/// The most servers that are asked for a certificate with the token of an API request. The next server is tried only if
+/// the call to the previous one has failed.
 const OFFER_ATTEMPTS_MAX: usize = 3;
 const CONDITION_SUBJECT: &str = "auto_encrypt";
 
@@ -46,8 +48,8 @@ pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, 
     let backend = backend.clone();
     let settings = &config.tls.auto_encrypt;
     if settings.allow_tls {
-        // Trust the stored roots at once, because clients call before a cluster that starts from a snapshot has a
-        // leader. `trust_roots` reports a failure.
+        // Trust the stored CA roots at once, because clients may connect before a cluster that starts from a snapshot
+        // has a leader. An error is ignored here, since `trust_roots` reports it.
         if let Some(roots) = agent_ca::stored_roots(&backend) {
             let _ = certificates.trust(&roots);
         }
@@ -140,7 +142,8 @@ impl Client {
             .file
             .as_ref()
             .and_then(|file| serde_json::from_slice::<SignedResponse>(&std::fs::read(file).ok()?).ok());
-        // Drop the saved manual roots: only the configuration says which of those a new process trusts.
+        // Drop the manually configured CA certificates from the saved response: a new process trusts only those that
+        // its own configuration names.
         let saved = saved.map(|saved| SignedResponse { manual_roots: Vec::new(), ..saved });
         if let Some(saved) =
             saved.filter(|saved| saved.issued_cert.valid_before.micros() > Some(clock::wall().micros()))
@@ -160,7 +163,7 @@ impl Client {
         }
     }
 
-    /// Asks until a server has signed for the agent's own token.
+    /// Requests a certificate with the agent's own token, and retries until a server has signed one.
     async fn obtain(&self) -> SignedResponse {
         let mut offers = self.backend.accept_token_offers();
         let mut tokens = self.backend.agent_tokens().subscribe();
@@ -269,12 +272,13 @@ impl Client {
         }
     }
 
-    /// Waits for a change of the roots after `index`, and returns whether another one is active.
+    /// Waits for a change of the CA's roots after `index`, and returns whether a root other than `root` is now active.
     async fn is_rotated(&self, root: &str, index: &mut u64, wait: Duration) -> Result<bool, agent_backend::Error> {
         let reply =
             agent_ca::roots(&self.backend, ReadOptions { min_index: *index, wait, ..ReadOptions::STALE }).await?;
         *index = reply.index;
-        // Confirm a different root at the leader, because a follower may be behind the leader that has signed.
+        // Confirm the rotation with the leader. The stale read may come from a follower that does not yet know the root
+        // with which the leader signed this certificate.
         Ok(reply.answer.active_root_id != root
             && agent_ca::roots(&self.backend, ReadOptions::default()).await?.answer.active_root_id != root)
     }

@@ -47,17 +47,19 @@ use super::{
 
 /// The most notices that may wait for the event stream. Senders count the notices that a full queue drops.
 const NOTICES_MAX: usize = 4_096;
-/// Notices of members, services and checks. A join reports a whole pool at once, and a dropped notice stays missing
-/// from the stream's snapshot, so this is twice the largest pool. A queue takes memory only for what waits.
+/// The capacity of the queues for notices of members, and of services and checks. It is twice the size of the largest
+/// pool, because a join reports a whole pool at once, and a dropped notice would stay missing from the event stream's
+/// snapshot. A queue takes memory only for the notices that wait in it.
 const STATE_NOTICES_MAX: usize = 1 << 18;
 
-/// How long the requests to a client wait while it joins: it serves HTTP and DNS before it knows a server. A member on
-/// the same network answers within milliseconds.
+/// How long requests to a starting client agent wait for its first server, since the agent serves HTTP and DNS before
+/// it has joined. The time is short, because a member on the same network answers within milliseconds.
 const FIRST_SERVER_WAIT: Duration = Duration::from_secs(1);
 
 /// The running agent. `shutdown` stops its parts in the reverse order of their start.
 pub(super) struct Running {
-    /// The watches of the configuration, and remote commands. They use the HTTP API and the backend, and end first.
+    /// The tasks of the configured watches and of remote commands. They are stopped first, because they use the HTTP
+    /// API and the backend.
     pub watchers: Tasks,
     pub watches: ConfiguredWatches,
     pub edges: Tasks,
@@ -79,9 +81,9 @@ pub(super) struct Running {
     pub merge_requests: watch::Receiver<Option<SocketAddr>>,
     pub agent_events: mpsc::Sender<AgentEvent>,
     pub addresses: edges::Addresses,
-    /// The DNS servers, for a reload.
+    /// The handles through which a reload reconfigures the DNS servers.
     pub names: Vec<agent_dns::Handle>,
-    /// `limits.rpc_max_conns_per_client`, for a reload.
+    /// The limit `limits.rpc_max_conns_per_client`, kept so that a reload can change it.
     pub rpc_connections: Option<ConnectionLimit>,
     pub api: Arc<agent_http::Api>,
     pub systemd: Systemd,
@@ -208,7 +210,8 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
     ))
 }
 
-/// Turns the error into a warning if HTTPS has no certificate, and so would serve nobody.
+/// Turns a failure to bind the HTTPS port into a warning if there is no certificate, since the port could serve nobody
+/// anyway.
 fn if_https_needs_it<T, E: std::fmt::Display>(config: &Config, bound: Result<T, E>) -> Result<Option<T>, E> {
     match bound {
         Err(error) if !config.tls.has_https_certificate() => {
@@ -270,7 +273,7 @@ async fn open_wan(
     if !start.config.server || start.config.listen.serf_wan_bind.is_none() {
         return Ok(None);
     }
-    // Consul ignores user events of the WAN pool.
+    // Drop the user events of the WAN pool, which Consul ignores too.
     let (ignored, _) = mpsc::channel(1);
     open_pool(start, Pool::Wan, raft, engines, notices, ignored).await.map(Some)
 }

@@ -20,7 +20,8 @@ const DAY_MICROS: i64 = 86_400_000_000;
 /// Certificates that expire within this many days cause a warning.
 const WARNING_DAYS: i64 = 30;
 
-/// Updates metrics and event, and repeats the warnings, until the tasks end.
+/// Starts the task that keeps the certificates' expiry metrics and conditions current. It repeats the expiry event and
+/// the warnings periodically, and whenever a certificate changes.
 pub(super) fn watch(certificates: Certificates, backend: Backend, events: mpsc::Sender<AgentEvent>, tasks: &Tasks) {
     let end = tasks.token();
     let mut reported = without_files(&certificates, &backend);
@@ -49,7 +50,8 @@ pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Op
     }
 }
 
-/// Reports new certificates, after the start and after each reload.
+/// Logs the problems of the agent's certificates, and publishes when they expire. Called after the start and after each
+/// reload.
 pub(super) fn report(
     certificates: &Certificates,
     backend: &Backend,

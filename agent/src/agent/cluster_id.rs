@@ -37,10 +37,11 @@ pub(super) fn follow(
     let following = match raft {
         Some(raft) => {
             let pools: Vec<Gossip> = wan.into_iter().chain([lan]).cloned().collect();
-            // A server without state stops when it meets a Consul server. One that is going to elect itself has no
-            // reason to, and so counts as having state too.
+            // A server without Raft state stops when it meets a Consul server. A server that is going to elect itself
+            // has no reason to stop, so it is marked as having state too.
             let forms_durable_cluster = config.looks_for_cluster() && config.data_dir.is_some();
-            // Set the mark here, before the first join, which might happen before the spawned task runs.
+            // Tell gossip here that the server has state: the first join might happen before the task spawned below
+            // runs.
             if raft.has_log() || forms_durable_cluster {
                 pools.iter().for_each(Gossip::set_has_state);
             }
@@ -54,8 +55,8 @@ pub(super) fn follow(
     });
 }
 
-/// Delays the first join of a server that is a cluster by itself until it announces its cluster ID. Without the ID,
-/// another cluster's pool would admit it.
+/// Waits until this server announces its cluster ID in gossip. A server that is a cluster by itself does so before its
+/// first join, because without the ID another cluster's pool would admit it.
 pub(super) async fn until_announced(config: &Config, lan: &Gossip) {
     let is_announced = |member: &MemberState| member.name == config.node_name && announced_by(member).is_some();
     // If the wait times out, join anyway: another cluster shuts this server out as soon as it announces its ID.
@@ -89,7 +90,8 @@ async fn follow_state(raft: Raft, pools: Vec<Gossip>, file: Option<PathBuf>) {
     record(file, Some(id)).await;
 }
 
-/// Takes a client's cluster ID from the servers in its pool. Gossip publishes the living servers of only one cluster.
+/// Keeps a client's cluster ID equal to the one that the servers in its pool announce. They agree on it, because gossip
+/// publishes the live servers of only one cluster.
 async fn follow_servers(lan: Gossip, connections: agent_rpc::Pool, file: Option<PathBuf>) {
     let mut members = lan.members();
     let mut recorded = None;

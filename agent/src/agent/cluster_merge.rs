@@ -23,7 +23,7 @@ use super::start_context::StartContext;
 const MERGE_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct ClusterMerge {
-    /// The gossip address of the other agent.
+    /// The gossip address of the agent whose cluster is to be merged with this server's.
     pub address: String,
     /// The channel for the answer to the operator; `None` if no operator has asked this agent.
     pub answer: Option<oneshot::Sender<Result<(), Refused>>>,
@@ -37,7 +37,8 @@ impl ClusterMerge {
         Some(Self { address: address.to_string(), answer: None })
     }
 
-    /// Asks the other server to start over, because this one cannot.
+    /// Asks the server of the other cluster to give up its state and join this one, because this server cannot start
+    /// over.
     pub(super) fn ask_peer(self, running: &Running) {
         let Some(answer) = self.answer else { return };
         let lan = running.lan.clone();
@@ -81,7 +82,8 @@ impl ClusterMerge {
     }
 }
 
-/// Whether this server would lose nothing. Anti-entropy restores its own services.
+/// Whether this server may give up its Raft state to join another cluster, which it may only if no data is lost. Its
+/// own services do not count, because anti-entropy registers them again.
 pub(super) async fn may_start_over(config: &Config, running: &Running) -> bool {
     let Some(raft) = &running.raft else { return false };
     // Wait until the log is applied, because just after a start the store lacks its records.
@@ -89,7 +91,8 @@ pub(super) async fn may_start_over(config: &Config, running: &Running) -> bool {
     let applied = state.wait_for(|state| state.applied >= state.last_log);
     let is_current = timeout(MERGE_TIME_MAX, applied).await.is_ok_and(|applied| applied.is_ok());
     let is_alone = raft.store().node_dump().len() <= 1;
-    // A `-dev` server yields only while it is alone, because its clients would not follow it before their next join.
+    // A `-dev` server gives up its cluster only while it is the only node, because its clients would not follow it to
+    // the new cluster before their next join.
     let may_yield = if config.dev { is_alone } else { config.looks_for_cluster() };
     is_current && may_yield && !OwnRecords::of(config).is_there_more(raft)
 }

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::servers::live_servers;
 
-/// How long a server searches for a cluster. The time covers agents that are started together, and requests wait longer
-/// than this for a leader.
+/// How long a server searches for a cluster before it forms its own. The time is long enough for agents that are
+/// started together, and shorter than the time for which requests wait for a leader.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
 
 pub(super) struct ClusterSearch {
@@ -61,8 +61,8 @@ impl ClusterSearch {
     }
 
     async fn until_no_cluster_is_found(&self) {
-        // The search can end early once all addresses have answered, but not beside another `-dev` agent, which may be
-        // about to elect itself.
+        // The search can end early once all join addresses have answered. A `-dev` server that has found other members
+        // waits the full time, since one of them may be about to elect itself.
         let is_conclusive = async {
             self.all_answered.cancelled().await;
             if self.is_dev && self.lan.has_live_peers() {
@@ -82,7 +82,8 @@ impl ClusterSearch {
         }
     }
 
-    /// Whether the member is a living `-dev` server that has a cluster, or that forms it because its ID is lower.
+    /// Whether the member is another live `-dev` server that this one must wait for: it may have a cluster already, or
+    /// it is the one to form the cluster because its ID is lower.
     fn precedes_this_dev(&self, member: &MemberState) -> bool {
         let Some(server) = ConsulServer::from_member(member) else { return false };
         let is_other_dev = server.is_alive() && member.tags.contains_key(DEV_TAG) && member.name != self.lan.name();

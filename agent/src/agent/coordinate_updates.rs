@@ -8,9 +8,9 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
-/// Consul: the shortest pause between two updates, plus up to as much again.
+/// The shortest pause between two coordinate updates, as in Consul. A random time of up to the same length is added.
 const INTERVAL: Duration = Duration::from_secs(15);
-/// Consul: all clients of a pool together send this many updates in a second.
+/// The coordinate updates per second that all clients of a pool send together, as in Consul.
 const UPDATES_PER_SECOND: usize = 64;
 
 pub(super) async fn run(lan: Gossip, backend: Backend, node: String, end: CancellationToken) {

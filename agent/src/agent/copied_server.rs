@@ -15,8 +15,9 @@ pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
             let marked = tokio::task::spawn_blocking(move || agent_datadir::mark_as_copy(&data_dir).to_string()).await;
             group.fail(marked.unwrap_or_else(|error| error.to_string()));
         } else {
-            // Gossip is no proof of a copy, so the directory is not marked. The agent keeps running without Raft,
-            // because after an automatic restart it would vote again.
+            // Only gossip suggests that this server is a copy. That is no proof, so the data directory is not marked.
+            // The agent keeps running without Raft instead of exiting, because after an automatic restart it would vote
+            // again.
             tracing::error!(
                 target: "agent.server.raft",
                 "the servers list another live member with this node ID, so this server takes no part in Raft: if its \

@@ -2,11 +2,12 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// `OPEN_MAX` of macOS, whose hard limit is "none" but which refuses that as a soft limit. Linux always has a hard
-/// limit.
+/// The soft limit of open files to use if the hard limit is "unlimited". That happens only on macOS, which refuses an
+/// unlimited soft limit; the value is its `OPEN_MAX`.
 const OPEN_MAX: u64 = 10_240;
 
-/// Raises the limit to the permitted maximum. Returns the old limit, which script checks get, or None if unchanged.
+/// Raises the soft limit of open files to the permitted maximum. Returns the old limit, with which script checks are
+/// run, or `None` if the limit was not changed.
 pub(super) fn raise() -> Option<u64> {
     let was = getrlimit(Resource::Nofile);
     let Some((low, high)) = was.current.zip(was.maximum.or(Some(OPEN_MAX))).filter(|(low, high)| low < high) else {

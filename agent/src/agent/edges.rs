@@ -58,7 +58,7 @@ pub(super) struct Addresses {
 /// The running servers.
 pub(super) struct Edges {
     pub addresses: Addresses,
-    /// The DNS servers, for a reload.
+    /// The handles through which a reload reconfigures the DNS servers.
     pub names: Vec<agent_dns::Handle>,
     pub api: Arc<Api>,
 }
@@ -86,8 +86,8 @@ fn start_dns(
     handles
 }
 
-/// Creates the executor of prepared queries, with the permissions for DNS, which has no tokens. The HTTP API replaces
-/// them with the token of each request.
+/// Creates the executor of prepared queries, with the permissions that DNS uses, since DNS requests have no tokens. The
+/// HTTP API replaces these permissions with those of each request's token.
 fn prepared_queries(config: &Config, backend: &Backend, lan: &Gossip) -> PreparedQueries {
     let backend = backend.for_dns();
     let lan = Some(lan.clone());

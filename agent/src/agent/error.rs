@@ -85,7 +85,7 @@ pub(super) enum ReloadError {
 }
 
 impl ReloadError {
-    /// Logs the error, and keeps it for the condition of the configuration.
+    /// Logs the failed reload, and records its error so that the agent's conditions report it.
     pub(super) fn report(&self, api: &agent_http::Api) {
         api.context.info.last_read.lock().failed_reload =
             Some(shared_text::stray_tokens::hide(&self.to_string()).into_owned());

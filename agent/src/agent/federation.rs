@@ -59,7 +59,8 @@ async fn flood(lan: Gossip, wan: Gossip) {
             is_missing.then_some(SocketAddr::new(server.member.address.parse().ok()?, port).to_string())
         };
         let missing: Vec<String> = here.iter().filter_map(ConsulServer::from_member).filter_map(address).collect();
-        // A server that cannot be joined is tried once in each interval.
+        // Do not join the same missing servers again at each change of the LAN pool. A server that cannot be joined is
+        // retried when `FLOOD_INTERVAL` has passed.
         if missing != tried && !missing.is_empty() {
             wan.join(missing.clone()).await;
         }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 const FILE: &str = "server_metadata.json";
 const FIELD: &str = "last_seen_unix";
-/// How many times the file is updated within `server_rejoin_age_max`.
+/// How many times within `server_rejoin_age_max` the server updates the file that says when it last ran.
 const NOTES_PER_AGE: u32 = 20;
 
 #[derive(Debug, thiserror::Error)]

@@ -188,7 +188,8 @@ fn end_trial(obstacles: &[trial::Obstacle]) -> Result<u8, Refusal> {
     Ok(0)
 }
 
-/// The tokens of the configuration, or those that requests have set and that are kept.
+/// Returns the agent's ACL tokens: those of the configuration and, with token persistence, those that were set through
+/// the API and saved in the data directory.
 fn tokens(config: &Config) -> AgentTokens {
     let persists_tokens = config.acl.enabled && config.acl.enable_token_persistence;
     match &config.data_dir {
@@ -256,7 +257,7 @@ fn log_start_error(error: &StartError) {
     tracing::error!(target: "agent", %error, "Error starting agent");
 }
 
-/// Builds the agent, and lets it join and elect.
+/// Builds the agent, and starts its joins and, on a server, its first election or bootstrap.
 async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
     // Parse the watches first, so that an invalid one fails the start before any socket is bound.
     let watches = watch_definitions(&start.config)?;
@@ -446,7 +447,8 @@ async fn reload(
         tracing::warn!(target: "agent", "{notice}");
     }
     let mut pending_restart = start.settings.pending_restart(&loaded.settings, config.dev);
-    // The gRPC TLS port opens only at a start that already has its certificate, so it needs a restart.
+    // A reload cannot open the gRPC TLS port, even if it brings the certificate that was missing at the start. So list
+    // the port among the settings that need a restart.
     let awaits_grpc = start.config.listen.grpc_tls.is_empty() && !loaded.config.listen.grpc_tls.is_empty();
     if awaits_grpc && !pending_restart.contains(&"ports.grpc_tls") {
         pending_restart.push("ports.grpc_tls");

@@ -22,7 +22,8 @@ const FILE: &str = "provisional";
 /// write.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Sets the mark, and removes it when `all_answered` is cancelled or the server has something to lose.
+/// Marks the cluster of a `bootstrap` server with join addresses as provisional. The mark is removed when
+/// `all_answered` is cancelled, or when the server has data to lose.
 pub(super) async fn mark(config: &Config, raft: &Raft, lan: &Gossip, all_answered: CancellationToken, tasks: &Tasks) {
     let Some(file) = config.data_dir.as_ref().map(|directory| directory.join(FILE)) else { return };
     let has_settled = raft.has_log() && !file.exists();
@@ -55,7 +56,8 @@ pub(super) async fn mark(config: &Config, raft: &Raft, lan: &Gossip, all_answere
     });
 }
 
-/// The records that return by themselves when a server starts over: its node, and the first ACLs of every cluster.
+/// Identifies the records that a server does not lose by starting over, because they are created again: its own node,
+/// and the initial ACL entries of every cluster.
 pub(super) struct OwnRecords {
     node_name: String,
     management_secret: Secret,
@@ -85,8 +87,8 @@ impl OwnRecords {
         has_policies || has_tokens || !store.acl_roles(None).is_empty() || !store.auth_methods().is_empty()
     }
 
-    /// Whether another node has services in the catalog. A node alone is no sign of use, because the leader also
-    /// registers a client that has only looked for its own servers.
+    /// Whether another node has services in the catalog. A node without services does not show that the cluster is in
+    /// use, because the leader also registers a client that only came by in search of its own servers.
     fn has_more_services(&self, store: &Store) -> bool {
         store.node_dump().iter().any(|row| row.node.fields.name != self.node_name && !row.services.is_empty())
     }

@@ -31,7 +31,8 @@ const USED_PERCENT_MAX: u64 = 90;
 /// room.
 const BYTES_ENOUGH: u64 = 20 << 30;
 const INODES_ENOUGH: u64 = 100_000;
-/// The least free space for a server, which is less than a few segments of the Raft log.
+/// The free space below which a server's nearly full disk is reported as full. It is less than a few segments of the
+/// Raft log.
 const SERVER_BYTES_MIN: u64 = 256 << 20;
 const CLIENT_BYTES_MIN: u64 = 1 << 20;
 const INODES_MIN: u64 = 8;

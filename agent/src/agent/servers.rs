@@ -140,7 +140,8 @@ pub(super) fn host_of(entry: &str) -> String {
         return address.ip().to_string();
     }
     match entry.rsplit_once(':') {
-        // Several colons: an IPv6 address, which can only have a port if it has brackets.
+        // Strip a port only if there is a single colon. Several colons mean an IPv6 address, which has a port only in
+        // brackets.
         Some((host, port)) if !host.contains(':') && port.parse::<u16>().is_ok() => host.to_owned(),
         _ => entry.trim_matches(['[', ']']).to_owned(),
     }

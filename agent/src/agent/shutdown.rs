@@ -24,15 +24,15 @@ const EDGES_END_WITHOUT_QUORUM: Duration = Duration::from_millis(200);
 /// Time for the HTTP and DNS servers to close their sockets before a restart binds them again.
 const LISTENERS_END: Duration = Duration::from_millis(200);
 const PARTS_END: Duration = Duration::from_secs(5);
-/// Time for the last event to be published after those that still wait.
+/// How long the shutdown waits for the agent's last event, and the events queued before it, to be published.
 const LAST_EVENT_MAX: Duration = Duration::from_secs(1);
 /// The time limit for the removal from the Raft configuration, as in Consul.
 const REMOVAL_MAX: Duration = Duration::from_secs(5);
 /// The longest time for which a leadership transfer may delay the stop. Raft has its own limit for a transfer, which
 /// adapts to the network and the disk.
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
-/// Shortest duration of a client's leave, even if it knows no other member: others may still know it, and a second
-/// signal must find it leaving. Consul's clients take 4 s.
+/// The shortest duration of a client's leave, even if it knows no other member. Other members may still know the
+/// client, and a second signal must arrive while it is still leaving. Consul's clients take 4 s.
 const CLIENT_LEAVE_MIN: Duration = Duration::from_secs(1);
 
 /// Why the agent shuts down.
@@ -98,7 +98,8 @@ impl Running {
         })
     }
 
-    /// Leaves the Raft configuration and both gossip pools. `rejoins`: the next start joins the members again.
+    /// Leaves the Raft configuration and both gossip pools. If `rejoins` is set, the saved members are kept, so that
+    /// the next start joins them again.
     async fn leave(&self, config: &Config, rejoins: bool) {
         match self.raft {
             Some(_) => tracing::info!(target: "agent.server", "server starting leave"),
@@ -237,7 +238,8 @@ impl Running {
         }
     }
 
-    /// Shuts down. If a request to leave is refused, it is answered and the agent is returned to run on.
+    /// Shuts the agent down and returns its exit code. If the cause is a request to leave that is refused, answers the
+    /// request and returns the agent as the error, so that it keeps running.
     pub(super) async fn end(self, config: &Config, cause: Cause) -> Result<u8, Box<Self>> {
         match cause {
             Cause::Interrupt | Cause::Terminate => {
@@ -249,8 +251,8 @@ impl Running {
                     Decision::Leave(why) => {
                         tracing::info!(target: "agent", "Gracefully shutting down agent...");
                         tracing::info!(target: "agent", "leaving the cluster: {why}");
-                        // Consul: by default a server does not leave at an interrupt, and so rejoins its members at the
-                        // next start. Keep that behaviour although this server leaves.
+                        // In Consul a server does not leave on SIGINT by default, and so rejoins its members at the
+                        // next start. This server does leave, but must rejoin in the same way.
                         let rejoins = config.server && interrupt && config.skip_leave_on_interrupt.is_none();
                         self.leave(config, rejoins).await;
                         tracing::info!(target: "agent", "Graceful exit completed");

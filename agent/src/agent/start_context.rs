@@ -50,7 +50,8 @@ pub(super) struct StartContext {
 }
 
 impl StartContext {
-    /// Adds the certificates, which have just been read too, to the stamps of the configuration.
+    /// Returns the record of what the start or a reload has read. The stamps of the certificate files, which were just
+    /// read too, are added to `stamps`, those of the configuration files.
     pub(super) fn last_read(&self, mut stamps: FileStamps, pending_restart: &[&str]) -> LastRead {
         let certificates = self.certificates.paths();
         stamps.extend(file_stamps(&certificates));

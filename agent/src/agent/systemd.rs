@@ -33,7 +33,7 @@ pub(super) fn refusal_code(is_temporary: bool) -> u8 {
     if is_managed && !is_temporary { INVALID_CONFIGURATION } else { 1 }
 }
 
-/// Whether standard output is systemd's journal, as systemd.exec(5) tells it apart.
+/// Whether standard output is systemd's journal, which is detected from `JOURNAL_STREAM` as systemd.exec(5) describes.
 pub(super) fn is_journal() -> bool {
     let stream = std::env::var("JOURNAL_STREAM").ok();
     let status = rustix::fs::fstat(std::io::stdout()).ok();

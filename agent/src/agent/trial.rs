@@ -77,7 +77,7 @@ fn check_cluster(trial: &Trial, config: &Config) -> Result<(), Obstacle> {
     if knows_members || !config.join_lan.retry.is_empty() { Ok(()) } else { Err(Obstacle::Alone) }
 }
 
-/// Checks the settings that loading the configuration accepts, and that only a start refuses.
+/// Checks the settings whose errors are found only when the agent starts, and not when the configuration is loaded.
 fn check_settings(config: &Config, certificates: &Certificates) -> Result<(), StartError> {
     if let Some(error) = certificates::server_refusal(config, certificates) {
         return Err(StartError::NotServerCertificate(error));
@@ -119,7 +119,8 @@ fn written_paths(config: &Config) -> Vec<(&'static str, PathBuf)> {
         paths.extend(existing.chain([nearest_existing(data_dir)]).map(|path| ("data_dir", path)));
     }
     let file = |path: &PathBuf| if path.exists() { path.clone() } else { directory_of(path) };
-    // Paths below `/dev` need no check, because the agent writes them to its open descriptors.
+    // Paths below `/dev`, such as `/dev/stdout`, need no check, because the agent writes to its already open
+    // descriptors instead.
     let is_stored = |path: &&PathBuf| !path.starts_with("/dev");
     paths.extend(config.log.file.iter().filter(is_stored).map(|path| ("log_file", file(path))));
     // Check the directories of the PID file and the sockets, because the old server removes the files themselves when

@@ -38,8 +38,8 @@ pub(super) fn open(
     config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), routes: agent_web::routes(context) })
 }
 
-/// The port on which others reach the pages, and whether it has TLS. A port on loopback is chosen only if there is no
-/// other.
+/// Returns the port on which other hosts reach the web UI, and whether it uses TLS. A listener on loopback is chosen
+/// only if there is no other.
 fn linked_port(listen: &Listen) -> (u16, bool) {
     let http = listen.http.iter().map(|address| (address, false));
     let all: Vec<_> = http.chain(listen.https.iter().map(|address| (address, true))).collect();

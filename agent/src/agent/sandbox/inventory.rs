@@ -11,7 +11,7 @@ use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
 use shared_sandbox::{Feature, Inventory};
 
-/// The numbers of the record types in Consul's snapshots.
+/// The numbers of record types in Consul's snapshots, in this and the following constants.
 const INTENTION: u8 = 12;
 const CONFIG_ENTRY: u8 = 22;
 const PEERING: u8 = 35;

@@ -59,8 +59,8 @@ pub fn run() -> ExitCode {
     if setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).is_err() {
         return ExitCode::FAILURE;
     }
-    // Read and serve on separate threads. The process ends with the first of them, so a long restore does not outlast
-    // the console.
+    // Read and serve on separate threads. The process ends as soon as either thread does, so that a long restore does
+    // not outlast the console.
     let (requests, received) = mpsc::sync_channel(1);
     let (input_open, input_ended) = tokio::sync::oneshot::channel::<()>();
     let (serving, serving_ended) = tokio::sync::oneshot::channel::<()>();
