@@ -84,7 +84,7 @@ pub(crate) struct AgentSession {
     dropped_lines: AtomicU64,
     /// Chunks received on the event stream.
     stream_chunks: AtomicU64,
-    /// The lists that were last reported as filtered by ACLs.
+    /// The lists of which ACLs hide rows, as last reported to the main loop.
     filtered: watch::Sender<BTreeSet<Listing>>,
 }
 
@@ -150,8 +150,8 @@ impl AgentSession {
         Ok(())
     }
 
-    /// Waits forever if several agents may answer at this address, after reporting the endpoint as not offered. It
-    /// guards endpoints whose responses do not name their node.
+    /// Returns at once if a single agent answers at this address. Otherwise it reports the endpoint as not offered, and
+    /// never returns. Polls call it if their responses do not name the node that they come from.
     pub(crate) async fn attributable(&self, source: Source) {
         if self.intermediary().is_some() {
             // An error means that the queue is full. It can be ignored here, because the other polls then end the

@@ -27,7 +27,8 @@ const NO_INDEX_PAUSE: Duration = Duration::from_secs(1);
 /// that change constantly.
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The longest pause after a read of all keys. The shortest is [`PAUSE_MAX`].
+/// The longest pause after a read of all keys. Such a read costs the agent so much that its shortest pause is
+/// [`PAUSE_MAX`], the longest pause of other queries.
 const KEY_SCAN_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// Reads a response. Hides the type of its rows, so that the rest of a query is compiled once.

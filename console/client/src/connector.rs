@@ -64,8 +64,8 @@ impl Connector {
         }
     }
 
-    /// Makes this connector only observe its server. A server that is reached through another agent cannot replace that
-    /// agent.
+    /// Runs the connector so that it only observes its server, and never makes it the agent in use. This is for a
+    /// server that is reached through another agent, and so cannot replace that agent when it fails.
     pub(crate) async fn only_observe(mut self) {
         let mut http = self.http.clone();
         loop {

@@ -23,10 +23,11 @@ pub(crate) enum DetectedAgent {
     HashiCorp(FirstAnswers),
 }
 
-/// Requests the event stream. An agent that has none is identified by `/v1/agent/self`.
+/// Finds out which kind of agent answers, by requesting the event stream. An agent without a stream is identified by
+/// `/v1/agent/self`.
 ///
-/// All requests start at once, so that the data of a distant HashiCorp agent needs no further round trip. A Quorate
-/// agent's stream ends the others.
+/// All requests start at once, so that the data of a distant HashiCorp agent needs no further round trip. If a Quorate
+/// agent opens the stream, the other requests are cancelled.
 pub(crate) async fn detect(
     session: &AgentSession,
     position: &StreamPosition,
@@ -37,8 +38,8 @@ pub(crate) async fn detect(
             Err(RequestError::Connection(reason)) => return Err(reason),
             members => members.ok(),
         };
-        // Without members it is not certain that an agent answers at this address. This request fails with the reason
-        // if none does.
+        // The members could not be read, so it is not certain that an agent answers at this address. If none does, a
+        // request for the leader fails with the reason.
         if members.is_none() {
             session.get("/v1/status/leader").within(REQUEST_TIMEOUT).send().await.map_err(|error| classify(&error))?;
         }

@@ -1,4 +1,4 @@
-//! Connects to the agents as the screen does, but without one, until the data of a screen are complete.
+//! Connects to the agents without a terminal, for subcommands, and waits until the data of a screen are complete.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,8 @@ use crate::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 /// How long the data of a screen are awaited after an agent has answered. What is still missing then is printed as
 /// unknown.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long after the first agent the other servers must have answered. Those that have not are out of reach.
+/// The time that the other servers get to answer, after the first agent has. A server that has not answered by then
+/// counts as unreachable.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
 /// The most attempts to connect after a failure that may be temporary. Their pauses take three seconds at most.
 const ATTEMPTS_MAX: u32 = 3;
@@ -195,8 +196,8 @@ impl Observer {
             Msg::PollFailed { source, .. } => {
                 self.seen.insert(*source);
             }
-            // The snapshot of an event stream has the leader, members and Raft configuration, for which other agents
-            // are polled.
+            // The snapshot of an event stream has the leader, the members and the Raft configuration, so these three
+            // endpoints count as answered. They are polled only on agents without a stream.
             Msg::Frame { frame: StreamFrame::SnapshotEnd, .. } => {
                 self.seen.extend([Source::Leader, Source::Members, Source::RaftConfiguration]);
             }

@@ -1,7 +1,7 @@
-//! Decodes the JSON that other packages read too.
+//! Decodes the JSON types that other packages need too.
 //!
-//! A decoder is compiled for each package and each kind of reader that uses it. These functions let recordings and the
-//! doctor share those of the polls.
+//! A decoder is compiled again for each package and each kind of reader that uses it. Through these functions,
+//! recordings and the doctor reuse the decoders that this package compiles for its polls.
 
 use console_ui::msg::Msg;
 use futures_util::FutureExt;

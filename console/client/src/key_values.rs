@@ -36,8 +36,8 @@ pub(crate) async fn value(session: &AgentSession) -> ConnectionError {
     .await
 }
 
-/// Requests the session that holds the selected key. Sessions never change, so one response is enough; their end
-/// changes the key.
+/// Requests the session that holds the lock of the selected key. One response is enough: a session never changes, and
+/// its end shows as a change of the key.
 pub(crate) async fn holder(session: &AgentSession) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Session, Duration::ZERO);
     let mut interest = session.interest();

@@ -121,7 +121,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Starts the connectors of a screen, with other polling periods for some endpoints.
+    /// Starts the connectors for the interactive console. `periods` overrides the polling periods of some endpoints.
     pub fn start_with_periods(
         agents: &[Settings],
         periods: Periods,
@@ -177,7 +177,8 @@ impl Client {
         Some(self.http.get(usize::from(agent.0))?.borrow().clone())
     }
 
-    /// Uses this token for the trusted agents, and connects to them again. `named` is the agent in the prompt.
+    /// Uses this token for the trusted agents, and connects to them again. `named` is the agent whose address the
+    /// prompt for the token has shown.
     pub fn authenticate(&mut self, token: &Secret, named: AgentId) -> Result<(), shared_client::Error> {
         // Trust the address that the prompt has shown, even if the console has discovered it by itself: the operator
         // has entered the token for it.
@@ -240,7 +241,8 @@ impl Client {
         None
     }
 
-    /// Connects to one more agent, with the settings of `like`. It must have the next ID, or be disconnected.
+    /// Connects to one more agent, with the settings of the agent `like`. `agent` must be the next unused ID, or the ID
+    /// of a disconnected agent.
     fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool, proven_name: Option<&str>) {
         if usize::from(agent.0) > self.refresh.len() {
             return;
@@ -277,7 +279,7 @@ impl Client {
     }
 }
 
-/// Sets the item of an agent in a list by ID. A new agent has the next ID.
+/// Stores `item` in a list that is indexed by agent ID. The item of a new agent, which has the next ID, is appended.
 fn set_or_push<T>(list: &mut Vec<T>, agent: AgentId, item: T) {
     match list.get_mut(usize::from(agent.0)) {
         Some(known) => *known = item,

@@ -21,8 +21,8 @@ use crate::request_error::{RequestError, poll_error};
 
 /// The length at which a line of the log is cut.
 const LINE_BYTES_MAX: usize = 8 << 10;
-/// Timeout for the response head.
-/// Consul: 1.8.7 sends it with the first log line. This console's own requests soon cause one.
+/// Timeout for the response head of the log stream. Consul: 1.8.7 sends the head only with the first log line, which
+/// this console's own requests soon cause.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// A stream that lasted this long is opened again without a pause, because lines in between are lost.
 /// Consul: `http_config.write_timeout` ends it, after 30 seconds in 1.22 and 15 minutes since 2.0.

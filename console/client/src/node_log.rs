@@ -172,7 +172,8 @@ fn is_about_own_request(event: &Event) -> bool {
     matches!(&event.body, Body::Log(LogEvent::Line { message, .. }) if is_own_request(message))
 }
 
-/// The settings that may reach the agent on the node's host, as far as the operator has agreed to them.
+/// The connection settings to try for the agent on the node's host: those of the agent in use with the node's address,
+/// and then ssh. Token and ssh are used only if the operator has agreed.
 fn ways_to_host(agent: &Settings, LogWatch { host, consent, .. }: &LogWatch) -> Vec<Settings> {
     let Some(host) = host else { return Vec::new() };
     let alike = settings_at_host(agent, host, *consent != Consent::None).ok();

@@ -41,8 +41,8 @@ pub(crate) async fn follow(session: &AgentSession, position: &mut StreamPosition
         }
         return event_stream::follow_elections(session, answer, position).await;
     }
-    // Some refusals do not prove that the agent lacks a stream: a server that has just started may not know the token
-    // yet, and a relay leads only to agents that have one.
+    // Fail so that the stream is requested again, if the refusal does not prove that the agent lacks a stream. A server
+    // that has just started may not know the token yet, and a relay leads only to agents that have a stream.
     let is_relayed = address::node(session.http().address()).is_some() && answer.status() != 404;
     if is_relayed || detect::is_temporary(answer.status()) {
         return classify(&answer.into_error().await);

@@ -1,7 +1,7 @@
 //! Makes sure that the right agent gets a change that acts on the receiving agent itself: leave, join, maintenance,
 //! deregistration.
 //!
-//! Quorate's agents refuse a request that names another node. Others get it only at an address of their own.
+//! A Quorate agent refuses a request for another node. HashiCorp's do not, so they get it only at their own address.
 
 use console_ui::change_request::proxy_refusal;
 use console_ui::connection::{ConnectionError, Identity, Route};

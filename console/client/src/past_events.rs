@@ -24,8 +24,8 @@ pub(crate) async fn report(session: &AgentSession) -> ConnectionError {
     let events = read(session.get(PATH).within(REQUEST_TIMEOUT), &kinds.join(",")).await;
     drop(permit);
     match session.report_polled(Polled::PastEvents(events)).await {
-        // Registrations are watched only after the past events, which tell that a client has just joined and so is not
-        // late with its registration.
+        // Watch the registrations only after the past events were reported. Those events show which clients have just
+        // joined, and so must not be reported as late with their registration.
         Ok(()) => poll::registrations(session).await,
         Err(reason) => reason,
     }

@@ -103,8 +103,8 @@ pub(crate) async fn foreign_servers(session: &AgentSession) -> ConnectionError {
     while interest.wait_for(|interest| interest.has_foreign_servers).await.is_ok() {
         tokio::select! {
             reason = leader(session) => return reason,
-            // The read is not stale, because a Quorate client of Consul servers has only their addresses in a stale
-            // answer.
+            // Do not read with `stale`: a Quorate client of Consul servers would answer with only the addresses of the
+            // servers.
             reason = raft_configuration(session, &never, false) => return reason,
             _ = interest.wait_for(|interest| !interest.has_foreign_servers) => {}
         }
@@ -181,8 +181,8 @@ fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
     servers.map(|server| (server.name.clone(), server.status)).collect()
 }
 
-/// Reads the members. Only this poll ends the connection if the token has been deleted. Other endpoints cannot decide
-/// that, because the servers do not know an agent's recovery token, which may read the members.
+/// Reads the members. Only this poll ends the connection when the token is unknown. Other polls must not: an agent's
+/// recovery token may read the members, although the servers do not know it.
 pub(crate) fn read_members(session: &AgentSession) -> BoxFuture<'_, Result<Rows<Vec<AgentMember>>, RequestError>> {
     async move {
         let refused = |error| unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection);
@@ -306,8 +306,9 @@ fn without_nulls(value: Value) -> Value {
     }
 }
 
-/// Term, indexes and last contact of the agent's own Raft node, from `/v1/agent/self`. The shortest election timeout is
-/// a second, so at least one response of each leaderless period has the last contact with the old leader.
+/// Polls the term, indexes and last contact of the agent's own Raft node from `/v1/agent/self`, once a second. No
+/// election timeout is shorter, so in each leaderless period at least one response still has the last contact with the
+/// old leader.
 async fn raft_stats(session: &AgentSession) -> ConnectionError {
     session.attributable(Source::Stats).await;
     let mut timer = PollTimer::new(session, Source::Stats, SECOND);
@@ -409,8 +410,8 @@ async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
     }
 }
 
-/// Reads how long each check has had its status. A failure is ignored: servers of Consul and of earlier releases have
-/// no such ages, and the screens then show lower bounds.
+/// Reads how long each check has had its status. A failure is ignored, because HashiCorp's servers and earlier Quorate
+/// releases do not report these ages. The screens then show lower bounds.
 async fn check_ages(session: &AgentSession) -> Result<(), ConnectionError> {
     match session.fetch(session.get("/v1/changes/checks").query("stale", "")).await {
         Ok(ages) => session.report_polled(Polled::CheckAges(ages)).await,

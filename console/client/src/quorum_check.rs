@@ -85,7 +85,8 @@ struct Contact {
     text: String,
     /// The start of the last request that returned `text`.
     asked: Duration,
-    /// `text` was published after this time, and so the next one is measured after it.
+    /// A time after which autopilot has published `text`, if one is known. Autopilot's next measurement is therefore
+    /// also later than this time.
     published_after: Option<Duration>,
     is_new: bool,
 }
@@ -129,8 +130,9 @@ impl Measurements {
 mod tests {
     use super::*;
 
-    /// Polls once a second. `contacts` are those of one follower, which autopilot calls healthy; the other one answers.
-    /// Returns the first poll with evidence.
+    /// Simulates one poll a second of a leader and two followers. `contacts` are the successive `LastContact` values of
+    /// one follower; the second follower always has a new contact. Returns the position of the first poll at which the
+    /// quorum check succeeds.
     fn first_success(contacts: &str) -> Option<usize> {
         let server = |name: &str, last_contact: String| ServerHealth {
             id: name.to_owned(),

@@ -28,7 +28,7 @@ const SAMPLES: usize = 6;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Once an address is recognised as a balancer, the remaining samples are awaited only this long.
 const LATE_SAMPLE: Duration = Duration::from_millis(500);
-/// An address that answers as the same node this often in a row leads to no other one.
+/// The search for a node behind a balancer is given up when the same other node has answered this many times in a row.
 const REPEATS_MAX: usize = 10;
 /// The longest random pause between two attempts. Without it, callers that run in step would get the same agent of a
 /// round-robin balancer each time.
@@ -82,7 +82,8 @@ pub(crate) async fn find(client: &Client) -> Result<(Route, Sample), ConnectionE
     Ok((route, first))
 }
 
-/// Whether the agents at this address take requests that name a node. `node` is one of them.
+/// Whether the agents at this address route a request to the node that it names. The test names `node`, which must be
+/// one of those agents.
 pub(crate) async fn takes_node_names(client: &Client, node: &str) -> Result<bool, ConnectionError> {
     let named = client.for_balanced_node(node);
     match named.get("/v1/agent/self").within(REQUEST_TIMEOUT).json::<Value>().await {
@@ -126,7 +127,8 @@ impl Sample {
         self.config.http.tcp_listeners().any(|listener| listener.ip() == ip || listener.ip().is_unspecified())
     }
 
-    /// Whether a connection to `peer` ends at this agent. `is_here` says that it runs on the connecting host.
+    /// Whether a connection to `peer` ends at this agent's own listener. `is_here` says that the agent runs on the same
+    /// host as the console.
     fn owns(&self, peer: SocketAddr, is_here: bool) -> bool {
         let is_advertised = [self.identity.address.parse().ok(), self.config.advertised_wan].contains(&Some(peer.ip()));
         let is_bound = self.config.http.tcp_listeners().any(|listener| listener == peer);
@@ -184,12 +186,12 @@ mod tests {
             ("10.9.9.9:8500", "10.9.9.9:8500", false, true),
             ("127.0.0.1:8500", "127.0.0.1:8500", true, true),
             ("[::]:8500", "127.0.0.1:8500", true, true),
-            // Balancers that do not pass for the agent: on another host, on another port, and beside an agent on
-            // loopback.
+            // The address of a balancer is not taken for the agent's own: on another host, on another port, or in front
+            // of an agent that listens on loopback.
             ("0.0.0.0:8500", "10.0.0.9:8500", false, false),
             ("0.0.0.0:8500", "10.0.0.1:80", true, false),
             ("127.0.0.1:8500", "10.0.0.1:8500", true, false),
-            // A tunnel that listens on the usual port does not pass for the agent either.
+            // A tunnel on the agent's usual port is not taken for the agent either.
             ("127.0.0.1:8500", "127.0.0.1:8500", false, false),
         ] {
             let sample = Sample {

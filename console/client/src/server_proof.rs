@@ -1,7 +1,7 @@
 //! The proof by TLS that an address belongs to a server of this cluster, and so may get the token.
 //!
-//! It is the proof that agents ask for with `verify_server_hostname`: a certificate of the cluster's CA for
-//! `server.DATACENTER.DOMAIN`. A certificate for the IP address is none, since every client has such a one.
+//! As with `verify_server_hostname`, the proof is a certificate of the cluster's CA for `server.DATACENTER.DOMAIN`. A
+//! certificate for the IP address proves nothing, since client agents have such certificates too.
 
 use shared_client::{Client, Settings};
 

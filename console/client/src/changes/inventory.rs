@@ -14,7 +14,8 @@ const BODY_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) type Decode = fn(&mut dyn Read) -> serde_json::Result<Inventory>;
 
-/// The objects of a list, keyed without their names, which can change.
+/// The objects of one list, each with its name and version. The name is not part of the map's key, so that a renamed
+/// object counts as updated.
 #[derive(Debug, Default)]
 pub(super) struct Inventory(HashMap<Object, State>);
 

@@ -25,7 +25,7 @@ use crate::poll_timer::PollTimer;
 use crate::request_error::{RequestError, poll_error};
 
 /// The delay before changes are first read, unless their screen is opened earlier. By then the first screen has loaded,
-/// and most verbs have ended.
+/// and most one-shot subcommands have ended.
 const START_DELAY: Duration = Duration::from_secs(3);
 const SERVER_PERIOD: Duration = Duration::from_secs(1);
 const SHOWN_PERIOD: Duration = Duration::from_secs(2);

@@ -75,7 +75,8 @@ fn read_state(input: &mut dyn Read) -> Result<Backup, StateError> {
             _ => {}
         }
     }
-    // Consul: a stored link outlives the renaming and the deletion of its target; the API corrects it when reading.
+    // Consul: a token's stored link to a policy or role keeps the old name after a renaming, and remains after a
+    // deletion. The API corrects such links when it reads the token, so the same is done here.
     let resolve = |link: &Link| Some(Link { id: link.id.clone(), name: names.get(&link.id)?.clone() });
     for mut token in tokens {
         token.policies = token.policies.iter().filter_map(resolve).collect();

@@ -20,7 +20,7 @@ pub fn read<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, D
     async move { read_groups(client, &[changed]).await.pop().unwrap_or_default() }.boxed()
 }
 
-/// The dependents of each object, from one read of the lists.
+/// Reads the dependents of each changed object separately. The ACL lists are read only once for all objects.
 pub fn read_each<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, Vec<Dependents>> {
     let groups: Vec<&[AclObject]> = changed.chunks(1).collect();
     async move { if groups.is_empty() { Vec::new() } else { read_groups(client, &groups).await } }.boxed()

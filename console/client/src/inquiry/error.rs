@@ -9,7 +9,7 @@ use crate::jobs::JobError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum InquiryError {
-    /// A request has failed. The message is the one that a job has for the same failure.
+    /// A request has failed. It is wrapped in a `JobError`, so that questions and jobs word the same failure alike.
     #[error(transparent)]
     Request(#[from] Box<JobError>),
     #[error("{}", t!("no answer within {seconds} s", seconds = .0.as_secs()))]

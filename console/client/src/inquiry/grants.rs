@@ -113,7 +113,8 @@ fn valid_rules(grants: &[Grant]) -> Result<Vec<&Rules>, InquiryError> {
     valid.map(|grant| grant.rules.as_deref().ok_or_else(|| InquiryError::UnknownRules(grant.name.clone()))).collect()
 }
 
-/// Whether no rule hides one of these resources from the token. Needs `acl:read`.
+/// Whether the token may read every object of these resource types, so that no list of them is filtered. Finding that
+/// out needs `acl:read`.
 pub(super) async fn reads_all(
     client: &Client,
     token: &Token,

@@ -1,4 +1,4 @@
-//! Finds what a login can get by one binding rule, for any claims. The rule's selector is not evaluated.
+//! Finds the grants that a login can get by one binding rule, with any claims. The rule's selector is not evaluated.
 
 use shared_acl::{Permission, TEMPLATES, is_identity_name};
 use shared_api::acl::{Link, Token};
@@ -29,7 +29,8 @@ pub(super) fn linked_tokens(rule: &BindingRule, records: &AclRecords) -> Vec<Tok
     }
 }
 
-/// The identities and templated policies that the rule can bind, as far as they differ for this permission.
+/// The grants of the service identities, node identities or templated policies that the binding rule can bind. Names
+/// that make no difference to this permission share one grant.
 pub(super) fn identities(rule: &BindingRule, permission: &Permission) -> Vec<Grant> {
     match rule.bind_type.as_str() {
         "service" => instances(Identity::Service, &rule.bind_name, permission),
@@ -48,9 +49,9 @@ pub(super) fn identities(rule: &BindingRule, permission: &Permission) -> Vec<Gra
     }
 }
 
-/// The grants of the identities that a pattern of a binding rule can bind. An identity can have a rule for the
-/// permission's name only if it has that name, or is the service of that sidecar. One more grant, with a sample name,
-/// stands for all other identities that the pattern can bind.
+/// The grants of the identities that a pattern of a binding rule can bind. Two names get a grant of their own, because
+/// only their identities can have a rule for the name in the permission: that name itself, and the same without
+/// `-sidecar-proxy`. One more grant, with a sample name, stands for all other identities that the pattern can bind.
 fn instances(identity: Identity<'_>, pattern: &str, permission: &Permission) -> Vec<Grant> {
     let special = match permission {
         Permission::Named(_, name, _) => [Some(name.as_str()), name.strip_suffix(SIDECAR_SUFFIX)],

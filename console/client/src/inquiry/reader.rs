@@ -63,13 +63,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether the responses so far, which list these resources, were complete.
+    /// Whether ACLs have hidden rows, or may have, in the responses that this reader has received so far. `resources`
+    /// are the types of the objects in those responses.
     pub(super) async fn visibility(&self, resources: &[Resource]) -> Visibility {
         if self.is_filtered.load(Ordering::Relaxed) {
             return Visibility::Filtered;
         }
         let is_complete = match json::token(self.client.get("/v1/acl/token/self")).await {
-            // Consul: a local token is the anonymous one in other datacenters.
+            // Consul: other datacenters treat a local token as the anonymous token, so their lists may be filtered.
             Ok(token) if token.local && self.datacenter.is_some() => false,
             // Consul: requests without a token never get the header for hidden rows.
             Ok(token) if token.accessor_id != ANONYMOUS && self.reports_filtering.load(Ordering::Relaxed) => true,

@@ -52,7 +52,8 @@ async fn try_read(client: &Client, disruptions: &[Disruption]) -> Result<Service
     if !sessions.is_empty() {
         listed.push(Resource::Key);
         impact.locks = match locks(reader, &sessions).await {
-            // Consul: `acl.enable_key_list_policy` refuses the list instead of filtering it.
+            // Consul: with `acl.enable_key_list_policy`, the agent refuses to list the keys instead of filtering them.
+            // The refusal therefore counts as a filtered list.
             Err(Error::Status { code: 403, .. }) => {
                 return Ok(ServiceImpact { visibility: Visibility::Filtered, ..impact });
             }

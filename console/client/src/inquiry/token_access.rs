@@ -55,7 +55,8 @@ pub fn has_acls(client: &Client) -> BoxFuture<'_, Result<bool, InquiryError>> {
     .boxed()
 }
 
-/// Whether a list of this resource is complete if its response has no header for hidden rows.
+/// Whether a list of this resource can be taken as complete when its response lacks the header
+/// `X-Consul-Results-Filtered-By-ACLs`.
 pub fn visibility(client: &Client, resource: Resource) -> BoxFuture<'_, Result<Visibility, InquiryError>> {
     async move {
         let reader = Reader::new(client);
@@ -116,8 +117,8 @@ fn link_by_name(link: &mut Link) {
     link.id = link.name.to_lowercase();
 }
 
-/// The permissions that `before` grants and `after` does not, each with its lowest lost access. Decisions change only
-/// at the names of rules, so these names stand for all others.
+/// The permissions that `before` grants and `after` does not, each with its lowest lost access. Only the names in the
+/// rules of both authorizers are tested, because any other name is decided like one of them.
 fn lost_permissions(before: &Authorizer, after: &Authorizer) -> Vec<Permission> {
     const ACCESSES: [Access; 2] = [Access::Read, Access::Write];
     let of_scope = |scope| {

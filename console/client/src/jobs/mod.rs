@@ -50,7 +50,7 @@ pub enum JobError {
     Snapshot(#[from] shared_snapshot::Error),
     #[error("{}", t!("cannot run the command: {cause}", cause = .0))]
     Start(io::Error),
-    /// The job went as far as it could. The text is for the operator.
+    /// The job has failed or was refused, for a reason that this text gives to the operator.
     #[error("{0}")]
     Refused(String),
 }

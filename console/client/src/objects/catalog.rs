@@ -49,7 +49,8 @@ pub(super) async fn register_instance(client: &Client, mut document: Fields) -> 
     Ok(client.put(INSTANCE.path()).json_body(&body))
 }
 
-/// Registers an instance at `own`, the agent of its node. `replaced` has the ID and the index in the catalog.
+/// Registers an instance at `own`, the agent of its node. If the instance replaces an existing one, `replaced` has that
+/// instance's ID and its expected index in the catalog.
 pub(crate) async fn register_at_agent(
     client: &Client,
     own: &Client,

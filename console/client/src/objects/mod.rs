@@ -1,7 +1,7 @@
 //! Reads, writes and deletes one object of any [`ObjectType`].
 //!
-//! Consul has check-and-set only for config entries. For the others, a consistent read just before the write finds all
-//! changes but those of the moment between the two requests.
+//! Consul has check-and-set only for config entries. For other objects, a consistent read just before the write detects
+//! a conflicting change, unless that change happens between the two requests.
 //!
 //! The editor and `console apply` both write through this module. A stored secret is hidden from the model, and put
 //! back into the document before a write.

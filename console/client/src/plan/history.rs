@@ -51,8 +51,8 @@ impl Store for History<'_> {
     }
 }
 
-/// Plans the restore of keys to an earlier index. The servers refuse the restore if a key changes after their preview,
-/// so the later reads here agree with that preview.
+/// Plans the restore of keys to an earlier index, from a preview by the servers. The values for the diff are read after
+/// the preview. That is safe, because the servers refuse the restore if a key has changed since their preview.
 pub(super) async fn propose(client: &Client, keys: Selection, to_index: u64) -> Result<Proposal, JobError> {
     let request = select(client.get(&path(RESTORE_PATH, &keys)?), &keys).query("to-index", to_index);
     let preview: RestorePlan = request.query("consistent", "").json().await?;

@@ -144,8 +144,8 @@ fn entry(pair: KvPair) -> (Name, Stored) {
     (Name::key(pair.key), Stored { is_locked: pair.session.is_some(), ..version })
 }
 
-/// Fails if the name of a key may not be UTF-8. JSON replaces the invalid bytes of such a name, and no key has the
-/// resulting one.
+/// Fails if no key has this name and index, which suggests that the real name is not UTF-8: a JSON response replaces
+/// the invalid bytes of a name, and no key has the resulting name.
 async fn check_name(client: &Client, name: &Name, index: u64) -> Result<(), JobError> {
     let request = client.put("/v1/txn").query("consistent", "").json_body(&[condition("check-index", name, index)]);
     match request.send().await {

@@ -20,8 +20,8 @@ use shared_i18n::t;
 
 use crate::jobs::JobError;
 
-/// The size of the first transaction to try. An agent with lower limits names them in its refusal. The bytes are the
-/// size that Raft recommends for a log entry.
+/// The size of the first transaction to try. An agent with lower limits names them in its refusal. The limit in bytes
+/// is the size that Raft recommends for a log entry.
 const TRANSACTION_MAX: Size = Size { operations: 1_024, bytes: 512 << 10 };
 /// The most attempts to send a transaction that gets no response.
 const ATTEMPTS_MAX: u32 = 4;

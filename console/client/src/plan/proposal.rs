@@ -54,7 +54,8 @@ pub(crate) async fn make(client: &Client, request: &PlanRequest) -> Result<Propo
     Ok(Proposal::new(earlier.continued(Arc::new(plan)), notes))
 }
 
-/// Settles the transaction in doubt. If that was not applied, returns its keys that somebody else has changed.
+/// Finds out whether the transaction that got no response was applied, and notes that in the journal. If it was not
+/// applied, returns those of its keys that somebody else has changed.
 async fn settle(client: &Client, journal: &mut Journal) -> Result<Vec<String>, JobError> {
     let current = Keys(client).read(journal.in_doubt()).await?;
     let changed = journal.in_doubt().iter().filter(|step| !step.is_expected(&current));

@@ -187,7 +187,7 @@ async fn readable_by_default(agent: &Agent, query: &Query) -> Result<Option<Inst
     }
 }
 
-/// The result of a lookup. Only that of a prepared query names its service and datacenter.
+/// The result of a catalog lookup. `service` and `datacenter` are set only for a prepared query.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Found {

@@ -1,4 +1,4 @@
-//! Parses the name that an operator types into a DNS query and its meaning in the catalog.
+//! Parses the name that an operator types into a DNS query, and into the catalog lookup that the name stands for.
 
 use hickory_proto::rr::{Name, RecordType};
 use shared_cluster::inquiry::Question;
