@@ -74,7 +74,8 @@ enum QuorumState {
 #[derive(Debug)]
 struct Debounced<T> {
     value: Option<T>,
-    /// The new value that has been reached or exceeded without a break, and since when.
+    /// A new value that has not lasted long enough yet, and the time since which the input has been at that value or
+    /// above it without a break.
     pending: Option<(T, WallTime)>,
 }
 
@@ -135,7 +136,8 @@ impl Alerts {
         let state = match model.cluster.verdict() {
             _ if !model.has_live_verdict() => QuorumState::OutOfSight,
             Verdict::Waiting => self.quorum.value?,
-            // A server that returns has an unknown vote at first, which does not end the risk.
+            // Stay at risk while the verdict is unclear: when a server returns, it is at first unknown whether it has a
+            // vote.
             Verdict::Unclear(_) if self.quorum.value == Some(QuorumState::AtRisk) => QuorumState::AtRisk,
             Verdict::Ok(_) | Verdict::Unclear(_) => QuorumState::Well,
             Verdict::NoSpare(_) => QuorumState::AtRisk,

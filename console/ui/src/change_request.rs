@@ -29,13 +29,13 @@ pub enum Response {
 /// Address check of an open dialog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressProbe {
-    /// Do these addresses accept TCP connections on the gossip port?
+    /// Tests whether these addresses accept TCP connections on the gossip port.
     Gossip { addresses: Vec<String> },
     /// Finds out whether a request to this address is certain to arrive at the agent of this node.
     Agent { address: String, node: String },
     /// Several probes at the same time.
     Each(Vec<AddressProbe>),
-    /// May these addresses get the token? Nothing is sent to them.
+    /// Finds out whether these addresses are trusted with the token. Nothing is sent to them.
     Trust { addresses: Vec<String> },
 }
 
@@ -74,7 +74,7 @@ pub struct OpenPort {
     pub took_us: u64,
 }
 
-/// The reason for [`ProbeResult::Proxy`], with the ways to the node.
+/// The message for [`ProbeResult::Proxy`], which also tells the operator how to reach the node instead.
 pub fn proxy_refusal(node: &str) -> String {
     t!(
         "a proxy or tunnel answers here, and may lead to another agent than {node}. Use the node's own address or ssh://USER@HOST, or run the command on its host",

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shared_i18n::{fill, translate};
 use shared_time::WallTime;
 
-/// Index of an agent in the list of addresses that the console was started with.
+/// The position of an agent in the console's list of agents: first those given at the start, then the discovered ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AgentId(pub u8);
 
@@ -129,7 +129,7 @@ pub enum ConnectionError {
     NoClientCertificate,
     /// Every endpoint returned 403: the token is missing or lacks permissions.
     Forbidden,
-    /// 403 for a request without the token, which this address may not get.
+    /// The agent answered 403 to a request that was sent without the token, because its address is not trusted with it.
     Withheld,
     /// The agent does not know the token. Holds its response, such as `ACL not found`.
     // The serialised name avoids the word "token", because recordings hide the value of every field with that word in

@@ -14,8 +14,8 @@ use crate::subjects::access::actions::write_token::TokenDraft;
 pub enum Job {
     /// Fails unless the token may transfer the leadership.
     AuthorizeTransfer,
-    /// Checks by new evidence that all servers follow the leader. If there is none, the outcome has a line with
-    /// [`Mark::Quiet`].
+    /// Checks by new measurements that all servers follow the leader. If that cannot be confirmed, the outcome has a
+    /// line with [`Mark::Quiet`].
     #[serde(rename = "RollCall")]
     QuorumCheck,
     /// Transfers the leadership to the voter with this Raft ID.
@@ -50,7 +50,7 @@ pub enum Job {
     WriteObject(Box<ObjectWrite>),
     #[serde(skip)]
     DeleteObjects(ObjectType, Vec<Named>),
-    /// Changes description and grants if the token still has this index.
+    /// Changes the description and the grants of a token, if the token still has this index.
     #[serde(skip)]
     EditToken {
         accessor: String,
@@ -81,7 +81,7 @@ pub struct ObjectWrite {
 /// The lines about a finished job. It has failed if one has [`Mark::Failed`].
 pub type Outcome = Vec<(Mark, String)>;
 
-/// The news of a migration, which decides its steps itself.
+/// A progress report from a running migration. The migration decides its own steps; the model only shows them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MigrationEvent {
     Step(Mark, String),

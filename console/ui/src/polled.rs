@@ -44,15 +44,16 @@ pub enum Polled {
     WanMembers(Vec<AgentMember>),
     /// `/v1/coordinate/nodes`, from both kinds of agent; empty until coordinates are known
     Coordinates(Vec<CoordinateEntry>),
-    /// `/v1/health/state/any`, from both kinds of agent, as recordings have it
+    /// `/v1/health/state/any`, from both kinds of agent. This is the form in which recordings store all checks
     Checks(Vec<HealthCheck>),
-    /// The checks that appeared, changed their status or were removed; recordings have them between two
-    /// [`Self::Checks`]
+    /// The checks that appeared, changed their status or were removed. Recordings store these changes between two full
+    /// lists of [`Self::Checks`]
     CheckChanges { changed: Vec<HealthCheck>, removed: Vec<CheckKey> },
     /// [`Self::Checks`] reduced to the fields of the model
     #[serde(skip)]
     CheckRows(Vec<Arc<Check>>),
-    /// The difference between [`Self::CheckRows`] of `total` rows and the model; only the history has it
+    /// How a [`Self::CheckRows`] with `total` rows differs from the checks in the model. Only the history stores checks
+    /// in this form
     #[serde(skip)]
     CheckDiff { changed: Vec<Arc<Check>>, removed: Vec<CheckKey>, total: usize },
     /// `/v1/catalog/services`: tags by service name, from both kinds of agent
@@ -95,7 +96,7 @@ pub enum Polled {
     Unregistered(Vec<EntryNode>),
     /// `/v1/agent/events?past=…`, once for each connection to a Quorate agent; `None` if it does not provide them
     PastEvents(Option<Vec<Event>>),
-    /// `/v1/changes`, or the differences between lists of other agents
+    /// Recent changes: from `/v1/changes`, or from comparing successive lists if the servers lack that endpoint
     #[serde(skip)]
     Changes(changes::state::Report),
     /// `/v1/operator/conditions`, from Quorate agents

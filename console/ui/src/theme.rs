@@ -164,7 +164,8 @@ impl Theme {
         }
     }
 
-    /// The colour of a row of a chart, counted from the bottom. No hue is that of a warning.
+    /// The colour of a row of a chart, counted from the bottom. The hues are cyan, blue and magenta, so that none looks
+    /// like a warning.
     pub fn chart(&self, hue: usize, row: usize, rows: usize) -> Style {
         const GRADIENTS: [[u8; 5]; 3] = [[23, 30, 37, 44, 51], [24, 25, 32, 39, 117], [60, 61, 98, 141, 183]];
         let shade = row * 5 / rows.max(1);

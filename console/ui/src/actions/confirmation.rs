@@ -1,5 +1,5 @@
-//! The two forms of confirmation. An action only states its [`Stakes`]; these and its forecast decide between one key
-//! and typed words.
+//! The two forms of confirmation: one key, or typed words. An action only states its [`Stakes`]. The stakes and the
+//! action's forecast decide which form the dialog asks for.
 
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::operation::{self, LOSE_QUORUM, OperationKind, Target};

@@ -1,8 +1,8 @@
 //! The actions that a dialog confirms. Each is one type with its target, effect, confirmation, request, and the sign
-//! that it is done.
-//! The dialog holds one action, and adds the focus, the datacenter and the guards against accidental input.
+//! that it is done. The dialog holds one action, and adds the focus, the datacenter and the guards against accidental
+//! input.
 //!
-//! A new one needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables here.
+//! A new action needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables here.
 
 pub mod batch;
 pub mod cluster;
@@ -167,7 +167,8 @@ pub(crate) struct Definition {
     /// Whether the action is refused on a connection through `?dc=`, where the addresses of members may mean other
     /// hosts.
     pub(crate) needs_local_agent: bool,
-    /// The shell command that the palette shows, from the program and the typed argument.
+    /// Builds the equivalent shell command that the palette shows, from the name of the program and the argument that
+    /// the operator has typed.
     pub(crate) usage: fn(&str, Option<&str>) -> Option<String>,
     /// Whether the steps of the action's task enter the event log. That log is part of the history, which must have no
     /// names of keys and no ACL rules.
@@ -219,9 +220,9 @@ pub(crate) struct Title {
 
 /// The work of a confirmed action.
 pub(crate) enum Plan {
-    /// Each request becomes an operation, which [`DialogAction::follow`] ends.
+    /// Sends these requests. Each is tracked as an operation until [`DialogAction::follow`] ends it.
     Send(Delivery),
-    /// Each of these actions sends its request when the one before has had its effect.
+    /// Runs these actions in order. Each sends its request once the previous action has had its effect.
     Sequence(Vec<AnyAction>),
     /// A task that begins with this job.
     Run(Job),

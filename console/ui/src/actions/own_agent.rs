@@ -47,7 +47,7 @@ impl OwnAgent {
         self.probe_result.is_some() && !self.is_verified()
     }
 
-    /// The result of the probe, for a list of several nodes.
+    /// The result of the address probe in one line, for a dialog that lists several nodes.
     pub(crate) fn summary(&self, view: &DialogView<'_>) -> (Mark, String) {
         let address = self.address.value();
         match &self.probe_result {

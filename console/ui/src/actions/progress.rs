@@ -36,7 +36,7 @@ pub(crate) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
     operation.end(now, Mark::Warning, text);
 }
 
-/// Outcome of the request of an operation without effect.
+/// Says whether the operation's request got a successful response, for the message that the operation had no effect.
 pub(crate) fn asked(operation: &Operation) -> &'static str {
     if operation.accepted.is_some() { t!("the request succeeded") } else { t!("there was no response") }
 }

@@ -91,7 +91,7 @@ pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str)
     check_member(model, kind, name).err().map(|refusal| refusal.to_string())
 }
 
-/// `srv-3: failed 2m ago`
+/// A dialog title with the status of a member, such as `srv-3: failed 2m ago`.
 pub(crate) fn member_status(model: &Model, node: &str) -> Title {
     let since = |member: &Member| {
         let age = member.since.map(|at| format::age_whole(model.now.micros_since(at)));

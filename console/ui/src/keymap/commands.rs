@@ -110,7 +110,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// The name and the kind of its argument.
+    /// The command's name with its argument, or with a placeholder for the argument that it takes.
     pub fn usage(&self) -> String {
         let takes = match (&self.argument, self.takes) {
             (Some(argument), _) => return format!("{} {argument}", self.name),
@@ -204,7 +204,7 @@ pub fn action_named(name: &str) -> Option<Action> {
         .find(|action| self::name(*action) == name)
 }
 
-/// `ForceLeave` as `force-leave`.
+/// Converts a Rust name to the form of a command: `ForceLeave` becomes `force-leave`.
 fn separated(words: &str) -> String {
     let mut name = String::new();
     for c in words.chars() {
@@ -242,7 +242,8 @@ pub fn all(model: &Model) -> Vec<Command> {
         commands.extend(Question::ALL.into_iter().map(ask));
     }
     commands.extend(without_keys(model));
-    // The keys that move the selection are listed last, so that they win only where nothing else matches as well.
+    // List the keys that move the selection last, so that they come first among the matches only if no other command
+    // matches equally well.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
         TABLE.iter().partition(|binding| binding.group == Group::Move);
     let bindings = other.into_iter().chain(moving);
@@ -365,7 +366,7 @@ pub fn find(model: &Model, text: &str) -> Vec<Command> {
         commands.into_iter().filter_map(|command| Some((rank(&command, text)?, command))).chain(places).collect();
     // The sort is stable, so that commands of equal rank keep the order of the tables.
     found.sort_by_key(|(rank, _)| *rank);
-    // An unlisted command is still found by typing: it is shown when Enter would run it.
+    // Show an unlisted command only if it is the best match, because Enter would then run it.
     let is_shown = |(at, (_, command)): &(usize, (u8, Command))| *at == 0 || is_listed(model, command);
     found.into_iter().enumerate().filter(is_shown).map(|(_, (_, command))| command).collect()
 }
@@ -423,7 +424,8 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
             return vec![with(text.to_owned())];
         }
         Argument::Datacenter => {
-            // A silent datacenter delays the list of datacenters, so a typed name is accepted without it.
+            // Accept a typed name while the list of datacenters is missing, because a datacenter that does not answer
+            // delays that list.
             let all = match &model.cluster.private.lookup {
                 Some((Lookup::Datacenters, Some(all))) if !all.is_empty() => all,
                 _ => return vec![if text.is_empty() { command.clone() } else { with(text.to_owned()) }],

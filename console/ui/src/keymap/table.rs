@@ -28,13 +28,14 @@ pub enum Valid {
     Always,
     /// The screen supports these keys.
     On(KeySet),
-    /// The screen does not support these keys, one of which has another meaning there.
+    /// The screen does not support this group of keys. It is for a key that has another meaning in that group.
     Without(KeySet),
     /// More than one agent was given at the start.
     SeveralAgents,
     /// The present is displayed.
     Present,
-    /// The key starts an operation. It is disabled in read-only mode, in the past, and without room for a dialog.
+    /// The key starts an operation. It is disabled in read-only mode, while an earlier moment is displayed, and if the
+    /// terminal has no room for a dialog.
     Change(OperationKind, KeySet),
     /// The key opens a dialog that only reads, so it works in read-only mode too.
     Reading(KeySet),

@@ -66,7 +66,8 @@ impl<'a> Value<'a> {
         value.map_or(Self::Unknown, into)
     }
 
-    /// The age of a state that began at `since`, or else existed at `known_since`. `None` if neither tells it.
+    /// The age of a state that began at `since`. If that time is unknown, a lower bound from `known_since`, at which
+    /// the state already existed. `None` if there is no bound either, or it is too short to show.
     pub fn since(model: &Model, since: Option<WallTime>, known_since: Option<WallTime>) -> Option<Self> {
         let bound = known_since.filter(|at| model.now.micros_since(*at) >= AGE_BOUND_US_MIN);
         since.map(Self::Age).or(bound.map(Self::AgeOver))
@@ -197,7 +198,7 @@ pub struct Heading {
     pub glyph: Option<Mark>,
 }
 
-/// Title that depends on the data.
+/// Computes a column's title from the data. `None` hides the column.
 type Title = fn(&Model) -> Option<Cow<'_, str>>;
 /// Whether a row has another text that passes the test of a filter.
 type MoreTexts<R> = fn(&R, &dyn Fn(&str) -> bool) -> bool;

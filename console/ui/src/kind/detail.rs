@@ -35,7 +35,7 @@ impl Detail {
         self.extend([field]);
     }
 
-    /// Adds to the last section.
+    /// Appends fields to the last section of the details.
     pub(crate) fn extend(&mut self, fields: impl IntoIterator<Item = Field>) {
         if let Some(section) = self.sections.last_mut() {
             section.extend(fields);
@@ -88,12 +88,12 @@ impl Field {
 pub struct DetailRequest {
     pub path: fn(&str) -> String,
     pub query: fn(&str) -> Option<(&'static str, &str)>,
-    /// Status 404 stands for an empty list.
+    /// Whether a response with status 404 is treated as an empty list, instead of as an error.
     pub may_be_missing: bool,
     pub decode: fn(&str, &[u8]) -> serde_json::Result<Vec<Field>>,
 }
 
-/// `3m` or `at least 3m`, as [`Value::since`] decides.
+/// How long a state has lasted: `3m`, or `at least 3m` if [`Value::since`] gives only a lower bound.
 pub(crate) fn duration_text(model: &Model, since: Option<WallTime>, known_since: Option<WallTime>) -> Option<String> {
     Some(match Value::since(model, since, known_since)? {
         Value::AgeOver(at) => t!("at least {age}", age = age_text(model, Some(at))),

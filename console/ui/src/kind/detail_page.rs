@@ -1,4 +1,4 @@
-//! The open details in lines of the popup's width, with the places of their links. Keys and drawing share it.
+//! Lays out the open details as lines of the popup, with the positions of their links, for key handling and drawing.
 
 use std::ops::Range;
 
@@ -73,7 +73,8 @@ impl DetailPage {
     }
 }
 
-/// The fields of the lookup. A link to an instance gets its present health, and those that fail come first.
+/// The fields that the lookup for the open details has returned. A link to an instance is marked with the instance's
+/// present health, and links to failing instances come first.
 fn looked_up(model: &Model) -> Vec<Field> {
     let wanted = (model.focused().lookup)(model);
     let mut fields = match model.cluster.private.lookup.as_ref().filter(|(lookup, _)| Some(lookup) == wanted.as_ref()) {

@@ -66,8 +66,8 @@ pub trait List: Sync {
     fn own_sort(&self) -> Option<usize>;
     /// Arranges the rows if they are outdated, and adapts the selection. `page` rows are visible.
     fn refresh(&self, model: &mut Model, page: usize, mode: SelectionMode);
-    /// Finds the row under the cursor again among rows that have arrived since the last frame. If it is gone, none is
-    /// selected until the next frame.
+    /// Keeps the row that was drawn under the cursor selected, although new data may have moved it since the last
+    /// frame. If that row is gone, no row is selected until the next frame.
     fn keep_selection(&self, _: &mut Model) {}
     fn go(&self, model: &mut Model, motion: Motion);
     /// Whether the row at a position matches the filter. Rows that do not are visible during a search.
@@ -145,7 +145,8 @@ pub trait List: Sync {
     /// Name of a column in sort order, column choice and export.
     fn name(&self, model: &Model, column: usize) -> String {
         let names = self.headings()[column].names;
-        // Columns that are named after data, such as voters, share their first name, so their titles name them instead.
+        // Columns whose titles come from the data, such as one for each voter, all have the same first name. Use the
+        // title to tell them apart.
         let is_shared = self.headings().iter().filter(|other| other.names.first() == names.first()).count() > 1;
         match self.title(model, column) {
             Some(title) if is_shared => title.into_owned(),
@@ -210,10 +211,11 @@ pub trait Rows: Sync + 'static {
         true
     }
 
-    /// Updates what the columns need, before outdated rows are arranged.
+    /// Updates the derived data that the columns read. It is called before outdated rows are filtered and sorted.
     fn prepare(_: &mut Model) {}
 
-    /// All texts of a row that words without a field are compared with, if the list keeps them together.
+    /// The cached text of a row in which the filter searches for words that name no field. `None` if the list has no
+    /// such cache.
     fn search_text(_: &Model, _at: usize) -> Option<&str> {
         None
     }
@@ -310,8 +312,8 @@ impl<R: Rows> List for R {
 
     fn keep_selection(&self, model: &mut Model) {
         let table = R::table_mut(model);
-        // The drawn row is taken, so that only the first key after a frame uses it: a later key may follow the opening
-        // of another folder.
+        // Clear the record of the drawn row, so that only the first key after a frame uses it. By the time of a second
+        // key, the first may have opened another folder.
         let drawn = table.list.drawn.take();
         if !table.has_new_rows() && !R::CHANGES_OFTEN {
             return;
@@ -381,7 +383,8 @@ impl<R: Rows> List for R {
         let mut rows = (0..self.len(model)).filter_map(|at| row_at::<R>(model, at));
         let has_row = key.as_ref().is_some_and(|key| rows.any(|row| R::is(row, key)));
         if !has_row {
-            // Arrange the rows again, because a folded row is listed while it is selected.
+            // The row is not listed, but it may be folded into another one. Arrange the rows again, because a folded
+            // row is listed while it is selected.
             R::table_mut(model).invalidate();
         }
         R::table_mut(model).list.selected = key;

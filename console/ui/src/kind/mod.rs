@@ -46,10 +46,10 @@ pub struct ObjectKind {
     /// The description of the kind in the palette.
     pub(crate) words: fn() -> &'static str,
     pub screen: Screen,
-    /// The kind whose rows this one shows in another place.
+    /// Set if this kind only shows the rows of another kind in a second pane: that other kind.
     pub(crate) mirrors: Option<&'static Self>,
 
-    /// The request for all rows, if one is enough.
+    /// The request that lists all rows, for a kind that needs no dedicated polling code.
     pub request: Option<ListRequest>,
     /// The endpoints of this kind that the client polls with dedicated code, instead of through `request`.
     pub sources: &'static [Source],
@@ -66,7 +66,7 @@ pub struct ObjectKind {
     pub(crate) sheet: fn(&Model) -> Option<Sheet>,
     pub(crate) scope: Scope,
 
-    /// The fields of the row, with their links.
+    /// Builds the details of the selected row: its fields, with their links to other objects.
     pub detail: fn(&Model) -> Option<Detail>,
     /// The lookup that reads more fields while the details of a row are open.
     pub(crate) lookup: fn(&Model) -> Option<Lookup>,

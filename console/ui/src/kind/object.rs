@@ -76,7 +76,8 @@ pub(crate) struct Scope {
     pub(crate) name: fn(&Model) -> &str,
     /// Lists the part with this name.
     pub(crate) open: fn(&mut Model, &str),
-    /// False while the rows are left over from the last time that their screen was open.
+    /// Whether the client is keeping the rows current. It is false while they are left over from the last time that
+    /// their screen was open.
     pub(crate) is_watched: fn(&Model) -> bool,
 }
 

@@ -162,7 +162,8 @@ impl ListResponse {
         self.rows.count()
     }
 
-    /// The rows, for changes. The slice is empty if they are of another kind, or once the response has been cloned.
+    /// Gives mutable access to the rows. The slice is empty if they are not of type `R`, or if a clone of the response
+    /// shares them.
     pub(crate) fn rows_mut<R: Resource>(&mut self) -> &mut [R] {
         let Some(rows) = Arc::get_mut(&mut self.rows) else { return &mut [] };
         let rows: &mut dyn Any = rows;

@@ -10,8 +10,8 @@ pub struct ListVerb {
     /// Computes the verb's exit code from the model and from the exit code that `console status` would have: 0 is fine,
     /// 2 degraded, 3 without a quorum or a leader.
     pub exit_code: fn(&Model, u8) -> u8,
-    /// The permission without which the list is empty, if the token lacks it. A kind with a request names the
-    /// permission there instead.
+    /// Returns the permission that the token lacks, if that is why the list is empty. A kind with a `ListRequest` names
+    /// its permission in that request instead.
     pub missing_permission: fn(&Model) -> Option<&'static str>,
     /// A remark that the verb prints on standard error, if any.
     pub remark: fn(&Model) -> Option<&'static str>,
@@ -20,7 +20,7 @@ pub struct ListVerb {
     pub past: Option<PastRows>,
 }
 
-/// The origin of rows from before the console connected.
+/// Where a verb gets the rows about the time before the console connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PastRows {
     /// Past rows come from the recording, if the agent reports none.

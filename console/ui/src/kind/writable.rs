@@ -1,4 +1,4 @@
-//! Kinds whose objects the API can write. `E`, `e` and `X` follow from this declaration.
+//! Declares the kinds whose objects the API can write. They get the keys `E` (create), `e` (edit) and `X` (delete).
 
 use console_objects::ObjectType;
 

@@ -40,7 +40,8 @@ pub struct Agent {
     /// See [`crate::msg::DiscoveredServer::proven_name`].
     pub proven_name: Option<String>,
     pub route: Route,
-    /// Whether the token may change anything, and when that was last asked.
+    /// Whether the token may change anything; `None` until that is known. `authorized_at` is the time at which the
+    /// console last asked.
     pub can_write: Option<bool>,
     pub authorized_at: Option<WallTime>,
     /// Go's count of allocations in the agent, which is polled during a rolling restart to detect a new process.
@@ -57,8 +58,8 @@ impl Agent {
         address::node(&self.address).is_some()
     }
 
-    /// Whether this agent gets the token: it was given, accepted or proven by TLS, and not only found in the member
-    /// list.
+    /// Whether this agent gets the token. An agent that was given at the start always does. A discovered agent does
+    /// only if the operator has agreed, or if TLS has proven that it is a server.
     pub fn gets_token(&self) -> bool {
         self.discovered.is_none_or(|discovered| discovered.with_token)
     }

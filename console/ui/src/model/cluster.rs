@@ -37,7 +37,7 @@ pub struct Cluster {
     pub agents: Vec<Agent>,
     /// The agent whose data is on screen.
     pub active: AgentId,
-    /// Datacenter of the displayed data. An agent of another datacenter replaces that data.
+    /// The datacenter of the displayed data. If the agent in use reports another datacenter, those data are replaced.
     pub datacenter: Option<String>,
 
     pub discovery: Discovery,
@@ -185,7 +185,8 @@ impl Cluster {
         self.members.known && self.members.counts.total() == 0
     }
 
-    /// Whether an empty list of services or checks means that the token may not read them: every server has some.
+    /// Whether ACLs may be hiding services and checks from the token. An empty list then means that the token may not
+    /// read them, since every server has some.
     pub fn may_hide_catalog(&self) -> bool {
         self.sees_no_members() || self.has_access_control()
     }
@@ -200,7 +201,8 @@ impl Cluster {
         self.checks.rows().is_empty() && self.may_hide_catalog()
     }
 
-    /// The instances of a service by health. A service has at least one, unless the token may not read their nodes.
+    /// The number of a service's instances by health, or `None` if it is unknown. With ACLs, a total of 0 counts as
+    /// unknown: every service has an instance, so the token may not read their nodes.
     pub fn counts_of(&self, service: &Service) -> Option<HealthCounts> {
         service.counts.filter(|counts| counts.total() > 0 || !self.may_hide_catalog())
     }

@@ -25,7 +25,7 @@ pub enum Dialog {
     Running(TaskDialog),
 }
 
-/// The part of a task that ends with its dialog.
+/// The state of the dialog that shows a task. Unlike the task itself, it is lost when the dialog closes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TaskDialog {
     /// The action that has started the task; `None` if the dialog was closed and opened again.
@@ -182,7 +182,8 @@ impl Form {
 
     /// Ends the input of the focused text field, as enter does.
     pub(crate) fn leave_field(&mut self, now: WallTime) {
-        // Text that was meant for another window lands in a remark, so its end must not lead to the action's button.
+        // Enter in the remark field moves to a harmless button, not to the action's button. Text that was meant for
+        // another window lands in the remark, and its line breaks must not confirm the action.
         self.focus = if self.focus == Field::Remark { self.harmless_button() } else { self.neighbour(1) };
         self.is_typing = false;
         self.typed_at = now;
@@ -213,7 +214,8 @@ impl Form {
         !self.needs_words() && !self.focus.is_text() && !continues_text
     }
 
-    /// Whether enter confirms now: after typed words, or where nothing is removed.
+    /// Whether Enter confirms the action now. It does so only if words or a count have to be typed first, or if the
+    /// action is harmless.
     pub(crate) fn is_sent_by_enter(&self) -> bool {
         if self.focus.is_button() {
             return self.focus == Field::Do && (self.needs_words() || self.is_harmless() || self.has_typed_count());
@@ -268,7 +270,8 @@ impl Form {
             && !self.has_typed_count()
     }
 
-    /// Whether digits were typed for a small plan, which has no field for them, and are not its count.
+    /// Whether the operator has typed digits that are not the count of the lost keys, in a dialog that asks only for
+    /// the key `y` and so has no field for them.
     pub(crate) fn has_mistyped_count(&self) -> bool {
         let has_digits = self.count.is_some() && !self.typed_confirmation.value().is_empty();
         has_digits && !self.needs_words() && !self.has_typed_count()
@@ -279,7 +282,8 @@ impl Form {
         self.has_field(Field::Edit) && !self.focus.is_text() && !self.needs_words()
     }
 
-    /// Why a confirmation should be rejected once, although the dialog is unlocked.
+    /// Why a confirmation is rejected now although the dialog is unlocked: the dialog has only just changed, or the
+    /// agent in use is in another datacenter than when it opened.
     pub fn rejection(&self, model: &Model) -> Option<String> {
         if let Some(dc) = self.datacenter.as_ref().filter(|dc| model.cluster.datacenter.as_ref() != Some(dc)) {
             let text = t!("this dialog was opened in {dc}, but the active agent is now in another datacenter", dc);
@@ -324,7 +328,8 @@ impl Form {
         is_confirmed && !self.awaits_forecast && self.blocked_reason.is_none() && self.action.get().has_target()
     }
 
-    /// Moves the focus to the action once the words are complete, and away from it while they are not.
+    /// Moves the focus to the action's button once the confirmation words are typed in full, and away from that button
+    /// while they are not.
     pub fn follow_typed_words(&mut self, focus_before: Field) {
         let has_chosen_focus = self.focus != focus_before;
         let is_typed = self.needs_words() || self.has_typed_count();

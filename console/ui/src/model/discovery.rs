@@ -64,8 +64,8 @@ pub struct Attempt {
     pub error: Option<ConnectionError>,
 }
 
-/// Servers whose own agent is not connected, by name. Those that gossip calls failed are among them: it may be the
-/// active agent that is cut off.
+/// The servers whose own agent is not connected, sorted by name. Servers that gossip lists as failed are included,
+/// because it may be the active agent that is cut off.
 pub fn unconnected(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !matches!(agent.connection, ConnectionState::Unobserved { .. }))
 }
@@ -75,7 +75,7 @@ pub fn without_own_connection(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !agent.is_relayed() && !matches!(agent.connection, ConnectionState::Unobserved { .. }))
 }
 
-/// Servers that are none of this console's agents, be they connected or not.
+/// The servers that are not in the console's list of agents at all, neither as connected nor as unreachable.
 pub fn undiscovered(model: &Model) -> Vec<ListedServer> {
     let mut servers = listed(model, |_| true);
     servers.retain(|server| !current_agents(model).any(|agent| is_at(agent, server)));

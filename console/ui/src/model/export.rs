@@ -132,7 +132,7 @@ fn plain(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     aligned(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
-/// Rows with aligned columns. The first one is the head.
+/// Formats rows as text with aligned columns. The first row is the header.
 fn aligned(rows: &[Vec<String>]) -> String {
     let width = |column: usize| rows.iter().map(|row| text_width::of(&row[column])).max().unwrap_or(0);
     let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();

@@ -84,7 +84,7 @@ pub struct LoadedSegment {
     pub note: Option<String>,
 }
 
-/// Contents that a history keeps.
+/// Which messages a history keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Retention {
     /// The history keeps only the newest messages.
@@ -144,7 +144,7 @@ impl History {
         self.retention == Retention::Newest && msg.weight() > WEIGHT_MAX / 20
     }
 
-    /// Whether the message after this one was dropped.
+    /// Whether the message that follows message number `seq` has been dropped from the history.
     pub fn has_gap_after(&self, seq: u64) -> bool {
         seq + 1 < self.first
     }
@@ -230,7 +230,8 @@ impl History {
         }
     }
 
-    /// The last copy of the model before a message, and the messages from there up to and including it.
+    /// What is needed to rebuild the model at message number `seq`: the last copy of the model before that message, and
+    /// the messages from that copy up to and including `seq`.
     pub fn up_to(&self, seq: u64) -> Option<(&Model, impl Iterator<Item = &Msg>)> {
         let (from, model) = self.models.iter().rev().find(|(from, _)| *from <= seq)?;
         let skipped = usize::try_from(from.saturating_sub(self.first)).ok()?;
@@ -244,13 +245,13 @@ impl History {
         (self.first..).zip(&self.kept).skip(skipped)
     }
 
-    /// Index of the last step before a message that matches.
+    /// The index of the last step before message number `seq` that matches the filter.
     pub fn step_before(&self, seq: u64, filter: StepFilter) -> Option<usize> {
         let end = self.steps.partition_point(|step| step.seq < seq);
         (0..end).rev().find(|at| filter.matches(&self.steps[*at]))
     }
 
-    /// Index of the first step after a message that matches.
+    /// The index of the first step after message number `seq` that matches the filter.
     pub fn step_after(&self, seq: u64, filter: StepFilter) -> Option<usize> {
         let start = self.steps.partition_point(|step| step.seq <= seq);
         (start..self.steps.len()).find(|at| filter.matches(&self.steps[*at]))
@@ -258,7 +259,7 @@ impl History {
 
     /// Sequence number of the last message that arrived up to this time.
     pub fn seq_at(&self, at: WallTime) -> Option<u64> {
-        // A recorder writes large responses late, so an earlier time may follow a later one.
+        // Search linearly, because the messages are not sorted by time: a recorder writes large responses late.
         let index = self.kept.iter().take_while(|msg| msg.at() <= Some(at)).count().checked_sub(1)?;
         Some(self.first + u64::try_from(index).ok()?)
     }

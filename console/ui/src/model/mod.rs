@@ -84,7 +84,7 @@ pub struct Preferences {
     pub alerts: AlertSettings,
     /// The columns to show in each list.
     pub columns: Vec<(&'static ObjectKind, Vec<String>)>,
-    /// Names of the configured clusters, and the one in use.
+    /// The names of the clusters in the configuration file. `context` is the name of the cluster in use.
     pub contexts: Vec<String>,
     pub context: Option<String>,
     pub restart: rollout::RestartOptions,

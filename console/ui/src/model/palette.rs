@@ -47,7 +47,8 @@ impl Palette {
         }
     }
 
-    /// Selects the next of `matches`, or the newer text while the history is on screen.
+    /// Selects the next of the `matches` matching commands. While an earlier command is recalled, it recalls the next
+    /// newer one instead.
     pub fn next(&mut self, matches: usize) {
         match self.recalled {
             0 => self.at = (self.at + 1).min(matches.saturating_sub(1)),
@@ -55,7 +56,7 @@ impl Palette {
         }
     }
 
-    /// Selects the previous match. Above the first one comes the history.
+    /// Selects the previous matching command. At the first match, it recalls an older command from the history instead.
     pub fn previous(&mut self) {
         match self.at {
             0 => self.recall(self.recalled + 1),

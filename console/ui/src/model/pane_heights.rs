@@ -24,10 +24,10 @@ impl Content {
     }
 }
 
-/// The heights of panes with these planned heights and contents. Their sum is that of the plan.
+/// Distributes the planned heights of stacked panes according to their contents. The total height stays the same.
 ///
-/// Lines that no pane needs stay where they were planned, so that panes do not move with each new row. Those of an
-/// empty pane go to the last pane with rows.
+/// Lines that no pane needs stay where they were planned, so that panes do not move with each new row. The spare lines
+/// of an empty pane go to the last pane with rows.
 pub fn fit<const N: usize>(panes: [(u16, Content); N]) -> [u16; N] {
     let planned = panes.map(|(planned, _)| planned);
     let needed = panes.map(|(planned, content)| content.height(planned));

@@ -16,7 +16,7 @@ const WHOLE: (u16, u16) = (80, 20);
 /// From this width on, panes are placed side by side.
 const WIDE: u16 = 100;
 const RECENT_EVENTS_HEIGHT: u16 = 8;
-/// Columns of a service on the Overview beside its name and its figures: mark and blanks.
+/// The width that a service takes on the Overview in addition to its name and counts: its mark and the blanks.
 const SERVICE_MARGIN_WIDTH: usize = 5;
 /// The smallest height of a pane: two borders and one row.
 const PANE_HEIGHT_MIN: u16 = 3;
@@ -53,7 +53,7 @@ pub struct RowCounts {
     pub are_servers_folded: bool,
     pub are_events_focused: bool,
     pub concerns: usize,
-    /// Lines of the services that are down or degraded.
+    /// The number of lines that the Overview needs for the services that are down or degraded.
     pub services: usize,
     pub timeline: usize,
     pub elections: usize,
@@ -94,7 +94,7 @@ pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
     Overview { servers, services, timeline, attention, events: left - timeline }
 }
 
-/// Number of services that are down or degraded in one line of the Overview.
+/// How many of the services that are down or degraded fit side by side in one line of the Overview.
 pub fn services_across(model: &Model) -> usize {
     let figures = |row: &Service| wording::instances(row.counts.unwrap_or_default());
     let width = |row: &Service| text_width::of(&row.name) + text_width::of(&figures(row));

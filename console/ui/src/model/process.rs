@@ -46,7 +46,8 @@ pub fn is_in_sight(model: &Model, node: &str) -> bool {
     model.cluster.agents.iter().any(|agent| shows_process_of(agent, node))
 }
 
-/// The agents whose allocations must be polled: one for each server, since two polls may overtake each other.
+/// The agents whose allocation counts are polled to detect a restart. Each server gets only one, because the responses
+/// of two polls could arrive out of order and look like a falling count.
 pub fn polled_agents(model: &Model) -> Vec<AgentId> {
     let agent_of = |node: &str| {
         let is_it = |agent: &Agent| agent.kind == Some(AgentKind::HashiCorp) && shows_process_of(agent, node);

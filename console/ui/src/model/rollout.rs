@@ -14,7 +14,8 @@ use crate::subjects::raft::actions::transfer::version_without_transfer;
 
 /// How long another server must seem down before it stops the restart. Until then it may only be late with a report.
 const BYSTANDER_DOWN_US: u64 = 3_000_000;
-/// A server whose old process is still healthy this long after its command has not been restarted.
+/// If no new process of a server is seen within this time after its restart command has ended, the server counts as not
+/// restarted, and the rolling restart stops.
 const UNCHANGED_US: u64 = 30_000_000;
 
 /// The values of `--exec`, `--timeout` and `--trust-command`.
@@ -32,7 +33,7 @@ pub struct RestartOptions {
 pub struct Rollout {
     /// The servers that have not been restarted, each with whether it must have a vote.
     pending: Vec<(String, bool)>,
-    /// The server whose restart has begun last, until it is back.
+    /// The server that is being restarted, until it is back, and whether it must have a vote.
     current: Option<(String, bool)>,
     pub options: RestartOptions,
     /// The servers whose restart cannot be seen.
@@ -48,7 +49,7 @@ pub struct Rollout {
     leader: Option<String>,
     bystanders: Vec<String>,
     has_transferred: bool,
-    /// The old process of `current`, if it is in sight.
+    /// The process that the server being restarted had before its restart, if the console can observe it.
     process: Option<Process>,
     /// Whether `current` was seen stopped, or with a new process.
     has_restarted: bool,
@@ -244,7 +245,8 @@ impl Rollout {
         self.begin_next(model)
     }
 
-    /// The move while the command has ended and its server still has the old process, which may stop at any moment.
+    /// Decides what to do while the restart command has ended but the server still has its old process: wait, since
+    /// that process may stop at any moment, or give up after a time. `None` if there is no new process to wait for.
     fn await_new_process(&mut self, model: &Model, is_late: bool) -> Option<Move> {
         if self.process.is_none() || self.has_restarted {
             return None;

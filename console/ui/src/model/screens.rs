@@ -16,9 +16,10 @@ pub struct ScreenRow {
     pub title: &'static str,
     /// Title on narrow terminals.
     pub short_title: &'static str,
-    /// Optional keys that work here, beside the actions of its kinds.
+    /// The optional groups of keys that work on this screen, in addition to the actions of the kinds that it shows.
     pub keys: &'static [KeySet],
-    /// Events at which `[` and `]` stop; `None` for all.
+    /// The kind of events at which the keys `[` and `]` stop when they step through the history on this screen. `None`
+    /// stops at all events.
     pub history: Option<Kind>,
 }
 
@@ -112,7 +113,7 @@ pub const SCREENS: &[ScreenRow] = &[
     },
 ];
 
-/// Screens without a tab. The tab with the same key is marked.
+/// The screens that have no tab of their own. While one is open, the tab with the same key is highlighted.
 pub const INNER_SCREENS: &[ScreenRow] = &[
     ScreenRow {
         screen: Screen::KeyHistory,

@@ -1,10 +1,10 @@
-//! The texts of a long list that words without a field are compared with, in one piece of memory: a filter reads them
-//! several times faster than the rows.
+//! A cache of the texts in which a filter searches a long list for words that name no field. The texts are in one
+//! string, which a filter reads several times faster than the rows.
 
 #[derive(Clone, Debug, Default)]
 pub struct SearchTexts {
     text: String,
-    /// End of each row's part.
+    /// For each row, the offset in `text` at which its texts end.
     ends: Vec<usize>,
 }
 
@@ -24,7 +24,8 @@ impl SearchTexts {
         self.ends.is_empty()
     }
 
-    /// Adds a text of the next row. No word of a filter contains the separator.
+    /// Appends one text to the row that is being collected. The texts are separated by newlines, which no word of a
+    /// filter contains, so that no match spans two texts.
     pub fn add(&mut self, text: &str) {
         self.text.push_str(text);
         self.text.push('\n');

@@ -77,8 +77,8 @@ impl<K: Clone> TableState<K> {
         self.is_outdated || self.arranged_by.as_ref() != Some(&self.settings)
     }
 
-    /// Takes the indexes of the visible rows if those of the new settings are among them, in the same order. So a
-    /// filter that grows as the user types tests fewer and fewer rows.
+    /// Takes out the indexes of the visible rows if the filter has only become narrower and the sort order is the same.
+    /// Only these rows need to be tested again, so a filter gets cheaper as the user types.
     pub fn take_narrowed(&mut self) -> Option<Vec<usize>> {
         if self.is_outdated {
             return None;

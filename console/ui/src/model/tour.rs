@@ -1,7 +1,7 @@
-//! The guided demo: three failures to cause and a drain to consider, each with what to look at.
+//! The guided demo: the operator causes three failures and previews a drain, and is told what to look at.
 //!
-//! A step names one key and one node. It counts when that node has the fault and the cluster has reacted to it. After
-//! any other fault the guide waits until the operator has removed it.
+//! A step names one key and one node. It is complete when that node has the fault and the cluster has reacted to it.
+//! After any other fault the guide waits until the operator has removed it.
 
 use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Verdict;
@@ -40,11 +40,11 @@ pub enum Tour {
     Finished(WallTime),
 }
 
-/// The line of a step.
+/// The text that the guided demo shows for one step.
 struct Instruction {
     /// The state of the cluster, or where to look.
     remark: String,
-    /// The node that a key must refer to, and the sentence that names both.
+    /// The node that the operator should act on, and the sentence that says which key to press for that node.
     order: Option<(String, String)>,
 }
 
@@ -57,8 +57,8 @@ impl Tour {
         let next = match self {
             Self::KillLeader(node) if has(node, FaultKind::Killed) => Self::AwaitElection(node.clone()),
             Self::CutLeaderOff(node) if has(node, FaultKind::Isolated) => Self::AwaitSuccessor(node.clone()),
-            // Keep the instruction while this node still leads: a follower that is late for a moment must not withdraw
-            // an order that the operator is about to follow.
+            // Keep the instruction while this node still leads, even if a follower is late for a moment: the operator
+            // may be about to press the key.
             Self::KillLeader(node) | Self::CutLeaderOff(node) if still_leads(node) => return None,
             Self::AwaitCluster | Self::KillLeader(_) => leader.map_or(Self::AwaitCluster, Self::KillLeader),
             Self::AwaitElection(node) if !has(node, FaultKind::Killed) => Self::AwaitCluster,
@@ -188,7 +188,7 @@ fn kill(node: &str) -> (String, String) {
     (node.to_owned(), t!("K kills {node}", node))
 }
 
-/// The order that removes a fault.
+/// The faulty node, and the instruction that tells the operator which key removes its fault.
 fn removal(fault: &DemoFault) -> (String, String) {
     let node = &fault.node;
     let order = match fault.kind {
@@ -199,7 +199,7 @@ fn removal(fault: &DemoFault) -> (String, String) {
     (node.clone(), order)
 }
 
-/// The leader, if no node has a fault and a voter may fail.
+/// The name of the leader, provided that no demo node has a fault and the quorum can tolerate a failure.
 fn leader_of_whole_cluster(model: &Model) -> Option<&str> {
     let has_spare = matches!(model.cluster.verdict(), Verdict::Ok(quorum) if quorum.spare() > 0);
     let is_whole = has_spare && model.cluster.is_live() && model.demo.faults.is_empty();

@@ -39,12 +39,13 @@ pub enum Effect {
     Attach(AgentId),
     /// Poll each of these agents for its own view of the cluster, and stop polling those that were compared before.
     Compare(Vec<AgentId>),
-    /// Find the HTTP addresses of these servers: at the port of this agent, or through it.
+    /// Find the HTTP addresses of these servers. Each is tried at the HTTP port of `agent`, and else through `agent` as
+    /// a relay.
     Discover { agent: AgentId, servers: Vec<ListedServer>, with_token: bool },
     /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
     ProbeRaftPorts(Vec<RaftPort>),
-    /// Connect to another agent, with the settings of the one in use. `agent` is either the next unused ID, or that of
-    /// a disconnected agent.
+    /// Connect to another agent, with the settings of the agent `like`. `agent` is either the next unused ID, or that
+    /// of a disconnected agent.
     Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
     /// Stop trying to reach this agent, and close its connections.
     Disconnect(AgentId),

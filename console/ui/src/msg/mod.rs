@@ -71,7 +71,7 @@ pub enum Msg {
     PollFailed { agent: AgentId, at: WallTime, source: Source, error: PollError },
     /// The response to [`Effect::Send`], or a failure to get one before the deadline. Sent once for each `id`.
     Answered { id: u64, at: WallTime, took_us: u64, response: Response },
-    /// The configuration file has a fault, which `text` describes, and is not used.
+    /// The configuration file is not used, because it has the error that `text` describes.
     ConfigurationFault { at: WallTime, text: String },
     /// A key without an action here was pressed. The text says where it works.
     Unbound { text: String },

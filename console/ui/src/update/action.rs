@@ -114,8 +114,8 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Whether an action needs the problems to be gathered anew. That reads all members and checks, so other keys leave it
-/// to the next message or second.
+/// Whether the list of problems must be gathered again right after this action. Gathering reads all members and checks,
+/// so after other actions it waits for the next message or the next second.
 fn changes_problems(action: Action) -> bool {
     matches!(
         action,
@@ -186,7 +186,7 @@ fn select_row(model: &mut Model, kind: &'static ObjectKind, at: usize) {
     }
 }
 
-/// Moves the focus without starting again at the other end.
+/// Moves the focus to the previous or the next pane, without wrapping around at the first or last pane.
 fn move_sideways(model: &mut Model, action: Action) {
     let count = ObjectKind::on(model.place.screen).count();
     let at = focus_position(model);
@@ -245,7 +245,7 @@ pub(super) fn back(model: &mut Model) -> bool {
 }
 
 fn filter(model: &mut Model, action: Action) {
-    // A pane with an excerpt has no filter, so go to the whole list, which has one.
+    // A pane that mirrors a part of another list has no filter, so move the focus to the original list.
     let original = model.focused().original();
     if model.filter().is_none() && original.list.is_some() {
         navigation::focus(model, original);

@@ -112,7 +112,7 @@ fn update_leader_view(agent: &mut Agent, at: WallTime, state: &ConnectionState) 
         }
         ConnectionState::Lost { error, .. } | ConnectionState::Unobserved { error } => {
             agent.leader_view.iter_mut().for_each(|leader_view| leader_view.disconnect(at));
-            // The refusal of a tunnel or a balancer says nothing about the node behind it.
+            // A connection that a tunnel or a balancer refuses does not show that the node behind it has stopped.
             let is_of_node = agent.route == Route::Direct || agent.is_relayed();
             let has_refused = is_of_node && *error == ConnectionError::Refused;
             agent.refused_since = if has_refused { agent.refused_since.or(Some(at)) } else { None };

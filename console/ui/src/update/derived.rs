@@ -94,7 +94,8 @@ fn refresh_panes(model: &mut Model) {
     }
 }
 
-/// Protects the selection of a row that is shown elsewhere or about to be changed.
+/// The selection mode of a pane. The selection is held on its row while that row is pinned for an operation, has its
+/// details open, or is the awaited target of a link.
 fn selection_mode(model: &Model, kind: &'static ObjectKind) -> SelectionMode {
     let is_pinned = model.place.pinned_node.is_some() && kind.lists_nodes;
     let shows_detail = model.focused() == kind && matches!(model.place.overlay, Overlay::Detail | Overlay::Json);

@@ -6,7 +6,8 @@ use crate::kind::object::ObjectRef;
 use crate::model::Model;
 use crate::msg::{Action, Effect, Motion};
 
-/// `None` if the key has its usual meaning. A motion scrolls unless the next link is in sight.
+/// Handles a key in the open details, and returns `None` if the key keeps its usual meaning. Up and down select the
+/// next link if it is visible, and otherwise scroll as usual.
 pub(super) fn key(model: &mut Model, action: Action) -> Option<Vec<Effect>> {
     let page = DetailPage::of(model);
     let at = page.selected?;

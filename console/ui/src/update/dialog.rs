@@ -395,7 +395,8 @@ pub(super) fn refresh(model: &mut Model) {
     success::close_dialog(model);
 }
 
-/// The requests that are due without a key.
+/// The effects of dialogs that are due without a key press, such as the next request of a batch, a forecast or an
+/// address probe.
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = sequence::advance(model);
     effects.extend(forecast::request(model));

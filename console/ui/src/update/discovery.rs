@@ -42,19 +42,21 @@ pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
     vec![Effect::Discover { agent: given_agent(model), servers, with_token }]
 }
 
-/// The agent whose port, certificates and token the others share: the one in use, unless it lacks the token.
+/// The agent whose port, certificates and token are used for discovered servers. This is the agent in use, unless that
+/// was discovered without the token; then it is the agent from which that one got its settings.
 pub(super) fn given_agent(model: &Model) -> AgentId {
     let discovered = model.cluster.agent().and_then(|agent| agent.discovered);
     let anonymous = discovered.filter(|it| !it.with_token);
     anonymous.map_or(model.cluster.active, |it| it.like)
 }
 
-/// The requests that are due without a key.
+/// The effects of server discovery that are due without a key press: connects, disconnects, searches and probes.
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = connect(model);
     let is_ready = model.setup.discover != Discover::Off && !model.cluster.is_loading_snapshot;
     let Some(agent) = model.cluster.agent().filter(|agent| is_ready && !agent.is_remote()) else { return effects };
-    // Behind ssh, the addresses of the servers mean other hosts on this machine's network, or none.
+    // Do not probe Raft ports if the agent is reached by ssh: on this machine's network, the addresses of the servers
+    // belong to other hosts, or to none.
     let is_same_network = !address::is_ssh(&agent.address);
     if model.cluster.is_live() {
         effects.extend(disconnect(model));
@@ -67,7 +69,8 @@ pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     effects
 }
 
-/// The servers without an agent here, and those that were slower at their own port than through the relay.
+/// The servers to search for: those that are not among the console's agents. If the console has no agent to fail over
+/// to, relayed servers that answer at their own port are searched for again too.
 fn sought(model: &Model) -> Vec<ListedServer> {
     let mut servers = discovery::undiscovered(model);
     let is_tls = model.cluster.agent().is_some_and(|agent| agent.address.starts_with("https://"));
@@ -241,8 +244,8 @@ fn connect(model: &mut Model) -> Vec<Effect> {
         {
             let like = *like;
             let proven_name = agent.proven_name.clone();
-            // A server that has proven its name gets the token only with that proof, which is no consent to send the
-            // token without it.
+            // Do not pass `with_token` for a server that has proven its name by TLS. That flag would send it the token
+            // even over a connection without the proof.
             let with_token = *with_token && proven_name.is_none();
             let address = agent.address.clone();
             effects.push(Effect::Connect { agent: AgentId(id), like, address, with_token, proven_name });

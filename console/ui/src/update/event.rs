@@ -102,10 +102,10 @@ pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime,
     apply_or_hold(model, at, event) || is_report
 }
 
-/// Takes an agent's report from an event of its stream. Returns whether it has one.
+/// Updates an agent's report about its leader from an event of its stream. Returns whether the event had such a report.
 ///
-/// A state that a server relays may be old, since a relay can fail without notice. A client has no state of its own, so
-/// it reports the state of the server that it heard last.
+/// Of a server, only its own Raft state counts: a state that it relays may be old, since a relay can fail without
+/// notice. A client has no state of its own, so it reports the state of the server that it heard from last.
 fn note_leader_report(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
     let Some(from) = model.cluster.agent_mut(agent) else { return false };
     let is_own =
@@ -134,7 +134,8 @@ fn note_leader_report(model: &mut Model, agent: AgentId, at: WallTime, event: &E
 
 /// Holds an event of another agent back until the displayed cluster is known.
 fn apply_or_hold(model: &mut Model, at: WallTime, event: Event) -> bool {
-    // A client has no Raft state, so any server may provide it.
+    // Do not wait for the Raft configuration if the active agent is a client. A client has none of its own, so it must
+    // come from the events of a server.
     let is_client = model.cluster.identity().is_some_and(|identity| !identity.server);
     if model.cluster.is_loading_snapshot || !(model.cluster.raft.peers_known || is_client) {
         if model.cluster.other_agents_events.len() < HELD_MAX {
@@ -259,8 +260,8 @@ fn agent_event(model: &mut Model, agent: AgentId, at: WallTime, time: WallTime, 
     model.cluster.event_log.push(NewEntry { at: time, node: node.into(), kind: Kind::Agent, level, mark, text });
 }
 
-/// Whether the server's own log and configuration are displayed: it is the active agent, or the active agent
-/// is a client.
+/// Whether the Raft log positions and configuration that this server reports are the ones to display. They are if the
+/// server is the active agent, or if the active agent is a client.
 fn is_authoritative(model: &Model, node: &str) -> bool {
     model.cluster.identity().is_none_or(|identity| identity.node == node || !identity.server)
 }
@@ -333,7 +334,8 @@ fn raft_state(model: &mut Model, time: WallTime, node: &str, state: RaftState) {
     local.commit = Some(state.commit);
     local.applied = Some(state.applied);
     local.snapshot = Some(state.snapshot);
-    // A server that waits for others knows less than the one whose state a client has relayed before.
+    // Keep the known configuration if another server reports an empty one, as it does while it waits for its peers to
+    // form a cluster.
     let is_behind = peers.is_empty() && !model.cluster.raft.peers.is_empty() && model.cluster.agent_node() != node;
     if !model.cluster.raft.is_configured_remotely && !is_behind {
         raft_configuration::configure(model, time, peers);

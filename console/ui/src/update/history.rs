@@ -80,8 +80,8 @@ fn copy_for_history(model: &mut Model) -> Model {
     copy
 }
 
-/// Time and count of the newest event. One that happens again, such as a second failure, takes no new position in the
-/// log.
+/// The time and the repetition count of the newest log entry. They reveal an event that happens again, such as a second
+/// failure, which takes no new position in the log.
 fn last_repetition(model: &Model) -> Option<(WallTime, u32)> {
     model.cluster.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
 }
@@ -109,7 +109,8 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
     Msg::Polled { agent, at, polled }
 }
 
-/// Whether the history can do without this message: a past moment then lacks a count or has older round trips.
+/// Whether the history may leave this message out. A past moment then only lacks minor data, such as a count of
+/// instances or the latest round trips.
 fn is_dispensable(model: &Model, msg: &Msg) -> bool {
     match msg {
         Msg::Polled { agent, .. } if *agent != model.cluster.active => true,
@@ -272,7 +273,8 @@ fn show(model: &mut Model, playhead: Playhead) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Applies a message. Refreshes derived state every second as it happened live, because the timeline is built from it.
+/// Applies a recorded message to the model of the past. Derived state is refreshed once per recorded second, as it was
+/// live, because the timeline is built from it.
 fn advance(past: &mut Model, msg: Msg, refreshed: &mut WallTime) {
     super::apply(past, msg);
     if past.now.micros_since(*refreshed) >= 1_000_000 {
@@ -327,7 +329,8 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
     if is_over { played_out(model, until) } else { Vec::new() }
 }
 
-/// Goes on after the last message of the history on display.
+/// Handles playback that has passed the last message of the displayed history. It continues with the next segment of
+/// the recording, the console's own history or the present; at the end of a replay it stops.
 fn played_out(model: &mut Model, at: WallTime) -> Vec<Effect> {
     let Some(loaded) = &model.loaded_segment else {
         return if at >= model.now { return_to_present(model) } else { Vec::new() };

@@ -1,4 +1,4 @@
-//! Requests what only the open overlay shows.
+//! Requests the lookups: data that only the open overlay or answer shows, and that are therefore not polled.
 
 use shared_cluster::inquiry::Answer;
 use shared_time::WallTime;

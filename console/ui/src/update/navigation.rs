@@ -33,14 +33,14 @@ pub(crate) fn focus(model: &mut Model, kind: &'static ObjectKind) {
     unpin_elsewhere(model);
 }
 
-/// Handles `esc` in a pane that belongs to the first one of its screen.
+/// Returns the focus to the first pane of the screen. This is what `esc` does in a pane that depends on the first pane.
 pub(crate) fn focus_first(model: &mut Model) -> bool {
     model.place.focus.remove(&model.place.screen);
     unpin_elsewhere(model);
     true
 }
 
-/// Selects an object without a way back.
+/// Opens an object's screen and selects the object. Unlike a link, this leaves no trail for `esc` to return by.
 pub(crate) fn jump(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
     show_screen(model, target.kind.screen);
     reveal(model, target, false)
@@ -70,7 +70,8 @@ pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
     model.place.overlay = Overlay::None;
 }
 
-/// Goes up to the list that the last link has opened, and from there to its origin. Returns whether it has moved.
+/// Handles `esc`: goes up one folder or pane, or, in the list that the last link has opened, returns to where that link
+/// was followed. Returns whether it has moved.
 pub(crate) fn back(model: &mut Model) -> bool {
     let kind = model.focused();
     let is_at_target =
@@ -172,7 +173,8 @@ fn select(model: &mut Model, target: &ObjectRef, opens_details: bool) {
     }
 }
 
-/// Forgets the node of the last operation in a pane where it is not selected: keys must not refer to it there.
+/// Releases the pinned node if the focused pane does not list nodes, so that keys do not act on a node that is not
+/// visibly selected.
 fn unpin_elsewhere(model: &mut Model) {
     if !model.focused().lists_nodes {
         model.place.pinned_node = None;

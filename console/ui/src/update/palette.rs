@@ -98,7 +98,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     }
 }
 
-/// Goes to the pane of this screen whose rows an action is for.
+/// Moves the focus to the pane of this screen whose rows the action applies to.
 fn focus_kind_with(model: &mut Model, action: Action) {
     let has_action = |kind: &&ObjectKind| {
         TABLE.iter().any(|binding| match binding.valid {

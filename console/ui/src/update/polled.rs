@@ -199,7 +199,7 @@ fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<Strin
     }
 }
 
-/// Uses the plain address list while the configuration is inaccessible.
+/// Sets the Raft peers from the plain address list of `/v1/status/peers`, while the Raft configuration cannot be read.
 fn peers(model: &mut Model, addresses: Vec<String>) {
     let is_hidden = model.cluster.poll_errors.contains_key(&Source::RaftConfiguration);
     if model.cluster.raft.peers_known && !is_hidden {
@@ -220,8 +220,8 @@ fn peers(model: &mut Model, addresses: Vec<String>) {
     model.cluster.raft.configure(peers);
 }
 
-/// Applies a configuration and logs its changes. Peers known by address alone, after a refusal, are no configuration to
-/// compare with.
+/// Applies a Raft configuration and logs how it differs from the previous one. Nothing is logged if previous peers were
+/// known only by their addresses, as happens while the configuration may not be read.
 fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
     if model.cluster.raft.is_other_cluster(&peers) {
         log_entries::other_cluster(model, at, &peers);
@@ -375,7 +375,8 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
 /// Records the failure of one endpoint.
 pub(super) fn poll_failed(model: &mut Model, at: WallTime, source: Source, denial: PollError) -> bool {
     if source == Source::Leader {
-        // A client fails this request when it reaches no server, so it counts as having no leader.
+        // A client agent fails the request for the leader when it reaches no server, so the failure counts as a report
+        // that it has no leader.
         leadership::named(model, model.cluster.active, at, None);
     }
     if source == Source::RaftConfiguration

@@ -46,7 +46,8 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
     queued.into_iter().filter_map(|id| take_turn(model, id)).collect()
 }
 
-/// The change of the operation whose turn has come, and which now waits for a new forecast.
+/// The change that the next queued operation of a batch would make, once the operation before it has ended. A new
+/// forecast of that change is read before it is sent.
 pub(super) fn next_change(model: &Model) -> Option<Change> {
     let operations = &model.cluster.operations;
     let mut pairs = operations.iter().zip(operations.iter().skip(1));

@@ -147,7 +147,7 @@ pub fn stop(model: &mut Model) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Polls the processes of HashiCorp's servers during a rolling restart, and no longer.
+/// Has the client watch the processes of HashiCorp's servers while a rolling restart runs, and stop when it ends.
 pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
     let is_rolling = model.cluster.private.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
     let wanted = if is_rolling { process::polled_agents(model) } else { Vec::new() };
@@ -174,7 +174,7 @@ pub(super) fn allocations(model: &mut Model, agent: AgentId, count: Option<u64>)
     model.cluster.agent_mut(agent).is_some_and(|agent| std::mem::replace(&mut agent.allocations, count) != count)
 }
 
-/// Lets a rolling restart go on.
+/// Carries out the next move of a rolling restart, if one is waiting for the cluster.
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
     if let Some(mut run) = model.cluster.private.task.take() {
         run.rollout.iter_mut().for_each(|rollout| rollout.observe(model));

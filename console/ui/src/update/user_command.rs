@@ -1,7 +1,7 @@
 //! Starts a user's command for the selected row, whose values become environment variables.
 //!
-//! Anybody who can register a service chooses such values. One that a program could take for more than a value is left
-//! out, and a command that names its variable does not run.
+//! Anybody who can register a service chooses such values. A value that a program could misread as more than data is
+//! left out, and a command that names its variable does not run.
 
 use std::collections::BTreeMap;
 use std::error::Error;

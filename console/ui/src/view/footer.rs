@@ -25,7 +25,7 @@ use crate::theme::Part;
 use crate::widget::{Piece, line, piece};
 use crate::{actions, text_width};
 
-/// How long the response to a key stays, and the result of an operation.
+/// How long the status line shows the response to a key, or the result of an operation.
 const REMARK_US: u64 = 15_000_000;
 const ENDED_US: u64 = 30_000_000;
 
@@ -50,7 +50,8 @@ pub(super) fn status(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     line(buf, area, &pieces, scene.ellipsis());
 }
 
-/// The next step of the guided demo. It has a line of its own, because the status line answers keys.
+/// Draws the next step of the guided demo. It has a line of its own, because responses to keys would replace it in the
+/// status line.
 pub(super) fn tour(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Some(text) = scene.model.tour_text() else { return };
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
@@ -133,7 +134,8 @@ fn hidden_fault(DemoFault { node, kind }: &DemoFault) -> Option<String> {
     }
 }
 
-/// Says what the console cannot know about the servers or through the agent in use, and the key that changes it.
+/// A note for the status line about what the console cannot see, because servers are unreachable or lack the token,
+/// with the key that helps.
 fn reach(model: &Model) -> Option<String> {
     let is_on_servers = matches!(model.place.screen, Screen::Overview | Screen::Raft);
     let is_blind = !model.cluster.is_live() && model.cluster.has_data();
@@ -162,7 +164,8 @@ fn reach(model: &Model) -> Option<String> {
     }
 }
 
-/// Says what is missing without the agent in use: on the Overview before it fails, and everywhere afterwards.
+/// A note about the loss of the agent in use. While that agent works, the Overview warns what its failure would hide.
+/// After the failure, every screen says which data still update.
 fn standby(model: &Model) -> Option<&'static str> {
     let needs_token = model.cluster.has_access_control() && model.setup.discover != Discover::WithToken;
     if public_status::is_only_source(model) {
@@ -200,7 +203,7 @@ fn slow_member(scene: Scene<'_>) -> Option<String> {
 /// A key and its word.
 type Hint<'a> = (&'a str, &'a str);
 
-/// The order in which keys give way in a narrow terminal, the last first.
+/// The importance of a key in the footer. In a narrow terminal, keys of the last variant are dropped first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Always,

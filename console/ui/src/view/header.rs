@@ -64,7 +64,8 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
             [piece(identity.datacenter.clone(), text), piece(format!(" {} ", theme.lines().arrow), faint)],
         );
     }
-    // The address gives way to the datacenter, and to the position: a shortened number would name another agent.
+    // Shorten the address to make room for the datacenter and for the agent's position, such as `2/3`. The position
+    // must not be cut, because it would then name another agent.
     let address_room = usize::from(room).saturating_sub(columns(&pieces) + 1 + text_width::of(&short_position));
     pieces.push(piece(text_width::fit(&agent.address, address_room, scene.ellipsis()).into_owned(), text));
     if let Some(context) = &model.setup.preferences.context
@@ -206,7 +207,7 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
             Titles::Current if !is_current => row.key.to_string(),
             _ => format!("{} {title}", row.key),
         };
-        // Brackets mark the tab where styles do not.
+        // Put the current tab in brackets, so that it stands out in a terminal without styles too.
         pieces.push(match titles {
             _ if is_current => piece(format!("[{words}]"), theme.part(Part::Tab)),
             Titles::Tight if row.screen < current => piece(format!("{words} "), theme.part(Part::Text)),
@@ -224,7 +225,8 @@ pub(super) fn tabs(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let fits = |pieces: &Vec<Piece<'_>>| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>() <= room;
     let widths = [Titles::Full, Titles::Short, Titles::Tight].map(|titles| tab_pieces(scene, titles));
     let pieces = widths.into_iter().find(fits).unwrap_or_else(|| tab_pieces(scene, Titles::Current));
-    // The first piece is the margin, then comes one for each screen.
+    // Register a click area for each tab. The first piece is the left margin, and each further piece is the tab of one
+    // screen.
     let mut x = area.x + 1;
     for (row, (text, _)) in SCREENS.iter().zip(&pieces[1..]) {
         let width = u16::try_from(text_width::of(text)).unwrap_or(0);
@@ -235,7 +237,7 @@ pub(super) fn tabs(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let rest = Rect { x: area.x + taken, width: area.width.saturating_sub(taken + 1), ..area };
     let filter = model.filter().map(|_| ("/", t!("filter ")));
     let keys: Vec<_> = filter.into_iter().chain([(":", t!("command ")), ("?", t!("help"))]).collect();
-    // Narrow terminals show fewer keys; the last one lists them all.
+    // Drop key hints from the left until the rest fit. The help key stays longest, because the help lists all keys.
     for first in 0..keys.len() {
         let shown = keys[first..].iter();
         let pieces: Vec<_> = shown

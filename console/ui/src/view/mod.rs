@@ -47,8 +47,8 @@ use crate::subjects::{access, doctor, events, members, metrics, network, overvie
 use crate::theme::Theme;
 use crate::widget::row;
 
-/// Draws the whole terminal. The model must be settled. Returns how many lines of the popup are out of sight, which
-/// depends on how its text wraps.
+/// Draws the whole terminal. The model's derived state must have been refreshed. Returns how many lines of the popup
+/// are out of sight, which depends on how its text wraps.
 ///
 /// The layout uses the size in the model. Right after a resize, the terminal can differ; then the part that fits is
 /// drawn.

@@ -63,7 +63,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     line(buf, row(area, last), &[piece(words, faint)], ellipsis);
 }
 
-/// `members  alive 4  failed 1`
+/// The counts of members by status, such as `members  alive 4  failed 1`.
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;

@@ -1,4 +1,4 @@
-//! The third line: quorum and leader. While no server tells them, a banner replaces it.
+//! The third line of the screen: quorum and leader. While no server reports them, a connection banner replaces it.
 
 use std::collections::HashSet;
 
@@ -21,8 +21,8 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
-/// How many counts of problems are shown even if the verdict must be shortened for them. A count of warnings has that
-/// right only as the first.
+/// How many counts of problems are shown even if the verdict must be shortened to make room for them. A count of
+/// warnings shortens the verdict only if it is the first count.
 const COUNTS_MIN: usize = 2;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -126,7 +126,8 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     pieces
 }
 
-/// The problems, counted: `✖ 1 member  ✖ 2 checks  ▲ 1 check`. The milder ones give way to the verdict.
+/// The counts of problems, such as `✖ 1 member  ✖ 2 checks  ▲ 1 check`. The milder ones are left out if the verdict
+/// needs their room.
 fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
     let model = scene.model;
     let theme = scene.theme;
@@ -200,7 +201,7 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let width = width.saturating_sub(columns(&token_key));
     let text_width = |text: &str| u16::try_from(text_width::of(text)).unwrap_or(u16::MAX);
     let reason_end = columns(&head) + text_width(reason.trim_start());
-    // The reason of the failure gets its full width before the number and time of the next attempt.
+    // Shorten and then drop the text about the next attempt, until the reason of the failure fits in full.
     for (shorter, label) in [(short_retry.as_str(), from), (short_retry.as_str(), data), ("", data)] {
         if agent.lost_at.is_some() && reason_end + text_width(&retry) + text_width(&tail) > width {
             (retry, tail) = (shorter.to_owned(), data_time(label));

@@ -1,4 +1,4 @@
-//! Replaces the servers of one program by those of the other. `console/migration` decides the steps.
+//! Replaces Consul servers by Quorate servers, or the reverse. `console/migration` decides the steps.
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};

@@ -12,7 +12,7 @@ use crate::subjects::access::actions::split_words;
 pub(super) struct Input {
     pub(super) field: &'static str,
     pub(super) label: fn() -> &'static str,
-    /// Whether the words of the text are the items of a list.
+    /// Whether the field is a list, whose items are entered as separate words.
     is_list: bool,
 }
 

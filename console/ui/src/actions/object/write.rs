@@ -56,9 +56,10 @@ pub struct WriteObject {
     object: ObjectType,
     /// The object that is changed, or `None` if a new one is created.
     target: Option<Named>,
-    /// The version that is edited, once it is read; the template for a new object.
+    /// The stored version on which the edit is based, or the template if the object is new. `None` until it is read.
     base: Option<Version>,
-    /// A later version that conflicts with the text, until the operator has merged them.
+    /// A later version by somebody else that conflicts with the edited text. It is kept until the operator has merged
+    /// the two.
     theirs: Option<Version>,
     /// Whether somebody else has changed the object meanwhile, and `base` was moved to that version.
     is_rebased: bool,
@@ -110,9 +111,9 @@ fn open_selected(model: &Model, kind: &ObjectKind) -> Result<Opening, Refusal> {
     Ok(Opening::Document(Box::new(WriteObject::new(object, Some(target)).into())))
 }
 
-/// The address of the agent that must receive the write of an object on this node, if not any agent will do.
+/// The address of the agent that must receive the write of an object on this node, or `None` if any agent will do.
 ///
-/// Anti-entropy undoes a write to the catalog if the node has an agent.
+/// If the node has an agent, the write must go to it, because its anti-entropy would undo a write to the catalog.
 fn owner(model: &Model, object: ObjectType, node: &str) -> Result<Option<String>, Refusal> {
     if !matches!(object, ObjectType::Node | ObjectType::Instance) {
         return Ok(None);

@@ -96,7 +96,7 @@ impl Grants {
         Some(())
     }
 
-    /// Whether a name without its kind passes the test of a filter.
+    /// Whether the name of some grant, without the prefix for its kind, passes the test of a filter.
     pub(super) fn any_name(&self, test: &dyn Fn(&str) -> bool) -> bool {
         self.all().any(|(label, _)| test(label.rsplit(':').next().unwrap_or(&label)))
     }

@@ -1,4 +1,4 @@
-//! The definition of the rows of an answer. Its scope is the question.
+//! The definition of the list that shows the answer to an operator's question. The question is the list's scope.
 
 use std::borrow::Cow;
 
@@ -26,7 +26,8 @@ pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,
     list: Some(&AnswerRows),
     scope: Scope {
-        // An answer never counts as current, so a link asks its question anew. `esc` returns to the answer as it was.
+        // An answer never counts as current, so following a link to a question asks it again. Only `esc` returns to an
+        // earlier answer as it was.
         is_watched: |_| false,
         ..Scope::new(
             |model| &model.cluster.private.inquiry.text,
@@ -48,7 +49,7 @@ pub(crate) fn question_ref(question: Question, argument: &str) -> ObjectRef {
     ObjectRef { scope: format!("{} {argument}", question.name()), ..ANSWER.whole_list() }
 }
 
-/// A field that asks a question.
+/// A field for the details of an object that links to a question: following the link asks it.
 pub(crate) fn question_field(question: Question, argument: &str) -> Field {
     let target = question_ref(question, argument);
     Field::new(t!("ask"), target.scope.clone()).linked(target)
@@ -60,7 +61,7 @@ impl Rows for AnswerRows {
     type Row = AnswerRow;
     type Key = [String; 3];
 
-    // Columns that share a name are named by their titles.
+    // All columns have the filter name `text`, so their titles, which depend on the question, tell them apart.
     const COLUMNS: &'static [Column<AnswerRow>] = &[
         Column::<AnswerRow>::new("", &["text"], (16, 56), |_, row| row.cells[0].as_str().into())
             .title(|model| title(model, 0))

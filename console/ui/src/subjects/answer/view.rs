@@ -17,7 +17,8 @@ use crate::widget::{line, piece, row};
 /// The columns that hold no text of the summary: borders, margins and a glyph.
 const FRAME_WIDTH: u16 = 6;
 
-/// The wrapped lines of the summary and a blank one. They take at most half of the pane.
+/// The summary of the answer as wrapped lines, cut to half of the pane's height. One more line follows, which is blank
+/// or says how many lines were cut.
 pub(super) fn summary(model: &Model) -> Vec<(Option<Mark>, String)> {
     let Some((_, answer)) = &model.cluster.private.inquiry.answer else { return Vec::new() };
     let mut lines = Vec::new();

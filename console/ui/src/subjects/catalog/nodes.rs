@@ -1,4 +1,4 @@
-//! The nodes of the catalog. Unlike the members, they include external nodes, and ghosts whose agent is gone.
+//! The nodes of the catalog. Unlike the members, they include external nodes, and nodes whose agent is gone.
 
 use console_objects::ObjectType;
 use shared_api::catalog::Node;

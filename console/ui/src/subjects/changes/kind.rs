@@ -163,7 +163,7 @@ fn author_name(author: &Author) -> &str {
     if author.description.is_empty() { &author.accessor_id } else { &author.description }
 }
 
-/// The object of a change, unless its newest change has deleted it.
+/// The link to the object that a change is about. `None` if the newest change of that object has deleted it.
 fn link(model: &Model, Object { kind, id, name, node }: &Object) -> Option<ObjectRef> {
     let is_same = |other: &&Change| other.object.kind == *kind && other.object.id == *id && other.object.node == *node;
     if model.cluster.private.changes.rows.iter().find(is_same).is_some_and(|newest| newest.action == Action::Deleted) {

@@ -48,8 +48,8 @@ impl Changes {
         if is_whole {
             self.log = ChangeLog::default();
         }
-        // Keep what the servers still list: their clock may differ from the console's, and their `since` follows their
-        // clock.
+        // Do not expire changes that the servers still list. Their `since` follows their own clock, which may differ
+        // from the console's.
         let start = match report.origin {
             Origin::Servers { .. } => report.recent.since.min(hour_before(now)),
             Origin::Comparison { .. } => hour_before(now),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::health::Health;
 use shared_time::WallTime;
 
-/// Cells of the displayed history, and the time that they cover.
+/// The number of cells in the displayed history of a check. Together they cover `SPAN_US`.
 pub const CELLS: usize = 8;
 pub const SPAN_US: u64 = 600_000_000;
 /// The most status changes that are kept of each check.

@@ -15,7 +15,7 @@ use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::instances::state::InstanceCheck;
 use crate::subjects::members::kind::node_ref;
 
-/// The lines of its output that a check has in the details of another object.
+/// How many lines of a check's output are shown in the details of another object, such as its instance.
 const EXCERPT_LINES: usize = 4;
 
 pub(super) fn of_selected(model: &Model) -> Option<Detail> {
@@ -66,7 +66,8 @@ pub(crate) fn owners(model: &Model, check: &Check) -> Vec<Field> {
     fields
 }
 
-/// Adds the type, the definition and the whole output, if the instances of its service were read.
+/// Completes a check from the list of all checks with its type, its definition and its whole output. These are known
+/// only if the instances of its service were read.
 pub(crate) fn completed(model: &Model, check: &Check) -> InstanceCheck {
     let service = model.cluster.services.find(&check.service);
     let kept = service.and_then(|service| service.registrations.as_deref()).into_iter().flatten();
@@ -74,7 +75,7 @@ pub(crate) fn completed(model: &Model, check: &Check) -> InstanceCheck {
     InstanceCheck::of(check, on_node.flat_map(|instance| &instance.checks).find(|it| it.id == check.id))
 }
 
-/// One line that leads to the check.
+/// A field for the details of another object, which names the check and links to it.
 pub(crate) fn link(node: &str, check: &InstanceCheck) -> Field {
     let owner = if check.is_node_check { t!(" (node check)") } else { "" };
     Field::new(t!("check"), format!("{}  {}{owner}", check.name, check.id))
@@ -131,7 +132,7 @@ pub(crate) fn definition(model: &Model, node: &str, check: &InstanceCheck) -> Ch
     }
 }
 
-/// `http, every 10s, timeout 5s, deregisters after 1m critical`, as far as it is known.
+/// Describes how a check is run, as far as that is known: `http, every 10s, timeout 5s, deregisters after 1m critical`.
 pub(crate) fn policy(model: &Model, node: &str, check: &InstanceCheck) -> String {
     let CheckDefinition { interval_ms, timeout_ms, ttl_ms, deregister_ms, .. } = definition(model, node, check);
     let mut parts = Vec::new();

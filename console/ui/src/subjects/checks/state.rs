@@ -85,7 +85,7 @@ impl From<HealthCheck> for Check {
 }
 
 impl Check {
-    /// Compares the fields that come from the catalog.
+    /// Whether two checks agree in all fields that come from the catalog. The times and the history are not compared.
     fn has_same_report(&self, other: &Self) -> bool {
         let Self { node, id, name, service, service_id, health: _, status, output, failure, since: _, history: _ } =
             other;
@@ -300,7 +300,8 @@ impl Checks {
         changed
     }
 
-    /// Takes the times of the status changes from a server, which saw them before this console did.
+    /// Sets since when each check has had its status, from the ages that a server reports. The server also saw the
+    /// changes from before this console connected.
     pub fn date(&mut self, ages: &CheckAges) {
         let by_check: HashMap<_, _> = ages.checks.iter().map(|age| ((&*age.node, &*age.check_id), age)).collect();
         for row in Arc::make_mut(&mut self.rows) {
@@ -335,7 +336,8 @@ impl Checks {
         }
     }
 
-    /// Takes over the past of the checks that a recording has with the same status.
+    /// Copies the time of the last change and the status history from a recording, for each check that has the same
+    /// health there.
     pub fn backdate_from(&mut self, recorded: &Self) {
         for check in Arc::make_mut(&mut self.rows) {
             if let Some(past) = recorded.find(&check.node, &check.id).filter(|past| past.health == check.health) {
@@ -346,7 +348,8 @@ impl Checks {
     }
 
     fn find_worst(&mut self) {
-        // A passing check needs an entry only to outrank one of unknown status.
+        // Passing is the default, so passing checks are skipped, unless some check has an unknown status. An instance
+        // with both kinds counts as passing, which then needs an entry.
         let has_unknown = self.count(Health::Other) > 0;
         let mut worst: HashMap<String, HashMap<String, Health>> = HashMap::new();
         // Rows are sorted, so the first check of a service is the worst.

@@ -28,7 +28,8 @@ pub static COMPARE: ObjectKind = ObjectKind {
             model.cluster.compare.top = scrolled(model.cluster.compare.top, motion, page).min(most);
         },
         opened: |model| {
-            // Opening the screen focuses its first pane, because the comparison has a key of its own.
+            // Move the focus from the comparison to the first pane when the screen is opened, because another key opens
+            // the screen with the focus on the comparison.
             if model.focused() == &COMPARE {
                 navigation::focus_first(model);
             }
@@ -38,7 +39,7 @@ pub static COMPARE: ObjectKind = ObjectKind {
     ..ObjectKind::new("compare", Screen::Network, || t!("compare"))
 };
 
-/// One row for each of the two agents that answered.
+/// One row for each of the two compared agents that has answered.
 fn agents(model: &Model) -> Vec<Vec<String>> {
     let shown = std::iter::once(model.cluster.active).chain(model.cluster.compare.other);
     let views = shown.filter_map(|agent| model.cluster.compare.views.get(&agent)?.view.as_ref().ok());

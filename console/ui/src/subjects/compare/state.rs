@@ -110,7 +110,7 @@ pub struct Compare {
 }
 
 impl Compare {
-    /// Whether the compared agent and this one see the cluster differently.
+    /// Whether the compared agent and the agent in use see the cluster differently.
     pub fn has_difference(&self, active: AgentId) -> bool {
         let finding = self.other.map(|other| self.finding(active, other));
         finding.is_some_and(|it| {

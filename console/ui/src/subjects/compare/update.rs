@@ -17,7 +17,8 @@ use crate::msg::{Effect, ListedServer, Screen};
 use crate::polled::AgentView;
 use crate::subjects::members::member::serf_status;
 
-/// `v`: compares the agent of the selected node, or the next agent if the comparison has the focus.
+/// Handles the key `v`: compares the agent in use with the agent of the selected node, or with the next agent if the
+/// comparison has the focus.
 pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
     if model.focused() == &COMPARE {
         model.cluster.compare.other = next(model);
@@ -47,7 +48,8 @@ pub(crate) fn show(model: &mut Model) {
     model.place.zoomed = false;
 }
 
-/// The agent on the other side of a split: a server that is cut off, or the leader if the one in use is.
+/// An agent on the other side of a network split: a server that is cut off, or the leader if the agent in use is the
+/// one that is cut off.
 fn across_the_split(model: &Model) -> Option<AgentId> {
     let role = if model.cluster.raft.is_view_partial() { ServerRole::Leader } else { ServerRole::CutOff };
     let servers = model.cluster.servers.iter().filter(|row| row.role == role);
@@ -62,14 +64,14 @@ fn agent_of(model: &Model, node: &str) -> Option<AgentId> {
     agents(model).find(|agent| model.cluster.node_of(*agent) == node)
 }
 
-/// The agent after the compared one, without the one in use.
+/// The next agent to compare with, in a cycle through all agents except the one in use.
 fn next(model: &Model) -> Option<AgentId> {
     let others: Vec<AgentId> = agents(model).filter(|agent| *agent != model.cluster.active).collect();
     let after = others.iter().find(|agent| Some(**agent) > model.cluster.compare.other);
     after.or(others.first()).copied()
 }
 
-/// Requests the views of the compared agents while the screen is open, and no longer.
+/// Requests the views of the compared agents while the Network screen is open, and stops the requests when it closes.
 pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     if let Some(agent) = model.cluster.compare.awaited.as_deref().and_then(|node| agent_of(model, node)) {
         (model.cluster.compare.other, model.cluster.compare.awaited) = (Some(agent), None);

@@ -17,7 +17,7 @@ use crate::view::{Scene, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::{Piece, line, piece, put, row};
 
-/// Columns of the labels, and of the mark at the end of a line.
+/// The width of the labels at the start of a line. `MARK_WIDTH` is that of the mark at its end.
 const LABEL_WIDTH: u16 = 15;
 const MARK_WIDTH: u16 = 3;
 
@@ -145,7 +145,7 @@ fn differences<'a>(a: &'a View, b: &'a View) -> Vec<Line<'a>> {
     lines
 }
 
-/// The finding, and for a split who is on which side.
+/// The lines with the result of the comparison. For a split, they also list the members on each side.
 fn verdict(scene: Scene<'_>, finding: &Finding, views: [Option<&View>; 2]) -> Vec<Vec<Piece<'static>>> {
     let (mark, text) = match finding {
         Finding::Waiting => (Mark::Unknown, t!("waiting for both agents").to_owned()),

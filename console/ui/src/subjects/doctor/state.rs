@@ -12,7 +12,7 @@ pub enum Diagnosis {
     Made {
         /// The findings, worst first.
         findings: Vec<Finding>,
-        /// The lines about what was checked and found well.
+        /// The lines that list the doctor's checks that passed.
         well: Vec<String>,
     },
     /// No agent has answered, for this reason.

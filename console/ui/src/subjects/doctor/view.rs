@@ -81,7 +81,7 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     placeholder::draw(scene, inner, text, buf);
 }
 
-/// Wraps a text after its lead, for a panel of this width.
+/// Wraps a text with a hanging indent, for a panel of this width. `lead` precedes the first line.
 fn hanging(scene: Scene<'_>, lead: Piece<'static>, text: &str, width: u16) -> Vec<[Piece<'static>; 2]> {
     let style = scene.theme.part(Part::Text);
     let indent = text_width::of(&lead.0);

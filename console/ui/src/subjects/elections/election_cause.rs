@@ -1,7 +1,7 @@
-//! Names the end of a leader as the cause of the elections that follow it.
+//! Names the death or failure of a leader as the cause of the elections that follow it.
 //!
-//! HashiCorp's servers log only a timeout. The evidence is a refused connection or gossip, and may arrive after the
-//! election.
+//! HashiCorp's servers log only a timeout. The evidence of what happened to the leader is a refused connection or
+//! gossip, and may arrive after the election.
 
 use shared_cluster::election::Outcome;
 use shared_cluster::raft::Leader;
@@ -13,7 +13,7 @@ use super::state::{Elections, Fate, LeaderLoss};
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::Model;
 
-/// The causes of an election that the log of a server shows.
+/// An election's cause as a server's log shows it: a follower has heard nothing from its leader in time.
 pub(super) const HEARTBEAT_TIMEOUT: &str = "heartbeat timeout";
 pub(super) const ELECTION_TIMEOUT: &str = "election timeout";
 
@@ -78,7 +78,8 @@ fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
     let mut refuses_console = false;
     for agent in agents {
         match &agent.connection {
-            // The console is connected to the old leader, so it runs, whatever the other servers say.
+            // The console is still connected to the old leader, so that server is running, whatever the other servers
+            // say.
             ConnectionState::Live { .. } | ConnectionState::Observed { .. } => return None,
             ConnectionState::Lost { error, .. }
             | ConnectionState::Unobserved { error }

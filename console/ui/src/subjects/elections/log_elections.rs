@@ -17,8 +17,8 @@ use crate::subjects::events::log_parser::Fact;
 use crate::subjects::raft::state::Raft;
 use crate::subjects::raft::{leadership, server_names};
 
-/// A refusal belongs to an election whose latest step is at most this old. Lines of two logs can arrive in either
-/// order.
+/// A voter's refusal is attributed to an election whose latest step is at most this old. A refusal without such an
+/// election is kept this long, because the logs of voter and candidate can arrive in either order.
 const REFUSAL_DELAY_US: u64 = 2_000_000;
 const REFUSALS_MAX: usize = 64;
 
@@ -88,7 +88,8 @@ pub(crate) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
     true
 }
 
-/// Updates the server's report about its leader from the line, which has it up to a second earlier than a poll.
+/// Updates whom this server names as its leader, from a line of its log. The log shows a change up to a second earlier
+/// than the next poll would.
 fn report(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) {
     let named = |node: &str, term| Some(LeaderInfo { node: Some(node.to_owned()), term, ..LeaderInfo::default() });
     let leader = match fact {
@@ -154,7 +155,8 @@ fn begin_election<'a>(raft: &'a mut Raft, from: &Reporter<'_>, term: u64) -> &'a
     election
 }
 
-/// Sets the cause, unless an earlier round did.
+/// Records the timeout that has started a candidacy. It becomes the election's cause, unless an earlier round has set
+/// one.
 fn record_timeout(election: &mut Election, timeout: Timeout) {
     let cause = match timeout {
         Timeout::Heartbeat { at, leader } => {
@@ -169,8 +171,8 @@ fn record_timeout(election: &mut Election, timeout: Timeout) {
     }
 }
 
-/// Handles the line with the number of votes needed. Consul: the requests of a pre-vote are logged before this line;
-/// without them, it is the first line of an election.
+/// Handles the log line with the number of votes needed. Consul: in a pre-vote, the requests are logged before this
+/// line. If none were logged, this line is the first of a real election.
 fn votes_needed(raft: &mut Raft, from: &Reporter<'_>, need: u32) {
     let election = match raft.elections.candidacies.get(from.node).and_then(|candidacy| candidacy.entered) {
         Some((_, term)) => Some(begin_election(raft, from, term)),
@@ -194,7 +196,7 @@ fn pre_vote(model: &mut Model, from: &Reporter<'_>, voter: &str, is_granted: boo
     }
 }
 
-/// Counts an answer in the candidate's log.
+/// Counts a voter's answer that the candidate's log reports, and adds it to the steps of the election.
 fn count(
     election: &mut Election,
     from: &Reporter<'_>,
@@ -253,7 +255,8 @@ fn follower(raft: &mut Raft, from: &Reporter<'_>) {
 fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     let Reporter { node, at, .. } = *from;
     let raft = &mut model.cluster.raft;
-    // The line of a follower may have named the winner first. The outage has then been measured already.
+    // A follower's log may have named the winner before the winner's own log does. In that case, reuse the outage that
+    // was measured then.
     let is_already_leader = raft.leaderless.is_none() && raft.leader_name() == Some(node);
     let outage = if is_already_leader { raft.last_outage } else { None };
     let election = match term {
@@ -276,7 +279,8 @@ fn apply_refusals(elections: &mut Elections, now: WallTime) {
     refusals.retain(|refusal| {
         let Refusal { at, received, voter, candidate, reason, is_pre_vote } = refusal;
         let is_recent = |election: &&mut Election| at.micros_since(election.until) < REFUSAL_DELAY_US;
-        // A refused real vote does not belong to a pre-vote: the candidate's log has not reached the election yet.
+        // Do not attach the refusal of a real vote to a pre-vote. Keep it until the candidate's log reaches the
+        // election itself.
         let is_early = |election: &&mut Election| election.is_pre_vote() && !is_pre_vote;
         let Some(election) = elections.newest_of(candidate).filter(|it| is_recent(it) && !is_early(it)) else {
             return now.micros_since(*received) < REFUSAL_DELAY_US;

@@ -94,8 +94,8 @@ impl DerefMut for Elections {
 }
 
 impl Elections {
-    /// Until the user moves, selects the election of the leader: lost candidacies may be newer. Without a leader, the
-    /// first row stays selected.
+    /// Selects the newest won election until the user moves the selection, because the rows above it may be lost
+    /// candidacies. Without a leader, the first row stays selected.
     pub fn preselect(&mut self, has_leader: bool) {
         if self.table.list.selected.is_some() {
             return;

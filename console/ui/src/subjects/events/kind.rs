@@ -64,7 +64,7 @@ pub static EVENTS: ObjectKind = ObjectKind {
     ..ObjectKind::new("events", Screen::Events, || t!("events"))
 };
 
-/// The entries of one of the logs.
+/// The rows of a list that shows a log: either the event log, or the live log of one node.
 pub struct LogRows {
     pub(super) log: fn(&Model) -> &EventLog,
     pub(super) log_mut: fn(&mut Model) -> &mut EventLog,
@@ -74,7 +74,7 @@ pub struct LogRows {
 pub static EVENT_ROWS: LogRows =
     LogRows { log: |model| &model.cluster.event_log, log_mut: |model| &mut model.cluster.event_log, columns: COLUMNS };
 
-/// The log to which the keys of the open screen refer.
+/// The log that key presses act on: the node's log on the Log screen, and otherwise the event log.
 fn shown_log(model: &Model) -> &EventLog {
     if model.place.screen == Screen::Log { &model.cluster.private.node_log.lines } else { &model.cluster.event_log }
 }

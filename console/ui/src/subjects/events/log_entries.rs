@@ -27,7 +27,8 @@ pub(crate) fn raft(model: &mut Model, at: WallTime, node: &str, mark: Mark, text
     model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
 }
 
-/// Logs a step of an election. The election has one row, which opens them all.
+/// Logs one step of an election at debug level. At the usual level the election has a single row, from which all its
+/// steps can be opened.
 pub(crate) fn election_step(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
     model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
 }
@@ -38,7 +39,8 @@ pub(super) fn raw_level(level: Level) -> Level {
     if level == Level::Info { Level::Debug } else { level }
 }
 
-/// Starts over with another cluster, or with the same one after it lost its data.
+/// Resets the Raft state and logs that another cluster has begun. This also applies to the same servers after they have
+/// lost their data.
 pub(crate) fn other_cluster(model: &mut Model, at: WallTime, peers: &[Peer]) {
     let before = std::mem::take(&mut model.cluster.raft.peers);
     let renamed = peers.iter().find(|peer| before.iter().any(|old| old.node == peer.node && old.id != peer.id));
@@ -76,7 +78,7 @@ pub(crate) fn election_outage(model: &mut Model, at: WallTime, from: &str, recor
     }
 }
 
-/// Logs that `from` lost its leader. The others may still have it.
+/// Logs that the server `from` has lost its leader. Other servers may still follow that leader.
 pub(crate) fn leader_lost(model: &mut Model, at: WallTime, from: &str, leader: &str, cause: &str) {
     raft(model, at, from, Mark::Failed, event_text::leader_lost(&format!("leader {leader}"), cause));
 }

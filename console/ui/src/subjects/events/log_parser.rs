@@ -51,8 +51,8 @@ pub(crate) enum Fact<'a> {
     },
     /// The answer to a pre-vote has arrived; the next line has its content.
     PreVoteReceived,
-    /// A voter has granted or refused a pre-vote. One that does not answer is logged as refusing. The term in the line
-    /// is the voter's.
+    /// A voter has granted or refused a pre-vote. Consul logs a voter that does not answer as refusing, and puts the
+    /// voter's term in the line, not the candidate's.
     PreVoteAnswered {
         from: &'a str,
         is_granted: bool,

@@ -70,7 +70,8 @@ pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     true
 }
 
-/// Words for the changes that only the log reports. Their lines stay behind the level filter.
+/// A short text such as `srv-2 failed`, for a new leader or a change of a member that only the log reports. The raw log
+/// line itself is hidden by the level filter.
 fn headline(fact: Fact<'_>) -> Option<String> {
     let (node, word) = match fact {
         Fact::NewLeader { node } => return Some(t!("{name} leads now", name = node)),
@@ -83,7 +84,8 @@ fn headline(fact: Fact<'_>) -> Option<String> {
     Some(format!("{node} {}", shared_i18n::translate(word)))
 }
 
-/// Autopilot could not ask this server, so it will repeat the last figures.
+/// Notes that autopilot's next figures for this server may be old: when autopilot cannot reach a server, it repeats the
+/// last ones.
 fn doubt_health(model: &mut Model, node: &str) {
     let raft = &mut model.cluster.raft.observed;
     let peer = raft.peers.iter().find(|peer| peer.node == node);
@@ -109,7 +111,8 @@ fn suspicion(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
     }
 }
 
-/// Selects elections, changes of the voters and suspicions. The agent in use already reports joins and failures.
+/// Whether a log line of an agent that is not in use is shown. Elections, changes of the voters and suspicions are.
+/// Joins and failures are not, because the agent in use already reports them.
 fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
     match fact {
         None | Some(Fact::Joined { .. } | Fact::Left { .. } | Fact::Failed { .. } | Fact::NewLeader { .. }) => false,

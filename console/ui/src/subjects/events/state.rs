@@ -16,7 +16,8 @@ use crate::msg::Motion;
 
 /// The most entries that the log keeps. The oldest are dropped first.
 pub const ENTRIES_MAX: usize = 50_000;
-/// Number of recent entries that are searched for a duplicate. Duplicates are counted, not repeated.
+/// The number of recent entries that are searched for a duplicate of a new entry. A duplicate raises the entry's count
+/// instead of getting a row of its own.
 const DUPLICATES_WITHIN: usize = 12;
 /// How many of the newest entries are searched for one that is to be rewritten.
 const REWRITTEN_WITHIN: usize = 1_000;
@@ -55,7 +56,7 @@ impl Kind {
     }
 }
 
-/// Selected kinds.
+/// The kinds of entries that the event log shows: all, or a single one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kinds {
     #[default]
@@ -88,7 +89,8 @@ impl Kinds {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Position since the console started. Moves when entries are merged or inserted.
+    /// The entry's position in the log, counted from the start of the console. It changes when an earlier entry is
+    /// merged or inserted.
     pub seq: u64,
     /// The time of the entry, or of its last repetition.
     pub at: WallTime,
@@ -111,7 +113,7 @@ impl From<NewEntry> for Entry {
     }
 }
 
-/// An entry without a position.
+/// An entry that is about to be added to the log, and so has no position yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewEntry {
     pub at: WallTime,
@@ -307,7 +309,7 @@ impl EventLog {
         }
     }
 
-    /// Gives an entry the position of its time.
+    /// Inserts an entry at the position that its time gives it, and renumbers the later entries.
     fn place(&mut self, mut entry: Entry) {
         let at = self.entries.len() - self.entries.iter().rev().take_while(|other| other.at > entry.at).count();
         let seq = self.entries.get(at).map_or(self.next_seq, |later| later.seq);

@@ -87,7 +87,7 @@ fn nothing_yet(scene: Scene<'_>) -> String {
     }
 }
 
-/// The column for repetitions takes no space if there are none.
+/// The width of the column with the repetition counts. It is 0 if no visible entry was repeated.
 fn repetitions_width(visible: &[&Entry]) -> u16 {
     labels::column_width(
         visible.iter().map(|entry| repetitions(entry)).collect::<Vec<_>>().iter().map(String::as_str),

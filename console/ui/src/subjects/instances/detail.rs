@@ -64,7 +64,8 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
     Some(detail)
 }
 
-/// When the first critical check deregisters the service, if that is known.
+/// A sentence that says how soon a critical check will deregister the instance. `None` if no check will, or the time is
+/// unknown.
 pub(super) fn deregistration(model: &Model, instance: &Instance) -> Option<String> {
     let left = |check: &InstanceCheck| {
         let after_us = checks::detail::definition(model, &instance.node, check).deregister_ms?.saturating_mul(1_000);

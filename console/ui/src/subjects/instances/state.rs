@@ -36,7 +36,8 @@ pub struct InstanceCheck {
 }
 
 impl InstanceCheck {
-    /// A row of the list of all checks, with the definition from an earlier response about its instance.
+    /// Converts a check from the list of all checks. That list lacks type and definition, so they are taken from
+    /// `earlier`, the same check in a previous response about its instance.
     pub(crate) fn of(check: &Check, earlier: Option<&Self>) -> Self {
         let failure = check.failure.as_deref();
         let output = format!("{}{}", check.output, failure.map_or("", |it| &it.more_output));
@@ -110,7 +111,7 @@ impl Instance {
         self.checks.first()
     }
 
-    /// Whether DNS answers with this instance of the service, and why not.
+    /// A sentence that says whether DNS returns this instance of the service, and if not, why.
     pub fn in_dns(&self, service: &str) -> String {
         let check = self.checks.iter().find(|check| is_maintenance(&check.id)).or(self.deciding_check());
         let Some(check) = check.filter(|check| check.health != Health::Passing) else {

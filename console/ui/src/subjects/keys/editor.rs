@@ -1,4 +1,4 @@
-//! The way of a key's value through the editor to the dialog that confirms the write.
+//! Passes a key's value to the editor, and the edited text on to the dialog that confirms the write.
 
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
@@ -43,7 +43,7 @@ pub(crate) fn discard(model: &mut Model) {
     }
 }
 
-/// Asks for confirmation of the edited text.
+/// Handles the result of the editor. If the text has changed, a dialog asks the operator to confirm it.
 pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<String>, String>) -> bool {
     model.now = model.now.max(at);
     if model.form().is_some() {
@@ -56,7 +56,8 @@ pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<Stri
     let Some(draft) = &mut model.cluster.private.keys.draft else { return false };
     let is_unwritten = draft.text != draft.original;
     let (mark, text) = match result {
-        // Text that could not be written before is offered again.
+        // The editor has changed nothing, but the draft still has text from an earlier write that did not succeed.
+        // Offer that text again.
         Ok(None) if is_unwritten => {
             let action = WriteKey::of(draft).into();
             show(model, action);

@@ -113,11 +113,11 @@ pub struct KeyValues {
     lines: (Vec<String>, Option<(u16, ValueFormat, Hidden)>),
     /// Text that is in the editor, or was not written yet.
     pub draft: Option<Draft>,
-    /// The change that was sent last, until it succeeds; then it can be undone.
+    /// The record of the last write that was sent. When the write succeeds, the record moves to `undo`.
     pub attempted: Option<Record>,
     pub undo: Option<Arc<Record>>,
     pub(crate) application: Option<Application>,
-    /// The exit that has waited for a plan to stop.
+    /// The effect that quits or opens another cluster. It was held back until the running plan stopped, and is now due.
     pub(crate) due_exit: Option<Effect>,
     pub history: KeyHistory,
     pub browser: BackupBrowser,
@@ -237,7 +237,7 @@ impl KeyValues {
         self.selected().filter(|name| name.ends_with('/'))
     }
 
-    /// The name without the folder on screen.
+    /// The name of a key or folder, relative to the open folder.
     pub fn short_name<'a>(&self, name: &'a str) -> &'a str {
         name.strip_prefix(&self.folder).unwrap_or(name)
     }

@@ -20,12 +20,12 @@ pub fn lines(value: &[u8], format: ValueFormat, hidden: Hidden, columns: usize) 
     }
 }
 
-/// A line of a value, or the text in its place.
+/// The text to show for a line of a value: the line itself, or a placeholder if it is hidden as a secret.
 pub(crate) fn shown(line: &str, hidden: Hidden) -> &str {
     if hidden.includes(line) { secret::cover() } else { line }
 }
 
-/// Breaks a line at exactly `columns`, so that joined parts are the line.
+/// Breaks a line at exactly `columns`, not at spaces, so that joining the parts gives the original line.
 pub(super) fn wrap(line: &str, columns: usize) -> Vec<String> {
     let mut parts = Vec::new();
     let mut rest = line;

@@ -134,7 +134,8 @@ impl Rows for MemberRows {
                 .then_some("CATALOG".into())
         })
         .rank(1),
-        // In a mixed cluster, the AGENT column is more important than what gossip says.
+        // In a cluster with several programs or versions, the AGENT column gets a lower rank, so that narrow terminals
+        // drop it later.
         Column::<Member>::new("AGENT", &["agent"], (6, 16), |_, row| Value::known(row.program(), Value::from))
             .more(|row, test| row.program().is_some_and(|program| program.split(' ').any(test)))
             .searched()
@@ -269,7 +270,8 @@ fn gossip_note(model: &Model, member: &Member) -> String {
     notes.join(", ")
 }
 
-/// `by srv-3, 1 of 2 confirmed, fails in 3s`. Cells stay English, so the caller chooses the language of the texts.
+/// Describes a suspicion, such as `by srv-3, 1 of 2 confirmed, fails in 3s`. The caller passes the translation function
+/// as `text`, because table cells stay in English.
 pub fn describe_suspicion(model: &Model, suspicion: &Suspicion, text: fn(&'static str) -> &'static str) -> String {
     let mut notes = Vec::new();
     match suspicion.by.as_slice() {

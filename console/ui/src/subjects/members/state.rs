@@ -238,7 +238,8 @@ impl Members {
         self.rows.push(Arc::new(Member::new(state, since)));
     }
 
-    /// Inserts or updates a member that had its status at `at` already.
+    /// Inserts or updates a member whose last change of status was not observed. It is only known that the member
+    /// already had this status at `at`.
     pub fn put_found(&mut self, state: MemberState, at: WallTime) {
         let pool = state.pool;
         let name = state.name.clone();

@@ -14,7 +14,8 @@ use crate::msg::Source;
 use crate::subjects::events::log_entries;
 use crate::subjects::raft::leadership;
 
-/// Applies a member event of the stream. `is_logged`: another agent reported it before.
+/// Applies a member event of the stream. If `is_logged` is set, another agent has reported the event before, so it is
+/// not logged again.
 pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
     let change = member_text::change(&event);
     if let (Some(change), false, false) = (&change, is_logged, model.cluster.is_loading_snapshot) {
@@ -29,8 +30,9 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
         MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
         MemberEvent::Present(_) => {
             let suspicion = suspicion(time, &state, &provenance);
-            // The event has the time of the agent's last report, which for a member that is gone is its departure.
-            // For a live one it may be the agent's own start, or a change of tags.
+            // The event has the time of the agent's last report about the member. For a failed or left member, that is
+            // when its status changed. For a live member it may be the agent's own start or a change of tags, so it
+            // gives only a lower bound of the age.
             if matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
                 model.cluster.members.put(state, Some(time));
             } else {
@@ -95,7 +97,8 @@ pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
         name,
         MemberChange { at, mark: status.into(), word: word.to_owned(), text },
     );
-    // Log the change only if the agent's own log cannot, because that has the same change with its cause.
+    // Log the change here only for the WAN pool, or if the agent's log cannot be read. Otherwise that log reports the
+    // same change, together with its cause.
     if pool == Pool::Wan || model.cluster.poll_errors.contains_key(&Source::Monitor) {
         let reporter = model.cluster.agent_node().to_owned();
         let pool = pool_suffix(pool);

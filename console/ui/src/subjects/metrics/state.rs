@@ -34,7 +34,7 @@ pub struct Sample {
     pub memory_bytes: Option<f64>,
 }
 
-/// The agents that measure a figure.
+/// Which agents measure a metric: any agent, only servers, or only the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measurer {
     AnyAgent,
@@ -133,8 +133,8 @@ impl Metrics {
         let hour_us = SAMPLES_MAX as u64 * u64::from(INTERVAL_S) * 1_000_000;
         self.samples.retain(|_, samples| samples.back().is_some_and(|(last, _)| at.micros_since(*last) < hour_us));
         if self.samples.len() >= NODES_MAX && !self.samples.contains_key(&node) {
-            // At the limit, only an agent that has stopped answering gives way. Otherwise the surplus agents would keep
-            // displacing each other.
+            // At the limit of agents, drop only the samples of an agent that has stopped answering. Otherwise the
+            // surplus agents would keep displacing each other.
             let silent = self.latest().filter(|(_, last, _)| at.micros_since(*last) > 2 * COVERED_US);
             let Some(oldest) = silent.min_by_key(|(_, last, _)| *last).map(|(it, ..)| it.to_owned()) else { return };
             self.samples.remove(&oldest);

@@ -18,7 +18,8 @@ use crate::view::{Scene, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::{chart, line, piece, put, row};
 
-/// Below this height of the body, three columns leave the charts more rows than two.
+/// Below this height of the body, the charts are arranged in three columns instead of two, so that each chart gets more
+/// lines.
 const LOW: u16 = 15;
 /// The factor by which the scale of a chart exceeds its highest value, so that this stays below the top.
 const HEADROOM: f64 = 1.1;
@@ -64,7 +65,8 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// Whether an agent that measures this figure is read, or was within the time of the charts.
+/// Whether the console reads an agent that measures this chart's metric, or has done so within the time that the charts
+/// cover.
 fn is_measured(model: &Model, chart: &Chart) -> bool {
     let cluster = &model.cluster;
     let mut nodes = cluster.metrics.latest().map(|(node, ..)| node);
@@ -107,7 +109,7 @@ fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buff
         let x = inner.x + u16::try_from(column).unwrap_or(u16::MAX).min(inner.width.saturating_sub(1));
         let style = theme.mark(Mark::Candidate);
         let label = format!("{} {} ", theme.glyph(Mark::Candidate), t!("term {term}", term = election.term));
-        // The label gives way to the time and to newer labels, and its number is never cut.
+        // If the label would overlap the time or a newer label, draw only its glyph, so that the term is never cut.
         let room = end.saturating_sub(x);
         let label =
             if crate::text_width::of(&label) <= usize::from(room) { &label } else { theme.glyph(Mark::Candidate) };

@@ -1,6 +1,6 @@
 //! The network between the nodes: who suspected whom, with what result, and the estimated round trips.
 //!
-//! A suspicion that its target refutes was wrong. If one node is wrong about several others, the fault is its own.
+//! A refuted suspicion was wrong. A node that wrongly suspects several others probably has a problem itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ const DEPARTED_US: u64 = 24 * 3_600_000_000;
 const REFUTED_US: u64 = 30_000_000;
 /// Gossip may suspect members this long before Raft notices that their accuser is cut off.
 const NOTICED_US: u64 = 2_000_000;
-/// The number of refuted suspicions from which on a node is named as their culprit.
+/// A node is named as the cause of false suspicions only if it has raised or refuted at least this many of them.
 const WRONG_MIN: u32 = 3;
 
 /// The suspicions of one node against another.
@@ -30,9 +30,9 @@ const WRONG_MIN: u32 = 3;
 pub struct Suspicions {
     pub refuted: u32,
     pub confirmed: u32,
-    /// Start of the suspicion without a result so far.
+    /// The start of the current suspicion, which is neither refuted nor confirmed yet.
     pub open: Option<WallTime>,
-    /// Start of the last confirmed suspicion, unless it was overturned.
+    /// The start of the last confirmed suspicion. It is cleared if the accuser turns out to have been cut off then.
     pub last_confirmed: Option<WallTime>,
     last_reported: WallTime,
 }
@@ -77,7 +77,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// Records who suspects a member after one of its events, and the result.
+    /// Applies an event about a member: records which nodes suspect it, and whether the suspicion was refuted or
+    /// confirmed.
     pub fn observe(&mut self, at: WallTime, state: &MemberState, provenance: &Provenance, is_refuted: bool) {
         if is_refuted || state.status == MemberStatus::Suspect {
             let accusers = provenance.suspected_by.iter().chain(provenance.from.as_ref());
@@ -132,8 +133,8 @@ impl Network {
         }
     }
 
-    /// Counts as refuted the suspicions that an accuser has confirmed since it was cut off, because nobody could refute
-    /// them there.
+    /// Corrects the counts of an accuser that has been cut off since `since`. Its last confirmed suspicion of each node
+    /// from that time counts as refuted instead, because no refutation could reach it.
     pub fn overturn(&mut self, accuser: &str, since: WallTime) {
         for pair in self.suspicions.get_mut(accuser).into_iter().flat_map(BTreeMap::values_mut) {
             if pair.last_confirmed.take_if(|at| since.micros_since(*at) < NOTICED_US).is_some() {

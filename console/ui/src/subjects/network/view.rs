@@ -35,7 +35,8 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     round_trips(scene, Rect { y: area.y + compare + upper, height: lower, ..area }, buf);
 }
 
-/// The columns of both tables: the name of the row's node, single nodes, and the rest of them.
+/// The columns of the suspicion table and of the round-trip table: the name of the row's node, one column for each node
+/// in `single`, and a shared column for the `others`.
 struct Matrix<'a> {
     columns: Vec<Column>,
     /// Nodes with a column of their own.

@@ -1,4 +1,4 @@
-//! Decides whether servers or problems lead the Overview, and which of them has the focus until the operator chooses.
+//! Decides whether servers or problems come first on the Overview, and which has the focus until the operator chooses.
 
 use shared_cluster::attention::is_calm;
 use shared_cluster::mark::Mark;
@@ -15,7 +15,7 @@ pub enum Lead {
     Raft,
     /// Raft is healthy, and there are problems, which have the focus.
     Problems,
-    /// Raft is healthy, and the list of problems has at most advice.
+    /// Raft is healthy, and the list of problems is empty or has only advice.
     Nothing,
 }
 

@@ -60,7 +60,8 @@ fn servers_and_impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// `Servers  ★ srv-1 leader  ● srv-2 follower`, without the roles if they do not fit.
+/// Draws the servers folded into one line, such as `Servers  ★ srv-1 leader  ● srv-2 follower`. The roles are left out
+/// if they do not fit.
 fn servers_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
     let focused = scene.focused(&SERVERS);

@@ -45,15 +45,16 @@ impl LeaderView {
         (self.from, self.until) = (WallTime::default(), None);
     }
 
-    /// Notes the time of a relayed event. Returns false if a newer one is known: when a partition heals, the relay
-    /// delivers what was published long ago. Such an event does not end a doubt either.
+    /// Notes the publication time of a relayed event. Returns false if a newer event is known already, as when a
+    /// partition heals and the relay delivers old events. Only an event that was published after a doubt about the
+    /// report began ends that doubt.
     pub fn relay(&mut self, published: WallTime) -> bool {
         self.doubted = self.doubted.filter(|(from, _)| published < *from);
         self.relayed_until = self.relayed_until.max(published);
         self.relayed_until == published
     }
 
-    /// Keeps the relayed state of a server. The server that has been silent longest gives way.
+    /// Stores the relayed Raft state of a server. At the limit, the state that was relayed longest ago is dropped.
     pub fn keep_relayed(&mut self, server: &str, state: RaftState) {
         self.relayed.retain(|(node, _)| node != server);
         if self.relayed.len() >= RELAYED_MAX {
@@ -62,8 +63,9 @@ impl LeaderView {
         self.relayed.push((server.to_owned(), state));
     }
 
-    /// The relayed state that the progress of `server` confirms; `None` if the report is of a later term. A relay that
-    /// begins anew delivers a deposed leader's last progress before its new state.
+    /// The last relayed Raft state of `server`, which a replication event from that server confirms. `None` if the
+    /// report already has a later term: a restarted relay delivers a deposed leader's last replication event before its
+    /// new state.
     pub fn confirmed_by(&self, server: &str) -> Option<&RaftState> {
         let (_, state) = self.relayed.iter().find(|(node, _)| node == server)?;
         self.report.term.is_none_or(|term| term <= state.term).then_some(state)
@@ -77,8 +79,8 @@ impl LeaderView {
         self.doubted = Some((from, now));
     }
 
-    /// Whether the relayed report is in doubt now. Gossip recovers from a partition sooner than the relay, so a doubt
-    /// that has lasted outlives its cause.
+    /// Whether gossip casts doubt on the relayed report now. A doubt that has lasted stays in force for a while after
+    /// its cause has ended, because gossip recovers from a partition sooner than the relay does.
     pub fn is_doubted(&self, now: WallTime) -> bool {
         self.doubted.is_some_and(|(from, last)| {
             last == now || last.micros_since(from) > LASTING_DOUBT_US && now.micros_since(last) < RELAY_TIMEOUT_US

@@ -46,7 +46,8 @@ pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader:
     !is_first && !is_same
 }
 
-/// Records the state of one of Quorate's servers: its own, or for a client that of the server that it heard last.
+/// Updates an agent's report about its leader from a Raft state in its event stream. For a server that is its own
+/// state; for a client, the state of the server that it heard from last.
 pub(crate) fn pushed(model: &mut Model, agent: AgentId, at: WallTime, id: &EventId, state: &RaftState) {
     let Some(leader_view) = model.cluster.agent_mut(agent).map(|agent| agent.leader_view.get_or_insert_default())
     else {
@@ -134,7 +135,8 @@ fn current_reports(model: &Model) -> Vec<Report> {
         }
         (report.is_active || is_of_this_cluster(model, agent, &report)).then_some(report)
     };
-    // A node may answer at several addresses, such as a balancer's and its own. The agent in use speaks for it.
+    // Keep one report for each server, although a server may answer at several addresses, such as a balancer's and its
+    // own. The report of the agent in use takes precedence.
     let mut reports: Vec<Report> = Vec::new();
     for report in model.cluster.agents.iter().enumerate().filter_map(of).chain(public_status::reports(model)) {
         match reports.iter_mut().find(|known| !known.id.is_empty() && known.id == report.id) {
@@ -166,8 +168,8 @@ fn stopped(model: &Model) -> BTreeMap<String, WallTime> {
     closed.chain(refusing).filter(|(id, _)| model.cluster.raft.reports.iter().all(|report| report.id != *id)).collect()
 }
 
-/// Takes the configuration from the leader's side while the active agent is not on it: a server that is cut off does
-/// not learn of changes. Returns whether the configuration changed.
+/// Takes the Raft configuration from an agent that follows the leader, while the active agent does not: a server that
+/// is cut off does not learn of changes. Returns whether the configuration changed.
 fn configure_from_leader(model: &mut Model, leadership: &Leadership) -> bool {
     let Leadership::Leader(leader) = leadership else { return false };
     let raft = &model.cluster.raft;
@@ -188,8 +190,8 @@ fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
     if !is_known {
         begin_leaderless_period(model, at);
         model.cluster.raft.leader = Leader::Known(leader);
-        // The period ends with the first report that named this leader. Those of a quorum may arrive up to a poll
-        // later.
+        // End the leaderless period at the first report that named this leader, because the reports that complete the
+        // quorum may arrive up to one poll later.
         let with_leader = model.cluster.raft.reports.iter().filter(|report| model.cluster.raft.is_with_leader(report));
         let first_named = with_leader.map(|report| report.changed_at).min();
         if let Some(period) = &mut model.cluster.raft.leaderless {
@@ -324,7 +326,8 @@ fn end_leaderless_period(model: &mut Model, period: &LeaderlessPeriod, mut leade
     model.cluster.raft.leader = Leader::Known(leader);
 }
 
-/// Corrects the history: `leader` has led since that time, and the active agent did not see it.
+/// Corrects the timeline and the suspicions after the active agent turns out to have been cut off: `leader` has led
+/// since `since`, although that agent did not see it.
 fn was_cut_off(model: &mut Model, since: WallTime, leader: &str) {
     let here = model.cluster.agent_node().to_owned();
     model.cluster.network.overturn(&here, since);

@@ -56,8 +56,8 @@ fn is_agent_lost(model: &Model) -> bool {
     }
 }
 
-/// Whether the verdict needs the servers' public status: from the loss of the agent in use until that has found the
-/// leader again.
+/// Whether the verdict needs the servers' public status. It does from the loss of the agent in use until that agent is
+/// back and knows the leader again.
 fn is_needed(model: &Model) -> bool {
     let leader_view = model.cluster.agent().and_then(|agent| agent.leader_view.as_ref());
     let has_leader = leader_view.is_some_and(|it| it.is_current(model.now) && it.report.leader.is_some());
@@ -65,7 +65,7 @@ fn is_needed(model: &Model) -> bool {
     is_agent_lost(model) || was_needed && model.cluster.is_live() && !has_leader
 }
 
-/// Whether the console depends on one server of several, although it has tried to connect to the others.
+/// Whether the agent in use is one of several servers, and the console has no other agent to switch to if it fails.
 pub(crate) fn lacks_standby(model: &Model) -> bool {
     let cluster = &model.cluster;
     let is_at_one_server = cluster.identity().is_some_and(|identity| identity.server)
@@ -97,7 +97,8 @@ pub(crate) fn ask(model: &mut Model) -> Option<Effect> {
     Some(Effect::AskPublicStatus { like: model.cluster.active, servers })
 }
 
-/// The Raft addresses to ask. A response does not name its server, so that must be the only one on its host.
+/// The Raft addresses of the other servers whose public status can be requested. Servers that share a host are left
+/// out, because a response does not say which server it comes from.
 fn others(model: &Model) -> Vec<String> {
     let peers = &model.cluster.raft.peers;
     let is_alone_on_host = |peer: &&Peer| {
@@ -107,7 +108,7 @@ fn others(model: &Model) -> Vec<String> {
     peers.iter().filter(is_alone_on_host).filter(is_other).map(|peer| peer.address.clone()).collect()
 }
 
-/// Applies a round. Servers that did not answer are not in it.
+/// Applies the responses of one round of status requests. `statuses` lacks the servers that did not answer.
 pub(crate) fn answered(model: &mut Model, at: WallTime, statuses: &[ServerStatus]) -> bool {
     model.now = model.now.max(at);
     let mut reports: Vec<Report> = statuses.iter().filter_map(|status| report(model, at, status)).collect();
@@ -158,7 +159,7 @@ fn peer_at(model: &Model, address: &str) -> Peer {
     model.cluster.raft.peer_at(address).cloned().or_else(member).unwrap_or_else(unnamed)
 }
 
-/// Drops the reports once the agent in use can do without them.
+/// Drops the reports from the servers' public status once the verdict no longer needs them.
 pub(super) fn expire(model: &mut Model) {
     if !is_needed(model) {
         model.cluster.discovery.public_status.reports.clear();
@@ -176,7 +177,8 @@ pub(super) fn reports(model: &Model) -> impl Iterator<Item = Report> {
     })
 }
 
-/// Logs a change of the leader, which no agent's events report now. `before` is the name of the last one.
+/// Logs a change of the leader that the public status shows, since no agent's events report it now. `before` is the
+/// name of the previous leader.
 pub(super) fn log_change(model: &mut Model, before: Option<&str>) {
     let leader = model.cluster.raft.leader_name().map(str::to_owned);
     match (leader.as_deref(), before) {

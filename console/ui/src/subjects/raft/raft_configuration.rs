@@ -16,8 +16,8 @@ pub(crate) fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
     model.cluster.raft.configure(peers);
 }
 
-/// Applies the configuration of another agent than the active one. HashiCorp's servers report theirs without names.
-/// Returns whether it differs.
+/// Applies the Raft configuration that an agent other than the active one reports, and fills in the node names, which
+/// HashiCorp's servers leave out. Returns whether the configuration changed.
 pub(super) fn adopt(model: &mut Model, mut peers: Vec<Peer>) -> bool {
     for peer in peers.iter_mut().filter(|peer| peer.node.is_empty()) {
         let known = model.cluster.raft.peer(&peer.id).map(|known| &known.node).filter(|node| !node.is_empty());

@@ -73,8 +73,8 @@ pub struct AutopilotLimits {
 }
 
 impl Model {
-    /// The silence after which autopilot considers a server unhealthy. Our servers allow at least three heartbeats,
-    /// which is their election timeout, and more on a slow link.
+    /// The time without contact after which autopilot considers a server unhealthy. Quorate servers raise the
+    /// configured limit to their election timeout of three heartbeats, and further on a slow link.
     pub fn contact_limit_ms(&self) -> Option<u64> {
         let configured = self.cluster.raft.autopilot_limits?.contact_ms;
         let least = if self.cluster.members.has_quorate_servers { self.cluster.raft.election_timeout_ms } else { None };

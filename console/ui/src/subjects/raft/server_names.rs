@@ -24,7 +24,7 @@ pub(crate) fn leader_at(model: &Model, address: String) -> LeaderInfo {
     LeaderInfo { id, node, address: Some(address), ..LeaderInfo::default() }
 }
 
-/// The only server member with this Raft address, or none if several share it (hashicorp/consul #9539).
+/// The only server member with this Raft address. `None` if several members share the address.
 pub(crate) fn member_at<'a>(model: &'a Model, address: &str) -> Option<&'a Member> {
     let is_at = |member: &&Member| LanMember { state: &member.state, since: None }.to_peer().address == address;
     let mut found = model.cluster.members.lan().filter(|member| member.is_server()).filter(is_at);

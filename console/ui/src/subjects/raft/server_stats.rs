@@ -13,8 +13,8 @@ use crate::connection::{AgentId, AgentKind};
 use crate::model::Model;
 use crate::subjects::events::log_entries;
 
-/// Autopilot reports the last log of all servers at one moment, which makes them comparable. Newer reports of one
-/// server replace it only after this time.
+/// For this long, a server's log position from autopilot is preferred to the server's own newer reports. Autopilot
+/// reads the positions of all servers at one moment, which makes them comparable.
 const AUTOPILOT_US: u64 = 5_000_000;
 
 type Stats = BTreeMap<String, String>;
@@ -81,7 +81,8 @@ pub(crate) fn go_millis(text: &str) -> Option<u64> {
     u64::try_from(shared_go::duration::parse(text).ok()?.as_millis()).ok()
 }
 
-/// Time since the server's last contact with its leader. Consul: a leader reports `0`, and the others a unit, too.
+/// The time since the server's last contact with its leader; `None` for the leader itself. Consul: a leader reports a
+/// bare `0`, while other servers report a duration with a unit.
 fn silence_ms(stats: &Stats) -> Option<u64> {
     stats.get("last_contact").filter(|text| *text != "0").and_then(|text| go_millis(text))
 }
@@ -133,7 +134,8 @@ fn leader_contact(model: &mut Model, at: WallTime, stats: &Stats) {
     model.cluster.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
 }
 
-/// Adds the election of an observed change of leader if the winner's log is not read. It has no votes.
+/// Adds an election for an observed change of leader that has none, as when the winner's log is not read. The votes of
+/// such an election are unknown.
 fn unlogged_election(model: &mut Model) {
     let raft = &mut model.cluster.raft;
     let Some(LeaderInfo { term: Some(term), since: Some(since), node: Some(leader), .. }) = raft.leader_info().cloned()

@@ -1,4 +1,4 @@
-//! Shortens the names of servers by what they share: `consul-prod-euw1-a` beside `consul-prod-euw1-b` is `…-a`.
+//! Shortens server names by dropping their shared parts: `consul-prod-euw1-a` beside `consul-prod-euw1-b` is `…-a`.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,8 @@ use crate::text_width;
 const SEPARATORS: [char; 3] = ['-', '.', '_'];
 /// Within a text, only names of at least this many characters are shortened.
 const LONG_NAME: usize = 10;
-/// A part that differs, such as a serial number, is shortened itself above this many characters.
+/// The longest part of a name, between separators, that is kept whole. Of a longer part, such as a serial number, the
+/// beginning that it shares with the other names is dropped too.
 const PART_MAX: usize = 7;
 
 /// The short form of a server's name that is wider than `columns`. Any other text stays as it is.

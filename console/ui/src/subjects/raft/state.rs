@@ -50,8 +50,8 @@ const SAMPLES_MAX: usize = 120;
 pub struct Raft {
     /// The current state. `Raft` dereferences to it.
     pub observed: ObservedRaft,
-    /// Number of voters that the cluster lost because dead servers were removed, until it has as many again or the
-    /// notice is dismissed.
+    /// The notice that the cluster has fewer voters because dead servers were removed. It stays until the cluster has
+    /// as many voters again, or the operator dismisses it.
     pub lost_voters: Option<LostVoters>,
     /// Whether the Raft configuration is taken from the leader's side of a partition, because the active agent is not
     /// on that side.
@@ -69,8 +69,8 @@ pub struct Raft {
     /// Start of the period in which no agent was connected. Cleared by the next
     /// report on the leader.
     pub unobserved_since: Option<WallTime>,
-    /// The period in which the active agent was stopped, and its end: the time when a leader was known again.
-    /// Durations that the agent reports for this period may be too short.
+    /// The start and the end of the period in which the active agent was restarted. It ends when a leader is known
+    /// again. Durations that the agent reports for this period may be too short.
     pub restart_window: Option<(WallTime, Option<WallTime>)>,
     /// Contact of HashiCorp's servers with their leader.
     pub leader_contact: LeaderContact,
@@ -137,8 +137,9 @@ impl Raft {
         self.last_outage = outage.or(self.last_outage);
     }
 
-    /// The time without writes of the last won election, as its row has it. [`Self::last_outage`] may be a later
-    /// estimate of this console, and counts only if the election of the leader has no row.
+    /// The time without writes of the last won election, as the list of elections shows it. [`Self::last_outage`] is
+    /// used only if the present leader's election is not in that list, because it may be a mere estimate by this
+    /// console.
     pub fn election_outage(&self) -> Option<OutageDuration> {
         match self.elections.newest().find(|election| election.outcome == Outcome::Won) {
             Some(won) if self.leader_name().is_none_or(|leader| leader == won.candidate) => won.outage,
@@ -175,8 +176,9 @@ impl Raft {
         self.restart_window = self.unobserved_since.map(|from| (from, None));
     }
 
-    /// Time without writes before the new leader's first commit at `at`. `reported_ms` is that leader's measurement;
-    /// it has none if it was restarted. A restarted sole voter was down as long as its agent.
+    /// The time without writes before the new leader's first commit at `at`. `reported_ms` is that leader's own
+    /// measurement, which a restarted leader lacks. If a restarted leader is the only voter, the time for which its
+    /// agent was down is used instead.
     pub fn outage(&self, at: WallTime, leader: &str, reported_ms: Option<u64>) -> OutageDuration {
         let ends_before = |to: WallTime| at.micros() <= to.micros() + REPORT_DELAY_US;
         match (reported_ms, self.restart_window) {

@@ -20,7 +20,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Everything known up to now, or the selected span: centred on `center` if that has passed, or up to now.
+    /// The time window to draw. It covers all that is known up to now, unless the user has selected a shorter span.
+    /// That span is centred on `center` if one is given, and never extends beyond now.
     pub(super) fn of(timeline: &Timeline, now: WallTime, span: Span, center: Option<WallTime>) -> Self {
         let us = i64::try_from(span.us(timeline.span_us(now))).unwrap_or(i64::MAX);
         let to = match center {

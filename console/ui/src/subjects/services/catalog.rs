@@ -25,8 +25,8 @@ pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<Str
     // Sort the tags, which Consul returns in random order.
     services.values_mut().for_each(|tags| tags.sort_unstable());
     model.cluster.services.replace(services);
-    // Give the selected service its known instances: they are not requested again, and may have arrived before its
-    // name.
+    // Store the known instances of the selected service in its row. They may have arrived before the list of service
+    // names, and are not requested again.
     if model.cluster.instances.known && model.playhead.is_none() {
         model
             .cluster

@@ -4,7 +4,7 @@ use crate::model::Model;
 use crate::model::panes::bounded;
 use crate::subjects::checks::kind::CHECKS;
 
-/// Columns beside the name of a service.
+/// The width that the service table needs in addition to the name of a service.
 const SERVICE_COLUMNS_WIDTH: usize = 24;
 
 /// Height of the checks below services and instances. Only tall terminals show them without the focus.

@@ -56,7 +56,7 @@ pub struct Service {
     pub registrations: Option<Arc<Vec<Instance>>>,
     /// Whether the catalog has changed since the instances were requested.
     is_stale: bool,
-    /// Derived: the checks of the instances, sorted by instance.
+    /// The checks of the service's instances, sorted by instance. They are derived from the list of all checks.
     checks: Arc<[Arc<Check>]>,
     /// The instances by health, derived; `None` while no instance is known. Until the instances are requested, only
     /// those with checks count.
@@ -215,7 +215,7 @@ impl Services {
         count <= SERVICE_REGISTRATIONS_MAX && others + count <= REGISTRATIONS_MAX
     }
 
-    /// Sets the instances of one service, and keeps them whole if there is room.
+    /// Sets the instances of one service. Their full registrations are kept too, if the limits leave room for them.
     pub fn set_registrations(&mut self, name: &str, rows: &Arc<Vec<Instance>>) {
         self.set_instances(name, rows.iter().map(Instance::listed).collect());
         if let Some(at) = self.position(name)
@@ -260,8 +260,8 @@ impl Services {
         names
     }
 
-    /// The next services whose instances the Overview needs: the worst ones and, while a node fails, those without
-    /// checks, which may run on it. A healthy catalog costs no request.
+    /// The next services whose instances the Overview needs. These are the unhealthy services and, while a node is
+    /// failing, the services without checks, which may run on that node. A healthy catalog costs no request.
     pub fn unhealthy_to_count(&self, checks: &Checks) -> Vec<String> {
         let worst = self.unhealthy().take(REQUESTS_MAX).filter(|row| row.needs_request());
         let may_hide_failure = checks.has_failing_node() && self.instance_count < INSTANCES_MAX;

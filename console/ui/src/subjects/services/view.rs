@@ -47,7 +47,8 @@ fn filter_and_summary(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
     Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area }
 }
 
-/// The check counts, and which data are outdated. The latter comes first in narrow terminals.
+/// The summary beside the filter: a warning about outdated data, and the check counts. The counts are left out if both
+/// do not fit.
 fn summary(scene: Scene<'_>, width: u16) -> Vec<Piece<'static>> {
     let mut pieces = outdated(scene);
     let counts = counts(scene);
@@ -81,7 +82,7 @@ fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
     vec![piece(format!("{} {text}   ", theme.glyph(Mark::Warning)), theme.mark(Mark::Warning))]
 }
 
-/// `checks  12 passing  1 warning  2 critical`
+/// The counts of checks by status, such as `checks  12 passing  1 warning  2 critical`.
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;

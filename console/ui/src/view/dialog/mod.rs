@@ -31,7 +31,8 @@ use crate::widget::{Piece, piece, text_field};
 const NAME_WIDTH_MIN: usize = 16;
 /// The typed confirmation gets at least this width, or else a line of its own.
 const TYPED_WIDTH_MIN: usize = 8;
-/// The least width of a text field's line. Behind a longer text, the line goes on for [`FIELD_TAIL`] columns.
+/// The minimum width of a text field's underline. After a longer text, the underline continues for [`FIELD_TAIL`]
+/// columns.
 const FIELD_WIDTH: usize = 24;
 const FIELD_TAIL: usize = 3;
 
@@ -68,7 +69,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             (view.title(OperationKind::Task(run.task), title), lines, footer, "")
         }
     };
-    // Shows why a key was refused: in small terminals the dialog covers the status line. A form has a line for it.
+    // Show the status message in the dialog's border, because in small terminals the dialog covers the status line. A
+    // form does not need this, since it has a line of its own for the message.
     let remark = if model.form().is_some() { None } else { model.place.status_message.as_ref() };
     let remark = remark.map(|remark| text_width::fit(&remark.text, view.columns.saturating_sub(2), scene.ellipsis()));
     let hint = remark.as_deref().unwrap_or(hint);
@@ -79,8 +81,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) struct DialogView<'a> {
     scene: Scene<'a>,
     pub(crate) columns: usize,
-    /// The text field with the cursor, or else the remark. The footer repeats it while a long effect pushes it out of
-    /// sight.
+    /// The drawn line of the text field with the cursor, or else of the remark field. The footer repeats that line
+    /// while a long description of the effect has pushed the field out of view.
     focused_field: RefCell<Option<Line>>,
 }
 
@@ -210,7 +212,7 @@ impl<'a> DialogView<'a> {
         line
     }
 
-    /// `text▏____`, in at most `room` columns.
+    /// Draws a text field like `text▏____`, in at most `room` columns.
     fn input(&self, input: &TextField, has_cursor: bool, room: usize) -> Line {
         let part = if has_cursor { Part::Strong } else { Part::Text };
         let mut line = text_field::pieces(self.theme(), part, input.text(), has_cursor.then_some(input.cursor()), room);
@@ -220,7 +222,8 @@ impl<'a> DialogView<'a> {
         line
     }
 
-    /// A text field above a note, or above the objection to its text. Before any input, that is only a hint.
+    /// A text field with a note below it. If the input is invalid, the reason replaces the note; until the operator has
+    /// typed something, that reason is styled as a hint instead of an error.
     pub(crate) fn prompt(&self, label: &str, input: &TextField, field: Field, (mark, note): (Mark, &str)) -> Vec<Line> {
         let is_untouched = self.model().form().is_some_and(|form| ["", form.subject()].contains(&input.text()));
         let mut lines = vec![self.field(label, input, field), Vec::new()];
@@ -270,7 +273,7 @@ impl<'a> DialogView<'a> {
         lines
     }
 
-    /// `type  srv-3  to confirm:  sr▏`
+    /// The lines that ask for the confirmation words, such as `type  srv-3  to confirm:  sr▏`.
     fn typed_words(&self, form: &Form, words: &str) -> Vec<Line> {
         let theme = self.theme();
         let style = theme.part(if words == LOSE_QUORUM { Part::Alarm } else { Part::Strong });

@@ -14,7 +14,8 @@ use crate::theme::Part;
 use crate::widget::piece;
 
 impl DialogView<'_> {
-    /// Several operations get a line each, with their last step, so that no failure is scrolled out of sight.
+    /// The progress of a batch. Each of several operations shows only its last step, so that no failure is scrolled out
+    /// of view.
     pub(super) fn progress_of_all(&self, operations: &[&Operation]) -> Vec<Line> {
         if let [operation] = operations {
             return self.progress(operation);

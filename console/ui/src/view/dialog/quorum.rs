@@ -21,7 +21,8 @@ impl DialogView<'_> {
     pub(crate) fn impact(&self, subject: &str, kind: OperationKind, impact: Option<&QuorumImpact>) -> Vec<Line> {
         let model = self.scene.model;
         let theme = self.scene.theme;
-        // The sentences about several servers name only the leader.
+        // If the leader is among the removed servers, the sentences name the leader instead of `subject`, which may
+        // stand for several servers.
         let node = match model.cluster.raft.leader_name() {
             Some(leader) if impact.is_some_and(|impact| impact.leads) => leader,
             _ => subject,

@@ -83,7 +83,7 @@ enum DraftError {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteToken {
     task: Task,
-    /// The selected token; an empty one for a new token.
+    /// The selected token, from which the form is filled in. It is empty when a new token is created from scratch.
     original: Box<TokenRow>,
     description: TextField,
     grants: TextField,

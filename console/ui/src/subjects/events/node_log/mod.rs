@@ -147,7 +147,8 @@ fn wanted(model: &Model) -> Option<LogWatch> {
     })
 }
 
-/// Whether the screen offers `D`, for the token and ssh.
+/// Whether the Log screen offers the key `D`, with which the operator allows the token and an ssh login for the node's
+/// host.
 pub(crate) fn asks_for_consent(model: &Model) -> bool {
     let log = &model.cluster.private.node_log;
     model.place.screen == Screen::Log

@@ -64,7 +64,7 @@ pub struct ChangeKeys {
 #[derive(Clone, Debug, PartialEq)]
 enum Input {
     Nothing(Intent),
-    /// The new name of the subject.
+    /// The name to which the key or folder is copied or moved.
     Target(TextField),
     File(TextField),
     /// The choice between undoing an interrupted plan and finishing it.

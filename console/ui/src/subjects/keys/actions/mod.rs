@@ -36,7 +36,7 @@ fn index_note(view: &DialogView<'_>) -> Vec<Line> {
     view.note_unless_blocked(Mark::Good, t!("check-and-set: fails if the key changes meanwhile"))
 }
 
-/// Ends a change with its response, and offers it for an undo.
+/// Ends the operation as soon as its request has a successful response, and makes the change available for an undo.
 fn end_when_accepted(model: &mut Model, operation: &mut Operation, result: &str) {
     if operation.accepted.is_none() {
         return expire(model, operation, false);

@@ -17,8 +17,8 @@ pub struct BackupRow {
     pub description: String,
     /// Entries in the backup.
     pub count: u64,
-    /// The number of entries that the cluster lacks. `changed` counts those that it has with other contents, and `new`
-    /// those that only it has.
+    /// The number of the backup's entries that the cluster lacks. `changed` counts the entries whose contents differ,
+    /// and `new` those that only the cluster has.
     pub missing: u64,
     pub changed: u64,
     pub new: u64,
@@ -41,12 +41,13 @@ pub struct BackupBrowser {
     pub backup: Option<Arc<Backup>>,
     pub section: Section,
     pub folder: String,
-    /// The folder that is read from the cluster: this one, or one above.
+    /// The folder whose keys are read from the cluster for the comparison: the open folder, or one that contains it.
     pub live_folder: String,
     pub live: Option<Arc<Entries>>,
     pub rows: Vec<BackupRow>,
     pub table: TableState<String>,
-    /// Whether `rows` has the entries of all levels, for a filter. `None` if it is outdated.
+    /// Whether `rows` lists the entries of all levels below the folder, as it does while a filter is active. `None` if
+    /// `rows` is outdated.
     is_deep: Option<bool>,
 }
 

@@ -44,7 +44,8 @@ impl Intent {
     /// Whether this is another attempt at `earlier`.
     fn repeats(&self, earlier: &Self) -> bool {
         match (self, earlier) {
-            // One common name is enough, because the keys that are already gone cannot be marked again.
+            // Two deletions count as the same if they share one name. A retry has fewer names, because the keys that
+            // are already gone cannot be marked again.
             (Self::Delete(names), Self::Delete(earlier)) => names.iter().any(|name| earlier.contains(name)),
             _ => self == earlier,
         }
@@ -161,7 +162,7 @@ impl Record {
     }
 }
 
-/// The plan that the client applies.
+/// A plan that the client is applying, with its progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Application {
     subject: String,

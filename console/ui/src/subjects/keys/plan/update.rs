@@ -40,7 +40,7 @@ pub(crate) fn event(model: &mut Model, at: WallTime, event: PlanEvent) -> bool {
 
 fn record(application: &Application, journal: Journal) -> Option<Record> {
     let is_finished = journal.rest().is_empty();
-    // A finished undo leaves no record, so that a second `U` does not repeat what the first has taken back.
+    // A finished undo leaves no record. Otherwise a second `U` would undo the undo, and so repeat the original change.
     let is_undone = is_finished && application.intent == Intent::Undo;
     if is_undone || !application.proposal.has_all_steps() {
         return None;
@@ -49,8 +49,8 @@ fn record(application: &Application, journal: Journal) -> Option<Record> {
     Some(Record { subject: application.subject.clone(), journal, interrupted })
 }
 
-/// Holds back an effect that would cut a running plan off, and asks the operator first. If the effect is repeated at
-/// that question it passes, since the agent may never answer.
+/// Holds back an effect that quits or opens another cluster while a plan is running, and asks the operator first. If
+/// the operator repeats the effect at that question, it is let through, since the agent may never answer.
 pub(crate) fn guard_exit(model: &mut Model, effects: &mut Vec<Effect>) {
     let private = &model.cluster.private;
     let Some(application) = &private.keys.application else { return };
@@ -69,7 +69,8 @@ pub(crate) fn ask_before(model: &mut Model, exit: Effect) {
     }
 }
 
-/// Stops the plan and then leaves, if the operator was asked for that.
+/// Handles the operator's confirmation of a held-back exit: stops the plan, after which the exit happens. Does nothing
+/// if no exit waits for a confirmation.
 pub(crate) fn confirm_exit(model: &mut Model) -> Vec<Effect> {
     let Some(application) = &mut model.cluster.private.keys.application else { return Vec::new() };
     let Some(Exit::Asked(effect)) = &application.exit else { return Vec::new() };

@@ -70,7 +70,8 @@ impl Application {
         t!("changes applied: {done} of {total}", done = count(self.done), total = count(self.proposal.counts.total()))
     }
 
-    /// The progress, and the question before the operator leaves.
+    /// The lines about the running plan: its progress, and the question whether to stop it if the operator wants to
+    /// leave.
     pub(crate) fn sentences(&self) -> Vec<(Mark, String)> {
         let mut lines = vec![(Mark::Quiet, self.progress())];
         if let Some(Exit::Asked(_)) = self.exit {

@@ -133,7 +133,7 @@ pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// For the status line: the recorded prefixes, and how far each reaches.
+/// The note for the status line that says which key prefixes have a history, and since when.
 pub(crate) fn history_note(model: &Model) -> String {
     let prefixes = model.cluster.private.keys.history.status.iter().flat_map(|status| &status.prefixes);
     let reaches = prefixes.map(|it| {
@@ -159,7 +159,7 @@ pub(crate) fn backup_note(model: &Model) -> String {
     parts.join("; ")
 }
 
-/// Local time: `2026-01-31 14:00:00`
+/// Formats a time in the local time zone, such as `2026-01-31 14:00:00`.
 fn date_and_time(model: &Model, at: WallTime) -> String {
     let local = WallTime::from_micros(at.micros().saturating_add(i64::from(model.setup.utc_offset_s) * 1_000_000));
     local.to_string().split('.').next().unwrap_or_default().replace('T', " ")

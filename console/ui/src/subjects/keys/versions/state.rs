@@ -8,7 +8,8 @@ use crate::model::table_state::TableState;
 use crate::subjects::keys::diff::{Comparison, Content};
 use crate::subjects::keys::restore::query::{BulkWrite, Origin, Selection};
 
-/// The index and the key. A transaction can write a key twice, so the number of such rows above counts too.
+/// The identity of a row: the index of the write, the key, and the number of rows above it with the same index and key.
+/// That number is needed because a transaction can write a key twice.
 pub type VersionId = (u64, String, usize);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -79,7 +80,7 @@ impl KeyHistory {
         *self = Self { view, ..Self::of(self.keys.clone()) };
     }
 
-    /// The state that the selected write left, or the one before it.
+    /// The state to restore for the selected write: the state just after it, or just before it if `is_before` is set.
     pub fn origin(&self, is_before: bool) -> Option<Origin> {
         let Version { key, index, keys, .. } = self.selected()?.clone();
         let to_index = index.saturating_sub(is_before.into());
@@ -90,7 +91,8 @@ impl KeyHistory {
         Some(Origin::Write { write, to_index })
     }
 
-    /// The listed folder, or that of the listed key, as it was before the selected write.
+    /// The state to restore for a whole folder: the listed folder, or the folder of the listed key, as it was before
+    /// the selected write.
     pub fn folder_origin(&self) -> Option<Origin> {
         let version = self.selected()?;
         let folder = if self.keys.is_prefix { self.keys.clone() } else { self.keys.parent() };

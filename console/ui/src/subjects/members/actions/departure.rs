@@ -41,8 +41,8 @@ impl Departure {
         let is_out = match status {
             None => true,
             Some(MemberStatus::Left) => !prunes,
-            // A failed member is not out yet, because a stopped process may appear as failed before its leave message
-            // arrives.
+            // A failed member does not count as gone yet, because a stopped process may appear as failed before its
+            // leave message arrives.
             Some(_) => false,
         };
         let in_raft = is_in_raft(model, &operation.subject);

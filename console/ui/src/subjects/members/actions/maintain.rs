@@ -97,8 +97,8 @@ impl DialogAction for Maintain {
         scope.into_iter().chain(self.enables.then_some(Field::Remark)).chain([ADDRESS]).collect()
     }
 
-    /// The field that has the focus at first. It is chosen so that a whole node takes one more key press than a service
-    /// instance.
+    /// The field that has the focus at first: the action's button for a service instance, and Cancel for a whole node,
+    /// so that the larger change takes one more key press.
     fn first_focus(&self) -> Field {
         if self.service.is_some() { Field::Do } else { Field::Cancel }
     }

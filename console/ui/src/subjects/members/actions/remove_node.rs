@@ -1,4 +1,4 @@
-//! Removes ghost nodes: those of the catalog without a living member.
+//! Removes ghost nodes, which are catalog nodes that have no running agent in the gossip pool.
 
 use console_objects::ObjectType;
 use shared_cluster::diagnosis::names;
@@ -41,7 +41,8 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     Ok(RemoveNode { subject: names(nodes.iter().map(String::as_str)), nodes }.into())
 }
 
-/// Fails if an agent owns the node, or may do so.
+/// Fails unless the node is a ghost: a catalog node that is no gossip member, or has left. It also fails while the
+/// members are unknown.
 pub(crate) fn check_ghost(model: &Model, node: &str) -> Result<(), Refusal> {
     if !model.cluster.members.known || !model.cluster.is_live() {
         return Err(Refusal::MembersUnknown);

@@ -90,7 +90,8 @@ impl DialogAction for RemovePeer {
         Some(Plan::request(model, ChangeRequest::RemovePeer { id: self.raft_id.clone() }))
     }
 
-    /// Ends when the server is gone from the configuration and is not added again.
+    /// Ends the operation when the server is gone from the Raft configuration. If its agent is still running, the
+    /// operation first waits to see whether the leader adds it again.
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         let now = model.now;
         let is_there = find_server(model, &self.raft_id).is_some();

@@ -159,7 +159,7 @@ impl DialogAction for Transfer {
         self.term_before = model.cluster.raft.term;
     }
 
-    /// Ends when a new leader is known, or when the old one stays.
+    /// Ends the operation when a new leader is known, or when the old leader turns out to have stayed.
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         let now = model.now;
         let after = format::millis(now.micros_since(operation.started) / 1_000);
