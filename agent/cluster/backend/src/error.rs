@@ -40,8 +40,8 @@ pub enum Error {
     /// The token may not do this. Nothing changed.
     #[error(transparent)]
     PermissionDenied(#[from] Denial),
-    /// Nobody knows the token, or it has expired. Nothing changed.
-    /// Has the whole text if that says more than `ACL not found`.
+    /// The token does not exist, or has expired. Nothing changed. The variant holds the whole error text if that says
+    /// more than `ACL not found`.
     #[error("{}", .0.as_deref().unwrap_or(ACL_NOT_FOUND))]
     AclNotFound(Option<Box<str>>),
     /// This client has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.

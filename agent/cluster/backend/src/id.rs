@@ -26,7 +26,8 @@ pub enum IdFault {
 
 /// Parses an ID. `what` names the kind of its object in the error.
 ///
-/// Consul: up to four hyphens may stand anywhere. With fewer, the ID is valid and too long for any object to have it.
+/// Consul: an ID has 36 characters, and its hyphens may stand anywhere. With fewer than four hyphens, an even number of
+/// digits is still valid, but is too long to match any object.
 pub fn parse(text: &str, what: &str) -> Result<Uuid, InvalidId> {
     if text.len() == LENGTH
         && let Ok(id) = Uuid::try_parse(text)

@@ -1,8 +1,8 @@
 //! Takes a request to where it can be answered: this server, the leader, any server, or another datacenter.
 //!
-//! A request is a row of [`calls`], [`writes`] or [`operations`]; `routing` has the one loop for all of them. The edges
-//! and the workers hold a clone of [`Backend`]. The CA, logins, sessions, snapshots and replication are packages of their
-//! own, which give the [`server::LocalServer`] the handlers of their operations.
+//! A request is a row of [`calls`], [`writes`] or [`operations`]; `routing` has the one loop for all of them. The APIs
+//! and the background tasks hold a clone of [`Backend`]. The CA, logins, sessions, snapshots and replication are
+//! packages of their own, which give the [`server::LocalServer`] the handlers of their operations.
 
 pub mod acl;
 pub mod calls;
@@ -77,11 +77,12 @@ pub struct Backend {
     other_datacenter: Option<Arc<str>>,
     /// Whether addresses of other datacenters are translated (`translate_wan_addrs`). HTTP and DNS set this.
     is_translating: bool,
-    /// The requests come from another agent, which can ask another server.
+    /// Whether the requests come from another agent, which can turn to another server if this server refuses them.
     serves_other_agent: bool,
     /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
     serves_console: bool,
-    /// Selects the limit on blocking queries, here and at the servers.
+    /// The kind of waiter that this backend's blocking queries count as. Each kind has its own limit, on this agent and
+    /// on the servers.
     waiter: Waiter,
     /// Tracks the writes of other agents that this server executes. It is closed when the server stops.
     sent_writes: TaskTracker,
@@ -214,8 +215,9 @@ impl Backend {
         self.local.is_some()
     }
 
-    /// Limits the wait of a blocking query whose index is above that of the state, if this client has just lost a server.
-    /// The index may then be from a state that no longer exists.
+    /// Returns the time limit for a blocking query whose index is above that of the server's state. There is such a
+    /// limit only if this client has just lost a server, since the index may then be from a state that no longer
+    /// exists.
     pub fn older_state_wait(&self) -> Option<Duration> {
         (!self.is_server() && self.servers.has_recent_loss()).then_some(OLDER_STATE_WAIT)
     }

@@ -38,7 +38,7 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// Reads what any server has now.
+    /// The options of a stale read that does not block: any server answers from its current state.
     pub const STALE: Self = Self { consistency: Consistency::Stale, min_index: 0, wait: Duration::ZERO };
 }
 
@@ -105,7 +105,7 @@ pub enum LazyAnswer<R: Read> {
 }
 
 impl<R: Read> Reply<LazyAnswer<R>> {
-    /// Computes or decodes the answer. A heavy one waits for its turn.
+    /// Computes or decodes the answer. A large answer first waits for its turn among the agent's bulk work.
     pub async fn evaluate(self) -> Result<Reply<R::Reply>, Error> {
         let weight = if matches!(self.answer, LazyAnswer::Ready { .. }) { 0 } else { self.answer.weight() };
         bulk::try_run(weight, || self.try_map(LazyAnswer::evaluate)).await?
@@ -113,7 +113,7 @@ impl<R: Read> Reply<LazyAnswer<R>> {
 }
 
 impl<R: Read> LazyAnswer<R> {
-    /// The work of evaluating and rendering the answer, for `agent_runtime::bulk`.
+    /// The estimated work of evaluating and rendering the answer, for `agent_runtime::bulk`.
     pub fn weight(&self) -> usize {
         match self {
             Self::Pending { view, call, .. } => call.weight(view),
@@ -147,14 +147,14 @@ impl<R: Read> LazyAnswer<R> {
     }
 }
 
-/// Lets identical blocking queries share one watch of the store: one request watches, the others follow it.
-/// Implemented by the edge, which sends the response of the first to all.
+/// Lets identical blocking queries share one watch of the store: one request watches, the others follow it. The HTTP
+/// API implements this trait, and sends the response of the watching request to all of them.
 pub trait SharedWatch: Send + Sync {
-    /// Joins the identical requests. True when another one watches the store for this one. Called before each read of
-    /// the state.
+    /// Adds this request to the group of identical requests. Returns true if another request of the group watches the
+    /// store on its behalf. Called before each read of the state.
     fn follows_another(self: Arc<Self>) -> bool;
 
-    /// Ready once no other request watches for this one.
+    /// Returns `Ready` once no other request watches the store on behalf of this request.
     fn poll_released(&self, cx: &mut Context<'_>) -> Poll<()>;
 
     /// Called when this request has seen a change and is about to read the state. Requests that join later need a newer

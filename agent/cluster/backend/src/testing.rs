@@ -80,7 +80,7 @@ impl Server {
     }
 }
 
-/// Takes all blocking queries that agent caches may have, until the result is dropped.
+/// Uses up the limit on the blocking queries of agent caches, until the result is dropped.
 pub fn exhaust_cache_queries(watches: &Watches) -> impl Sized + use<> {
     (0..WAITING_MAX).map(|_| watches.watch(Topic::Ca, Waiter::Cache)).collect::<Vec<_>>()
 }

@@ -303,7 +303,7 @@ async fn a_client_without_servers_fails_at_once() {
 #[test]
 fn deeply_nested_requests_are_refused() {
     let decodes = |tokens: usize, filters: usize| {
-        // `WithToken` around a `Read`, and `OnNodes` around its query.
+        // Builds a `Read` inside `tokens` levels of `WithToken`, whose query is inside `filters` levels of `OnNodes`.
         let bytes = [
             &b"\x82\xabfrom_server\xc2\xa7request"[..],
             &b"\x81\xa9WithToken\x82\xa5token\xa0\xa7request".repeat(tokens),

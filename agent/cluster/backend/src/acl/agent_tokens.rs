@@ -55,7 +55,8 @@ impl TokenKind {
         }
     }
 
-    /// The kind with this name, which may be the one before Consul 1.4 or from 1.11 on.
+    /// Parses the name of a kind of token. Also accepts the names that Consul used before 1.4, and `agent_recovery`,
+    /// which it uses from 1.11 on.
     pub fn parse(name: &str) -> Option<Self> {
         let name = match name {
             "acl_token" => "default",
@@ -132,8 +133,8 @@ impl AgentTokens {
         Self::with(configured.clone(), Persisted::default(), None)
     }
 
-    /// Reads the tokens that earlier requests have set. They count before the configured ones. A file that cannot be
-    /// read is logged, and has no effect.
+    /// Reads the tokens that earlier requests have set. They take precedence over the configured tokens. A file that
+    /// cannot be read is logged, and has no effect.
     pub fn open(configured: &AclTokens, data_dir: &Path) -> Self {
         let path = data_dir.join(FILE);
         let mut persisted = load(&path).unwrap_or_default();

@@ -23,17 +23,18 @@ const DENIAL_TIME_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
 pub(crate) enum Identity {
-    /// The agent itself. On this server it may do everything; other servers judge it by the agent's token.
+    /// The agent itself. On this server it may do everything; other servers apply the permissions of the agent's token.
     Agent,
     /// The agent itself, with no more permissions than its token has.
     AgentToken,
-    /// A client without a token: the agent's `default` token counts, or else the anonymous one.
+    /// A caller without a token. The agent's `default` token applies, or the anonymous token if that is not set.
     NoToken,
-    /// A DNS client: the agent's `dns` token counts, or else the token of a client without one.
+    /// A DNS client. The agent's `dns` token applies if it is set, and otherwise the token for callers without a token.
     Dns,
     /// The secret of a token. Empty: the anonymous one.
     Token(Arc<str>),
-    /// A token that executes a prepared query, whose own token counts for its service.
+    /// A caller's token that executes a prepared query. The query's own token applies to the read of the query's
+    /// service.
     Execution { execution: Execution, token: Arc<str> },
 }
 
@@ -46,7 +47,7 @@ impl Identity {
         }
     }
 
-    /// The secret that other servers get. Empty: that of the anonymous token.
+    /// The secret of the token that is sent to other servers. Empty for the anonymous token.
     pub(crate) fn secret(&self, access: &AccessControl) -> Arc<str> {
         let tokens = || access.tokens().current();
         match self {
@@ -65,7 +66,8 @@ pub(crate) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>, Opt
 /// How much of a reply a caller gets.
 pub(crate) enum Grant {
     Whole,
-    /// The rows that the token may read. A prepared query delegates its token only for the instances of its `selection`.
+    /// The caller gets the rows that `token` may read. If that is the token of a prepared query, the caller gets only
+    /// the instances that match the query's `selection`.
     Part {
         token: Arc<Authorizer>,
         selection: Option<Box<ServiceQuery>>,
@@ -73,7 +75,7 @@ pub(crate) enum Grant {
 }
 
 impl<'a> Permissions<'a> {
-    /// Everything is allowed.
+    /// The permissions of a caller who may do everything.
     pub(crate) const ALL: Self = Self(None, None);
 
     pub(crate) fn with(self, resolved: &'a Resolved) -> Self {
@@ -106,7 +108,8 @@ impl<'a> Permissions<'a> {
         }
     }
 
-    /// The prepared query that delegates its token for a read of `service`, as it is executed.
+    /// Returns the prepared query that is being executed, with its template rendered, if it has a token of its own and
+    /// selects `service`. That token then applies to the read.
     fn delegating_query(self, view: &Store, service: &str) -> Option<PreparedQueryFields> {
         let (Identity::Execution { execution: Execution { query: id, name }, .. }, _) = self.0? else { return None };
         let query = view.prepared_query(*id).filter(|query| !query.fields.token.is_empty())?;
@@ -114,8 +117,8 @@ impl<'a> Permissions<'a> {
         if !fields.is_template() {
             return (fields.service.service == service).then(|| fields.clone());
         }
-        // Earlier versions do not send the name that was executed. For most templates, one of the two guesses from the
-        // service's name finds it.
+        // Earlier versions do not send the name under which the template was executed. For most templates, one of two
+        // guesses derived from the service's name is that name.
         let rest = fields.variable_part(service).unwrap_or(service);
         let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
         let is_its = |name: &String| view.resolve_prepared_query(name).is_some_and(|found| found.fields.id == *id);
@@ -124,7 +127,7 @@ impl<'a> Permissions<'a> {
         rendered.find(|rendered| rendered.service.service == service)
     }
 
-    /// `acl.enable_key_list_policy`
+    /// Whether `acl.enable_key_list_policy` is set, so that reading the keys under a prefix needs `list` access.
     pub(crate) fn needs_list(self) -> bool {
         self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.needs_list)
     }
@@ -185,7 +188,8 @@ impl Backend {
         self.identity.secret(&self.access)
     }
 
-    /// Returns a backend that may read the service of a prepared query, which its token executes under `name`.
+    /// Returns a backend that may read the service of a prepared query. `name` is the name under which this backend's
+    /// token executes the query.
     pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
         let execution = (!query.token.is_empty()).then(|| Execution { query: query.id, name: name.into() });
         Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
@@ -235,7 +239,8 @@ impl Backend {
         }
     }
 
-    /// Has the primary or the leader resolve the token. None: the state of this server decides.
+    /// Has the primary datacenter or the leader resolve the token. Returns None if this server's own state decides what
+    /// the token may do.
     pub(crate) fn permissions_elsewhere<'a>(
         &'a self,
         server: &'a LocalServer,
@@ -265,14 +270,15 @@ impl Backend {
         })
     }
 
-    /// The reason why the token gets no instance of a service, if it lacks the service or every node. The servers do not
-    /// tell an anonymous caller that they have filtered its answer.
+    /// Returns the denial that explains why the token gets no instance of a service: it may not read the service, or
+    /// may not read any node. The agent works this out itself, because the servers do not tell an anonymous caller that
+    /// they have filtered an answer.
     pub async fn lookup_denial(&self, service: &str) -> Option<Denial> {
         if self.is_remote() {
             return None;
         }
-        // The wait is limited because the caller's answer waits for this, and may have come from a cache while no
-        // server answers.
+        // The wait is limited because it delays the caller's answer, which may have come from a cache while no server
+        // is reachable.
         let token = tokio::time::timeout(DENIAL_TIME_MAX, self.authorizer()).await.ok()?.ok()?;
         let reads_a_node = || token.as_prefixes(Resource::Node).values().any(|access| *access >= Access::Read);
         match token.require(Resource::Service, service, Access::Read) {
@@ -282,7 +288,7 @@ impl Backend {
         }
     }
 
-    /// The public ID of the token, for the log. Empty if nobody knows the token.
+    /// The accessor ID of the token, for the log. Empty if the token cannot be resolved.
     pub async fn accessor(&self) -> String {
         match self.authorizer().await {
             Ok(_) => self.access.accessor(&self.secret()),
@@ -290,14 +296,15 @@ impl Backend {
         }
     }
 
-    /// Has a client ask the servers for the events of sessions and locks that this token may read.
+    /// On a client, registers this backend's token, so that the client asks the servers for the events of the sessions
+    /// and locks that the token may read.
     pub fn follow_events(&self) {
         if self.local.is_none() && self.has_access_control() {
             self.access.add_reader_token(&self.secret());
         }
     }
 
-    /// The latest tokens of [`Self::follow_events`].
+    /// The tokens that [`Self::follow_events`] has registered most recently.
     pub fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
         self.access.reader_tokens()
     }
@@ -317,7 +324,8 @@ impl Backend {
         self.access.settings()
     }
 
-    /// Whether no token decides: for the agent itself, without ACLs, or by `acl.down_policy = "allow"`.
+    /// Whether `authorizer` allows everything regardless of any token. That is so for the agent itself, without ACLs,
+    /// or by `acl.down_policy = "allow"`.
     pub fn is_unrestricted(&self, authorizer: &Arc<Authorizer>) -> bool {
         Arc::ptr_eq(authorizer, &self.access.unrestricted())
     }

@@ -9,7 +9,8 @@ pub enum Permission<'a> {
     Public,
     /// Any token may read. The reply is filtered unless the token may read all of these resources.
     Rows(&'static [Resource]),
-    /// As [`Self::CATALOG`], for the instances of this service. A prepared query for it delegates its token.
+    /// Like [`Self::CATALOG`], for the instances of this service. If a prepared query for the service is being executed
+    /// and has a token of its own, that token applies.
     Instances(&'a str),
     /// Any token may read, and the reply is always filtered.
     PerOperation,
@@ -29,7 +30,7 @@ pub enum Permission<'a> {
 /// How much of a reply a token gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// The token may read the whole reply, so all tokens with this extent may share one.
+    /// The token may read the whole reply, so all tokens with this extent may share the same reply.
     Whole,
     Part,
 }
@@ -37,8 +38,9 @@ pub(crate) enum Extent {
 impl Permission<'_> {
     pub(crate) const CATALOG: Self = Self::Rows(&[Resource::Node, Resource::Service]);
 
-    /// Whether answers under this permission get a tag, which requires that the index and the refused rows determine
-    /// them. The other reads depend on the time, or on more of the token.
+    /// Whether answers under this permission get an `ETag`. That requires an answer to be determined by its index and
+    /// by the rows that the token may not read. Reads under the other permissions depend on the time, or on more of the
+    /// token.
     pub(crate) fn has_etag(self) -> bool {
         matches!(self, Self::Rows(_) | Self::Instances(_))
     }

@@ -34,8 +34,8 @@ impl PermissionWatch {
         let mut changes = server.acl_changes();
         while self.backend.authorizer().boxed().await.ok() == self.initial {
             sleep(PAUSE).await;
-            // A token that the primary or the leader has resolved changes here when its cache entry expires. Nothing
-            // signals that, so such a token is polled.
+            // If the primary datacenter or the leader has resolved the token, a change shows on this server only when
+            // the token's cache entry expires. Nothing signals that, so such a token is polled.
             if !self.backend.lacks_tokens() && server.resolves_tokens() {
                 let _ = changes.changed().await;
             }

@@ -250,7 +250,7 @@ async fn a_template_delegates_its_token_only_for_what_it_selects() {
     write(Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(query.clone())))).await;
     let client = cluster.client(DownPolicy::Deny);
     cluster.set_reachable(true, &client).await;
-    // Earlier versions send their token instead of the name: here the anonymous one.
+    // Earlier versions send their token in place of the query's name. The empty name stands for their anonymous token.
     for (name, service, expected) in [
         ("open-all-web", "web", vec!["w1"]),
         ("", "web", vec!["w1"]),

@@ -8,8 +8,8 @@ use crate::calls::acl::TokenRead;
 use crate::{Backend, Error, ReadOptions};
 
 impl Backend {
-    /// The draft of a new token with everything that another one has, except the IDs. An empty `description` keeps its
-    /// description too.
+    /// Returns the draft of a clone of the token with this accessor, which differs only in its IDs. If `description` is
+    /// empty, the clone also keeps the description of the original.
     pub async fn draft_of_clone(&self, accessor: Uuid, description: String) -> Result<AclTokenDraft, Error> {
         let original = self.call(TokenRead::Accessor(accessor), ReadOptions::default()).await?.answer;
         let original = original.ok_or(Error::UNKNOWN_TOKEN)?;

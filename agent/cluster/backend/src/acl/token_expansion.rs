@@ -12,7 +12,7 @@ use crate::acl::resolver::digest;
 use crate::calls::acl::{PolicyRead, RoleRead};
 use crate::{Backend, Error, ReadOptions};
 
-/// The policy that a template makes of a name. None if there is no such template, or it does not take the name.
+/// Renders a policy template for the given name. None if there is no such template, or if it does not accept the name.
 pub fn synthetic_policy(template: &str, name: &str, datacenters: &[String]) -> Option<Policy> {
     let rules = Template::named(template)?.render(name)?;
     let id = Uuid::from_slice(&digest(&rules)[..16]).ok()?;

@@ -14,21 +14,24 @@ use crate::Backend;
 const OFFERS_MAX: usize = 16;
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// A token for one request of the certificate. Its caller waits until this is dropped.
+/// A token that is offered for one request of the client's `auto_encrypt` certificate. The caller that has offered it
+/// waits until this value is dropped.
 pub struct TokenOffer {
     pub secret: Arc<str>,
     _done: oneshot::Sender<()>,
 }
 
 impl Backend {
-    /// Takes offers until the receiver is dropped.
+    /// Returns a receiver of the tokens that callers offer for requesting the `auto_encrypt` certificate. Offers are
+    /// accepted until the receiver is dropped.
     pub fn accept_token_offers(&self) -> mpsc::Receiver<TokenOffer> {
         let (tx, rx) = mpsc::channel(OFFERS_MAX);
         *self.access.token_offers().lock() = Some(tx);
         rx
     }
 
-    /// Requests the certificate with `secret`, if this client needs one to resolve the token of this backend.
+    /// Offers `secret` for a request of the `auto_encrypt` certificate and waits for the attempt, if this client cannot
+    /// resolve the token of this backend without a certificate.
     pub async fn offer_token(&self, secret: &str) {
         let offers = self.access.token_offers().lock().clone();
         let Some(offers) = offers.filter(|offers| !offers.is_closed()) else { return };

@@ -101,7 +101,7 @@ pub struct TokenList {
 pub struct SeveralTokenFilters;
 
 impl TokenList {
-    /// Takes the filters of a request, of which one at most is not empty.
+    /// Creates the call from the filters of a request. Fails if more than one filter is set.
     pub fn with_filters(policy: &str, role: &str, auth_method: &str) -> Result<Self, SeveralTokenFilters> {
         if [policy, role, auth_method].iter().filter(|filter| !filter.is_empty()).count() > 1 {
             return Err(SeveralTokenFilters);
@@ -168,7 +168,7 @@ pub fn has_service_identity(token: &Token, service: &str) -> bool {
     direct.chain(templated.map(TemplatedPolicy::name)).any(|name| name.eq_ignore_ascii_case(service))
 }
 
-/// The tokens that expire until this time, first the earliest. The leader reads them to delete them.
+/// Lists the tokens that expire no later than `until`, the earliest first. The leader reads them to delete them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExpiringTokens {
     /// The latest expiry that is listed, in microseconds since 1970.

@@ -103,7 +103,8 @@ impl ConsulMethod for ListServices {
     }
 }
 
-/// Like [`ListServices`], of the instances that match a filter expression. An invalid one matches none.
+/// Like [`ListServices`], but considers only the instances that match a filter expression. An invalid expression
+/// matches no instance.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MatchingServices {
     pub node_meta: NodeMeta,
@@ -206,8 +207,8 @@ impl Read for CatalogNode {
         Ok(readable_services(self.run(store), token))
     }
 
-    /// Earlier agents report index 1 for a node that does not exist. A query that waits from there on waits until the
-    /// node exists.
+    /// Agents of earlier versions report index 1 for a node that does not exist. A blocking query with index 1
+    /// therefore waits until the node exists.
     fn has_changed(&self, store: &Store, index: u64) -> bool {
         self.index(store) > index && (index != 1 || self.run(store).is_some())
     }

@@ -257,7 +257,7 @@ fn readable_instances(instances: Vec<InstanceHealth>, token: &ReadFilter<'_>) ->
     retained(instances, |it| reads_node(token, &it.node.fields.name) && reads_service(token, &it.service.fields.name))
 }
 
-/// The proxies of a service, and its instances that are part of the mesh by themselves.
+/// Reads the proxies of a service, and its Connect-native instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConnectHealth {
     pub service: String,

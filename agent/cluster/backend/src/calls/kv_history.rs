@@ -40,7 +40,7 @@ impl Composed for HistoryQuery {
     }
 }
 
-/// The preview of a restore.
+/// Reads the preview of a restore of keys from their history.
 impl Read for RestoreTarget {
     type Reply = Result<RestorePlan, HistoryError>;
     const METHOD: &'static str = "Quorate.PreviewRestore";

@@ -52,7 +52,7 @@ impl Read for ListQuery {
         Ok(visible_state(store, &list.of, token).list(&list))
     }
 
-    /// The work of filtering for a limited token, which visits more rows than the list has.
+    /// Estimates the work for a token with limited permissions, since filtering visits more rows than the list has.
     fn weight(&self, store: &Store) -> usize {
         match &self.of {
             ListOf::Keys { prefix } => store.weight_of_prefix(prefix),
@@ -125,7 +125,7 @@ impl Sources {
     }
 }
 
-/// The state without the rows of a list that the token may not read.
+/// Returns a copy of the state without those rows of the list `of` that the token may not read.
 fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
     let mut visible = store.clone();
     let mut remove = |command| {

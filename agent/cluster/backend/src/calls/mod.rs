@@ -70,7 +70,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     /// such method.
     const METHOD: &'static str;
 
-    /// Set if a client may answer from a view.
+    /// Set if a client may answer this call from a view, its streamed copy of a service's instances.
     const FROM_VIEW: Option<FromView<Self>> = None;
 
     /// Set if the call visits all rows of its topic, which may be many.
@@ -87,7 +87,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     /// Returns the reply for a token that, by [`Self::permission`], may read only a part of it.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error>;
 
-    /// The work of [`Self::run`] or [`Self::filter`], for `agent_runtime::bulk`.
+    /// The estimated work of [`Self::run`] or [`Self::filter`], for `agent_runtime::bulk`.
     fn weight(&self, store: &Store) -> usize {
         if Self::IS_SCAN { store.weight_of_topic(&self.topic()) } else { 0 }
     }
@@ -102,8 +102,8 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
         self.index(store) > index
     }
 
-    /// Whether the entry does not exist. A blocking query then waits until it does, whatever else changes in its topic.
-    /// Needed only where entries share a topic.
+    /// Whether the entry that the call reads does not exist. A blocking query then waits until the entry exists,
+    /// whatever else changes in its topic. Needed only where entries share a topic.
     fn is_absent(&self, _store: &Store) -> bool {
         false
     }
@@ -142,12 +142,14 @@ pub trait ConsulMethod: Read {
     }
 }
 
-/// A read that HashiCorp's servers answer in another way than one [`ConsulMethod`] does.
+/// A read that does not map to a single [`ConsulMethod`] of HashiCorp's servers, and so implements its own way to ask
+/// them.
 pub trait Composed: Read {
     fn compose(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
 }
 
-/// A read with all its parts, which is in the table. Only `calls!` implements it.
+/// A read that is listed in the table of calls, and so can be executed on Quorate's servers and on HashiCorp's. Only
+/// `calls!` implements it.
 ///
 /// Its futures are boxed in functions without type parameters. Otherwise each package that reads would compile the
 /// whole path of a request again, for each of its calls.

@@ -68,8 +68,8 @@ impl ConsulMethod for AutopilotGet {
 pub struct Usage;
 
 impl Usage {
-    /// Returns `own` for the datacenter of the backend, and with `is_global` the numbers of the others. Consul: one
-    /// that does not answer is logged and left out.
+    /// Returns the usage by datacenter: `own` for the backend's datacenter and, with `is_global`, what the other
+    /// datacenters report. Consul: a datacenter that does not answer is logged and left out.
     pub async fn by_datacenter(
         backend: &Backend,
         own: ServiceUsage,

@@ -103,8 +103,9 @@ impl ConsulMethod for QueryList {
     }
 }
 
-/// The query to execute for an ID or name: the one that has it, otherwise the template with the longest prefix of the
-/// name. HashiCorp's servers also apply the template; for their clients, `agent-consul-rpc` does.
+/// Finds the prepared query to execute for an ID or name: the query with that ID or name, or else the template with the
+/// longest prefix of the name. HashiCorp's servers also render the template in this call, so `agent-consul-rpc` does
+/// that for HashiCorp's clients.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct QueryResolve {
     pub id_or_name: String,

@@ -1,4 +1,4 @@
-//! A call on its way through the loop of `routing`.
+//! Carries a call through the routing loop, which decides where it is executed and retries it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Backend {
         self.call_for(Origin::Client, call, options).await
     }
 
-    /// Like [`Self::call`], but leaves it to the caller whether the answer is computed or decoded.
+    /// Like [`Self::call`], but returns the answer unevaluated, so that the caller can skip computing or decoding it.
     pub fn call_lazy<'a, C: Call>(
         &'a self,
         call: &'a C,
@@ -35,7 +35,8 @@ impl Backend {
         C::execute(self, Origin::Client, Reading { reuse, ..Reading::new(call, options) })
     }
 
-    /// Like [`Self::call_lazy`], but a server answers a stale read from its own state, however far that trails.
+    /// Like [`Self::call_lazy`], but a server answers a stale read from its own state, however far that state lags
+    /// behind the leader's.
     pub fn call_own_replica<'a, C: Call>(
         &'a self,
         call: &'a C,
@@ -45,8 +46,8 @@ impl Backend {
         C::execute(self, Origin::Client, Reading { replica: Replica::Own, reuse, ..Reading::new(call, options) })
     }
 
-    /// Revalidates a cached answer on a server. If a stale read would return the same one, returns its
-    /// `last_contact_ms`. None if the answer has changed, or if only a read can tell.
+    /// Checks on a server whether the cached answer with this `etag` is still valid. If a stale read would return the
+    /// same answer, returns that read's `last_contact_ms`. None if the answer has changed, or if only a read can tell.
     pub fn revalidate(&self, call: &impl Read, etag: ETag) -> Option<u64> {
         if self.is_remote() {
             return None;

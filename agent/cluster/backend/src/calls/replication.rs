@@ -94,7 +94,8 @@ impl ConsulMethod for TokenBatch {
     }
 }
 
-/// The records of the service mesh in the last restored archive, as they are there.
+/// Reads one type of the service mesh's records from the last restored archive, in the form that they have in the
+/// archive.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum MeshRecords {
     Intentions = 12,

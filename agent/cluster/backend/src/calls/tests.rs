@@ -62,7 +62,8 @@ fn page(of: ListOf) -> ListQuery {
     ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 10 }
 }
 
-/// Fills every table, and changes the node, its check and a lock on their own.
+/// Returns commands that fill every table. The node, its check and a lock are each also changed by a command that
+/// changes nothing else.
 fn log() -> Vec<Command> {
     let node = |meta| NodeFields { name: text("n"), address: text("10.0.0.1"), meta, ..NodeFields::default() };
     let native = ServiceFields { connect: text(r#"{"Native":true}"#), ..ServiceFields::default() };
@@ -176,7 +177,7 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
         for format in [TOKEN_FORMAT, CALL_FORMAT] {
             let mut reading = Reading::new(call, ReadOptions::default());
             let request = reading.request(format).expect("a request");
-            // No release has these calls.
+            // The released formats lack these calls, so they may need a newer format than the one under test.
             let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
                 || call.topic() == Topic::KvHistory
                 || ["ACL.AuthMethod", "ACL.BindingRule", "ConnectCA."].iter().any(|it| C::METHOD.starts_with(it));

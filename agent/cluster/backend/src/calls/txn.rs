@@ -14,7 +14,8 @@ use crate::{Error, ReadOptions, Reply};
 
 calls!(methods: [], composed: [ReadOnlyTxn]);
 
-/// A transaction that changes nothing. `agent-consul-rpc` parses that of HashiCorp's clients, like one that writes.
+/// A transaction that changes nothing. If a HashiCorp client sends one, `agent-consul-rpc` parses it in the same way as
+/// a transaction that writes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReadOnlyTxn {
     pub reads: Vec<TxnRead>,

@@ -25,7 +25,8 @@ use crate::{Backend, Error, ReadOptions};
 
 /// The most reports that are on their way to port 8300 at once. A further one goes by gossip.
 const CALLS_MAX: usize = 16;
-/// The clocks are compared at each tick in a small pool, and one tick later for every this many members.
+/// In a small pool, the members' clocks are compared at every tick. The interval grows by one tick for each multiple of
+/// this number of members.
 const MEMBERS_PER_COMPARISON: usize = 1_000;
 const DROPPED: &str = "quorate.conditions.messages_dropped";
 

@@ -97,7 +97,8 @@ pub(crate) struct Collected {
 }
 
 impl Collected {
-    /// Replaces the last report of the asking client by its present conditions.
+    /// Returns the server's list, with the last report of the asking client replaced by that client's present
+    /// conditions.
     fn with_own(self, node: &str, own: Conditions) -> Conditions {
         let Self { now, mut list } = self;
         shift(&mut list.conditions, now, clock::wall());
@@ -109,7 +110,8 @@ impl Collected {
 }
 
 impl ListConditions {
-    /// The operation travels as a call, which servers of earlier versions refuse by name.
+    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
+    /// name.
     pub(crate) const METHOD: &str = "Quorate.Conditions";
 
     pub(crate) fn response(collected: Collected) -> Response {

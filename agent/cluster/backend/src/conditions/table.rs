@@ -118,7 +118,8 @@ impl Table {
         }
         self.stored += report.conditions.len();
         shift(&mut report.conditions, report.now, wall);
-        // The agent has read its clock at some time between poll and report. The smallest offset that fits counts.
+        // The agent read its clock at some time between the poll and the report, so its offset is known only as a
+        // range. The value in that range that is closest to 0 is used.
         let offset_min_us = report.now.micros().saturating_sub(wall.micros());
         let offset_max_us = offset_min_us.saturating_add_unsigned(now.micros().saturating_sub(report.poll.sent_us));
         record.clock.offset_us = 0.clamp(offset_min_us, offset_max_us);
@@ -127,13 +128,15 @@ impl Table {
         true
     }
 
-    /// Compares each clock with the median of all, since that of this server may be the wrong one.
+    /// Compares each agent's clock with the median of all clocks. This server's clock is not the reference, since it
+    /// may be the wrong one.
     pub(super) fn compare_clocks(&mut self, wall: WallTime) {
         let heard = self.records.values_mut().filter(|record| record.report.is_some());
         let mut clocks: Vec<&mut Clock> = heard.map(|record| &mut record.clock).collect();
         clocks.push(&mut self.own_clock);
         clocks.sort_unstable_by_key(|clock| clock.offset_us);
-        // The median of an even number is the middle offset that is nearer to this server's clock.
+        // With an even number of clocks, the median is whichever of the two middle offsets is nearer to this server's
+        // clock.
         let middle = [(clocks.len() - 1) / 2, clocks.len() / 2].map(|at| clocks[at].offset_us);
         let median_us = std::cmp::min_by_key(middle[0], middle[1], |offset| offset.unsigned_abs());
         for clock in clocks {
@@ -253,7 +256,7 @@ impl<'a> Listing<'a> {
         self.token.is_none_or(|token| token.allows(resource, node, Access::Read))
     }
 
-    /// Returns whether the token may know of the node, and notes it if not.
+    /// Returns whether the token may see the node. If it may not, marks the list as filtered.
     fn shows(&mut self, node: &str) -> bool {
         let is_visible = self.may_read(Resource::Node, node) || self.may_read(Resource::Agent, node);
         self.list.filtered |= !is_visible;
@@ -278,7 +281,7 @@ impl<'a> Listing<'a> {
     }
 }
 
-/// Puts the worst first.
+/// Sorts the conditions, the most severe first.
 pub(super) fn sort(conditions: &mut [Condition]) {
     conditions.sort_by(|a, b| (a.severity, &a.node, a.kind).cmp(&(b.severity, &b.node, b.kind)));
 }

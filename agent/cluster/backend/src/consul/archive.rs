@@ -1,5 +1,5 @@
-//! Snapshot archives of HashiCorp's servers, which have a connection of their own: a request, its answer, and the archive
-//! in one of both directions.
+//! Transfers snapshot archives to and from HashiCorp's servers. Each transfer has a connection of its own, which
+//! carries a request, its answer, and the archive in one of the two directions.
 
 use std::fs::File;
 use std::io::Seek;

@@ -89,7 +89,8 @@ pub struct Server<'a> {
     pub(crate) caller: Caller<'a>,
     /// The time limit of each call.
     pub(crate) within: Duration,
-    /// The request refreshes an entry of an agent cache. Consul ignores the argument that says so.
+    /// Whether the request refreshes an entry of an agent cache. Consul ignores the extra argument that marks such a
+    /// request.
     pub(crate) is_for_cache: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Calls beside those of a client of Consul 1.8.7, and the recorded answers of its server.
+//! Compares our calls with those of a client of Consul 1.8.7, and decodes the recorded answers of its server.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -189,7 +189,8 @@ fn the_services_of_a_node_are_read_as_a_list() {
     let arguments = CatalogNode { node: text("cli1") }.list_arguments(CALLER.read_arguments(ReadOptions::STALE));
     check_call(Ok(MethodCall::new(CatalogNode::LIST_METHOD, arguments)), "Catalog.NodeServiceList");
 
-    // The recorded answer has the same services by ID.
+    // The recorded answer of `Catalog.NodeServices` has the same services, but in a map by ID, so they are turned into
+    // a list.
     let Json(mut answer) = decode(&recorded(ANSWERS, "Catalog.NodeServices")).expect("MessagePack");
     let services = &mut answer["NodeServices"]["Services"];
     *services = services.as_object().expect("a map").values().cloned().collect();

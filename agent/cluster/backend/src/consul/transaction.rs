@@ -163,12 +163,12 @@ fn reason(read: &TxnRead) -> Option<String> {
     }
 }
 
-/// The outcome of reads of which some are invalid, for which a server is not asked.
+/// Returns the failed outcome of a read-only transaction if some of its reads are invalid. No server is asked then.
 pub(crate) fn invalid_reads(reads: &[TxnRead]) -> Option<TxnOutcome> {
     invalid(reads.iter().map(reason))
 }
 
-/// The outcome of a writing transaction of which some operations are invalid, for which a server is not asked.
+/// Returns the failed outcome of a writing transaction if some of its operations are invalid. No server is asked then.
 pub(crate) fn invalid_operations(operations: &[TxnOp]) -> Option<Outcome> {
     let reason = |operation: &TxnOp| match operation {
         TxnOp::Read(read) => reason(read),
@@ -189,7 +189,8 @@ struct Reply {
     last_contact: i64,
 }
 
-/// None for a key whose name is not UTF-8.
+/// Converts one result of a transaction from Consul's form. None for an empty result, and for a key whose name is not
+/// UTF-8.
 fn result(row: api::TxnResult) -> Result<Option<TxnResult>, ReplyError> {
     Ok(match row {
         api::TxnResult { kv: Some(pair), .. } => {

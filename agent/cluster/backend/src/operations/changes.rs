@@ -17,7 +17,8 @@ pub struct ListChanges {
 }
 
 impl ListChanges {
-    /// The operation travels as a call, which servers of earlier versions refuse by name.
+    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
+    /// name.
     pub(crate) const METHOD: &str = "Quorate.Changes";
 
     pub(crate) fn response(changes: RecentChanges) -> Response {

@@ -12,8 +12,8 @@ use crate::operations::{Attempted, Operation};
 use crate::{ANONYMOUS_SECRET, AttemptError, Backend, Error, ReadOptions, RequestKind};
 
 impl Backend {
-    /// Sends a call on as it is, with the token and to the datacenter of this backend. Returns the reply. `options` are
-    /// those in its arguments.
+    /// Forwards a call of Consul's RPC without decoding it, with the token and to the datacenter of this backend.
+    /// Returns the reply. `options` repeats the read options that are encoded in `arguments`.
     pub fn forward<'a>(
         &'a self,
         method: &'a str,
@@ -56,7 +56,8 @@ impl Backend {
         self.ask_once("Internal.EventFire", arguments).await.map(drop)
     }
 
-    /// Whether the next request goes by Consul's RPC. An agent that joins waits for the first server.
+    /// Whether the next request goes by Consul's RPC. A client that is still joining first waits until it knows a
+    /// server.
     pub async fn asks_consul(&self) -> bool {
         if self.local.is_some() || self.is_remote() {
             return self.is_remote();

@@ -20,7 +20,8 @@ pub struct KeyringOperation<'a> {
 }
 
 impl KeyringOperation<'_> {
-    /// Consul: WAN first. A failure in one pool does not prevent the request to the others. `is_local`: only `lan`.
+    /// Runs the keyring operation in all pools, or with `is_local` only in `lan`. Consul: the WAN pool comes first. A
+    /// failure in one pool does not prevent the request to the others.
     pub async fn run(&self, backend: &Backend, lan: &Gossip, is_local: bool) -> Vec<KeyringResponse> {
         let wan = if is_local { None } else { backend.federation().map(|it| &it.wan) };
         let mut responses = self.run_here(backend.datacenter(), lan, wan).await;

@@ -40,7 +40,7 @@ pub trait Operation: Send + Sync + Sized + 'static {
     const ENCODING: Option<Encoding<Self>> = None;
     /// Anybody may ask, even with a token that does not exist.
     const IS_PUBLIC: bool = false;
-    /// A read for which a server may take as long as for a write.
+    /// Set for a read that a server may take as long to answer as a write.
     const IS_SLOW: bool = false;
     /// Set if the operation reads the state. Even as a stale read, it then goes to the leader while the state of this
     /// server is unusable.

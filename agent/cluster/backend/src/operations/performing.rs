@@ -1,4 +1,4 @@
-//! An operation on its way through the loop of `routing`.
+//! Carries an operation through the routing loop, which decides where it is executed and retries it.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::wire::{Request, Response, expected};
 use crate::{Backend, Error, Options, RequestKind};
 
 impl Backend {
-    /// Has an operation executed, with the token and in the datacenter of this backend.
+    /// Executes an operation on the server that it is routed to, with the token and in the datacenter of this backend.
     pub async fn perform<O: Operation>(&self, operation: O) -> Result<O::Reply, Error> {
         self.perform_for(Origin::Client, operation).await
     }

@@ -33,7 +33,7 @@ pub struct ExecutedQuery {
     pub dns_ttl: String,
     /// The instances that were found, in their final order.
     pub instances: Vec<InstanceHealth>,
-    /// The datacenter in which the instances were found, after the number of `failovers`.
+    /// The datacenter in which the instances were found. `failovers` counts the failovers that it took to get there.
     pub datacenter: String,
     pub failovers: u64,
     pub known_leader: bool,

@@ -65,8 +65,8 @@ pub struct RaftPeers {
 }
 
 impl Backend {
-    /// The leader and the Raft configuration, as the leader knows them. [`Consistency::Stale`]: as this server
-    /// does, or any server when this agent is a client.
+    /// Reads the leader and the Raft configuration, as the leader knows them. With [`Consistency::Stale`], this server
+    /// answers from its own knowledge, or any server if this agent is a client.
     pub fn raft_peers(&self, consistency: Consistency) -> BoxFuture<'_, Result<RaftPeers, Error>> {
         Box::pin(async move {
             let stale = consistency == Consistency::Stale;
@@ -74,7 +74,8 @@ impl Backend {
         })
     }
 
-    /// The Raft configuration for operators. Consul: the last indexes are those of autopilot's latest report, and 0 without.
+    /// Reads the Raft configuration for operators. Consul: each server's last index is taken from autopilot's latest
+    /// report, and is 0 if there is no report.
     pub async fn raft_configuration(&self, consistency: Consistency) -> Result<RaftConfiguration, Error> {
         let raft = self.raft_peers(consistency).await?;
         let health = if raft.leader.is_empty() {
@@ -95,12 +96,13 @@ impl Backend {
         Ok(RaftConfiguration { servers: raft.peers.into_iter().map(server).collect(), index: 0 })
     }
 
-    /// Has the leader change the Raft configuration or hand over. Returns the new leader's name after a transfer.
+    /// Has the leader change the Raft configuration or transfer the leadership. Returns the new leader's name after a
+    /// transfer.
     pub fn operate(&self, operation: agent_raft::Operation) -> BoxFuture<'_, Result<String, Error>> {
         Box::pin(async move { self.perform(Reconfigure(operation)).await })
     }
 
-    /// Has the leader hand over to the server with this ID; to any if it is empty.
+    /// Has the leader transfer the leadership to the server with this ID, or to any server if the ID is empty.
     pub fn transfer_leadership<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let mut to = None;

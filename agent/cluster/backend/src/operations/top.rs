@@ -52,7 +52,8 @@ impl Backend {
 }
 
 impl ListCallers {
-    /// The operation travels as a call, which servers of earlier versions refuse by name.
+    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
+    /// name.
     pub(crate) const METHOD: &str = "Quorate.Top";
 
     pub(crate) async fn serve(backend: Backend, sender: IpAddr, arguments: Bytes) -> Result<Response, Error> {

@@ -16,7 +16,7 @@ use crate::operations::forwarded::garbage;
 use crate::{Backend, Error, ReadOptions, Reply};
 
 impl Backend {
-    /// The own datacenter, then the others by distance. A client gets the list of its server.
+    /// Lists this agent's datacenter first, then the others by distance. A client gets the list from its server.
     pub fn datacenters(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(async move {
             if !self.is_server() {
@@ -59,7 +59,8 @@ impl Backend {
         }
     }
 
-    /// Tells the coordinate of a node to a server that does not learn it by gossip.
+    /// Sends the coordinate of a node to servers that do not learn it by gossip: HashiCorp's servers, or those of
+    /// another datacenter. Does nothing otherwise.
     pub async fn send_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), Error> {
         if self.is_remote() || self.servers.asks_consul() {
             let arguments = StructWriter::default().field("Node", node).field("Coord", coordinate);
@@ -78,19 +79,22 @@ impl Backend {
 pub async fn node_coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<CoordinateEntry>) {
     let coordinates = lan.coordinates().await;
     let mut all: BTreeMap<String, Coordinate> = BTreeMap::new();
-    // Without a catalog, nodes outside the pool are omitted.
+    // Nodes outside the pool are listed only if they are in the catalog, so they are omitted if the catalog cannot be
+    // read.
     if !coordinates.non_members.is_empty()
         && let Some(known) = catalog_nodes(backend, ReadOptions::STALE).await
     {
         all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.answer.contains(&name.to_lowercase())));
     }
-    // A node may have joined the pool since its coordinate was set.
+    // The members' coordinates are added last and so take precedence, since a node may have joined the pool after its
+    // coordinate was set through the API.
     all.extend(coordinates.members);
     let entry = |(node, coord)| CoordinateEntry { node, segment: String::new(), coord };
     (coordinates.index, all.into_iter().map(entry).collect())
 }
 
-/// Consul: the coordinate of a node goes when the node is deregistered.
+/// Removes the coordinates of nodes that are neither members nor in the catalog. Consul: deregistering a node removes
+/// its coordinate.
 pub async fn forget_deregistered_coordinates(lan: &Gossip, backend: &Backend) {
     lan.forget_unregistered(all_catalog_nodes(backend)).await;
 }
@@ -110,7 +114,8 @@ async fn all_catalog_nodes(backend: &Backend) -> Option<HashSet<String>> {
     (nodes.known_leader && !nodes.is_filtered).then_some(nodes.answer)
 }
 
-/// Names of registered nodes in lower case. Only these have a coordinate without being members.
+/// Returns the names of the nodes in the catalog, in lower case. A node outside the gossip pool has a coordinate only
+/// if it is among them.
 async fn catalog_nodes(backend: &Backend, options: ReadOptions) -> Option<Reply<HashSet<String>>> {
     let nodes = backend.call(ListNodes::default(), options).await.ok()?;
     Some(nodes.map(|nodes| nodes.iter().map(|node| node.fields.name.to_lowercase()).collect()))

@@ -22,13 +22,14 @@ pub(super) struct Deadlines {
     /// The end of the caller's wait.
     wait_until: Moment,
     is_probe: bool,
-    /// The request is for another datacenter, where a probe's reply is final.
+    /// Whether the request is for another datacenter. The reply to a probe, an attempt with a shortened wait, is then
+    /// returned to the caller instead of resuming the wait.
     is_remote: bool,
 }
 
 impl Deadlines {
-    /// Starts the deadlines of a request. `probe_wait` is set if the index of a blocking query may be from a lost
-    /// state.
+    /// Starts the deadlines of a request. `probe_wait` returns a short wait for the first attempt if the index of a
+    /// blocking query may be from a state that no longer exists.
     pub(super) fn new(
         now: Moment,
         options: &Options,
@@ -44,8 +45,8 @@ impl Deadlines {
         Self { hold_until, wait_until: now + whole_wait, is_probe: probe_wait.is_some(), is_remote }
     }
 
-    /// Called after a reply with the index that the caller has seen. Returns true if that reply ended a probe, so that
-    /// the query has to wait on.
+    /// Called after a reply whose index is the one that the caller has already seen. Returns true if that reply only
+    /// ended a probe, an attempt with a shortened wait, so that the query has to go on waiting.
     pub(super) fn resume(&mut self, now: impl FnOnce() -> Moment, wait: Option<&mut Duration>) -> bool {
         let was_probe = std::mem::take(&mut self.is_probe);
         if !was_probe {

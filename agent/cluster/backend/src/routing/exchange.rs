@@ -46,7 +46,7 @@ pub(crate) trait Exchange: Send {
         None
     }
 
-    /// The state that answers the request on a server, if it is a stale read.
+    /// Selects the state from which a server answers the request, if the request is a stale read.
     fn replica(&self) -> Replica {
         Replica::OnlyOwn
     }

@@ -105,7 +105,8 @@ impl Backend {
         error
     }
 
-    /// Returns once the reason for a route that waits has ended, and at `until` at the latest.
+    /// Waits while `route` says to wait: until this server's role changes or, for `WaitForState`, its staleness.
+    /// Returns at `until` at the latest.
     async fn until_rerouted(&self, route: Route, staleness: Staleness, until: Moment) {
         let server = self.routed_server();
         if let Route::WaitForState(role) = &route {

@@ -24,11 +24,11 @@ use crate::routing::secondary::AnsweredBy;
 use crate::routing::server_pool::hold_time_max;
 use crate::{AttemptError, Backend, Error, Waiter};
 
-/// The limits on calls in progress to one datacenter: blocking queries of callers, as many again of agent caches, and
-/// all other calls.
+/// The limits on calls in progress to one datacenter. `BLOCKING_MAX` applies to the blocking queries of callers, and
+/// separately to those of agent caches. `CALLS_MAX` applies to all other calls.
 const BLOCKING_MAX: usize = 4_096;
 const CALLS_MAX: usize = 1_024;
-/// A server that has not answered within this time is passed over next time.
+/// If a call is given up after its server has been silent for this long, the next call goes to another server.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The other datacenters, as a server knows them.
@@ -66,7 +66,8 @@ impl Federation {
         if !links.contains_key(datacenter) {
             links.retain(|name, _| self.servers(name).is_ok());
         }
-        // Spreads the servers of this datacenter over those of the other.
+        // The first preferred server is random, so that the servers of this datacenter spread their calls over the
+        // servers of the remote datacenter.
         let preferred = || AtomicUsize::new(uuid::Uuid::new_v4().as_bytes()[0].into());
         let new = || Link {
             preferred: preferred(),
@@ -156,7 +157,7 @@ impl<'a> CrossDcCall<'a> {
         }
     }
 
-    /// Sends the request to the server that is next after so many `failures`.
+    /// Sends the request to one server. Each of the earlier `failures` moves the choice on by one server in the list.
     pub(crate) async fn send(&self, failures: usize, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
         let Self { backend, datacenter, .. } = *self;
         let position = self.first + failures;
@@ -244,7 +245,8 @@ impl Backend {
         self.other_datacenter.is_some()
     }
 
-    /// Fails as every request would, if this server knows no such datacenter. A client learns that from a server.
+    /// Fails with `NoPath`, as every request would, if this server does not know the backend's datacenter. Always
+    /// succeeds on a client, which learns of an unknown datacenter only from a server.
     pub fn check_path(&self) -> Result<(), Error> {
         match (&self.other_datacenter, &self.local) {
             (Some(name), Some(_)) => self.federation().ok_or(Error::NoPath)?.servers(name).map(drop),

@@ -64,8 +64,8 @@ pub(crate) enum Destination {
 pub(crate) enum Replica {
     /// The server's own state, or the leader's while the server is behind.
     Recent,
-    /// The server's own state, unless that is unusable. The reads of a caller who has chosen this server thus never go
-    /// back.
+    /// The server's own state, unless that is unusable. A caller who keeps asking this server thus never sees an older
+    /// state after a newer one.
     Own,
     /// Always the server's own state, because the request cannot be passed on.
     OnlyOwn,
@@ -99,8 +99,9 @@ impl Attempts {
         self.last = Some(failure);
     }
 
-    /// The pause after a `failure` that is not recorded yet. It grows while servers answer that they have no leader:
-    /// those without a state do so at once, and before the first election that is all of them.
+    /// Returns the pause after a `failure` that is not recorded yet. The pause grows while servers answer that they
+    /// have no leader, because a server without a state gives that answer at once, and before the first election no
+    /// server has a state.
     pub(crate) fn pause_after(&self, failure: &AttemptError) -> Duration {
         let factor = if failure.is_leaderless_server() { (self.failures + 1).min(PAUSE_FACTOR_MAX) } else { 1 };
         RETRY_PAUSE * factor as u32
@@ -127,7 +128,7 @@ pub enum RequestKind {
 pub enum Origin {
     /// This agent itself, or a client agent.
     Client,
-    /// A server that took this one for the leader. Such a request is not forwarded again.
+    /// Another server, which took this server for the leader. Such a request is not forwarded again.
     Server,
 }
 

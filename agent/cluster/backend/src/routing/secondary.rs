@@ -19,13 +19,13 @@ pub const PRIMARY_TAG: &str = "primary";
 #[derive(Clone, Debug)]
 pub struct Primary {
     pub name: String,
-    /// `acl.enable_token_replication`
+    /// Whether `acl.enable_token_replication` is set.
     pub replicates_tokens: bool,
 }
 
 impl Primary {
-    /// Whether this state has a complete copy of the primary's tokens, and so decides about all of them. The first
-    /// replication copies the anonymous token last.
+    /// Whether `view` has a complete copy of the primary's tokens, so that this server can resolve all of them. The
+    /// anonymous token shows that, because the first replication copies it last.
     pub(crate) fn is_copied(&self, view: &Store) -> bool {
         self.replicates_tokens && view.acl_token(ANONYMOUS_TOKEN).is_some()
     }
@@ -50,7 +50,8 @@ pub enum AnsweredBy<'a> {
     Logins,
 }
 
-/// The command that the leader of a secondary proposes instead, if this one would change its copy of the primary's ACLs.
+/// Returns the command that the leader of a secondary datacenter proposes in place of `command`, if `command` would
+/// change the replicated copy of the primary's ACLs.
 pub(crate) fn keeping_replicated_acls(command: &Command, view: &Store) -> Option<Command> {
     match command {
         &Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index }) => {
@@ -138,7 +139,8 @@ impl Backend {
         }
     }
 
-    /// The name of the primary, if this is a secondary that leaves the request to it.
+    /// Returns the name of the primary datacenter if this server is in a secondary and the primary has to answer the
+    /// request.
     pub(crate) fn answering_primary(&self, answered_by: AnsweredBy<'_>) -> Result<Option<&str>, Error> {
         if self.is_agent() {
             return Ok(None);
@@ -169,7 +171,8 @@ impl Backend {
         self.in_primary().map(|_| Some(&*primary.name))
     }
 
-    /// Asks the primary for the tokens of a request that this server does not have.
+    /// Has the primary datacenter resolve those tokens of the request that this server lacks: the caller's token, and
+    /// the token of an executed prepared query.
     pub(crate) async fn resolve_at_primary(&self) -> Result<Resolved, Error> {
         let delegated = match (&self.identity, &self.local) {
             (Identity::Execution { execution, .. }, Some(server)) => server.store().prepared_query(execution.query),

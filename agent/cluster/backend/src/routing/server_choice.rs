@@ -51,8 +51,8 @@ impl Surveys {
         Self { latest: Mutex::default(), tasks: tasks.clone() }
     }
 
-    /// Looks for a better server than `own`, unless the client has left that already. The search may go on after the
-    /// return.
+    /// Looks for a server with a more recent state than `own`, the server that this client has used, unless the client
+    /// has already moved to another server. The search may go on after this function returns.
     pub(super) async fn find_better(&self, servers: &ServerPool, own: SocketAddr) {
         if servers.first().is_none_or(|first| first.address != own) {
             return;
@@ -90,8 +90,8 @@ pub(super) async fn is_current(servers: &ServerPool, address: SocketAddr) -> boo
 }
 
 async fn prefer_most_recent(servers: &ServerPool, own: SocketAddr) {
-    // The wait for the own server is limited: without a state, it refuses the read, but a server of an earlier version
-    // holds it.
+    // The wait for the client's current server is limited: a server without a state refuses the read, but one of an
+    // earlier version holds it instead.
     let own_reply = timeout(SURVEY_INTERVAL / 2, ask(servers, own)).await.ok().flatten();
     let mut best = own_reply.as_ref().map_or(Duration::MAX, age);
     let others = servers.addresses_for(CALL_FORMAT).into_iter().filter(|address| *address != own);

@@ -57,7 +57,8 @@ impl Rotation {
         Self { seed, round: 0, order: Vec::new(), known: Vec::new() }
     }
 
-    /// The server of Quorate at an address. Gossip may call the leader failed while it still answers.
+    /// Finds the Quorate server at an address. Unless `is_alive` is set, failed servers count too, because gossip may
+    /// report the leader as failed while it still answers.
     pub(crate) fn at(&self, address: SocketAddr, is_alive: bool) -> Option<&ServerEntry> {
         let failed = if is_alive { &[] } else { self.known.as_slice() };
         let alive = self.order.iter().filter(|server| server.is_quorate);
@@ -70,7 +71,7 @@ impl Rotation {
         capable.or(self.order.first())
     }
 
-    /// Takes over the members of the pool and returns whether the set of servers changed.
+    /// Updates the servers from the members of the gossip pool, and returns whether the set of servers changed.
     pub(crate) fn follow(&mut self, members: &[MemberState], datacenter: &str) -> bool {
         let known = members.iter().filter_map(ConsulServer::from_member).filter_map(|server| entry(&server));
         self.known = known.filter(|server| server.is_quorate).collect();

@@ -19,8 +19,8 @@ impl Backend {
         self.is_translating && datacenter != self.servers.datacenter()
     }
 
-    /// Gives instances of `datacenter` their WAN addresses, if this backend translates them. For instances that did not
-    /// come from a call, which translates its own reply.
+    /// Gives instances of `datacenter` their WAN addresses, if this backend translates them. Needed only for instances
+    /// that did not come from a call, since a call translates its own reply.
     pub fn translate(&self, datacenter: &str, found: &mut [InstanceHealth]) {
         if self.translates(datacenter) {
             instances(found);

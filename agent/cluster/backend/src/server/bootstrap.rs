@@ -28,7 +28,7 @@ impl Backend {
         Some(self.local.as_ref()?.store().restore_id())
     }
 
-    /// The access control of an archive that an earlier version restored without using it.
+    /// Returns the ACLs of an archive that an earlier version has restored without putting those ACLs into effect.
     pub fn unused_access_control(&self) -> Option<AdoptedAcl> {
         agent_archive::adoption(&self.local.as_ref()?.store())
     }

@@ -82,7 +82,8 @@ impl ETags {
         let filter = ReadFilter::fingerprinting(token, &self.key);
         let part = read(&filter)?;
         let fingerprint = if *token.holder() == Holder::Anonymous {
-            // An anonymous caller must not learn that rows were hidden, which equal tags of two calls would tell.
+            // An anonymous caller must not learn that rows were hidden. Equal tags for two different calls would reveal
+            // that, so the call is hashed into the tag.
             self.key.hash_one((pair, filter.fingerprint()))
         } else {
             filter.fingerprint()

@@ -18,8 +18,8 @@ pub(crate) enum Staleness {
     /// The state is outdated, and no leader with a better one is in reach. The server answers, and its replies state
     /// the age.
     Outdated,
-    /// The leader has a better state. The leader therefore resolves tokens, and answers the stale reads that do not ask
-    /// for this very replica.
+    /// The leader has a better state. The leader therefore resolves tokens, and answers the stale reads that do not
+    /// insist on this server's own state.
     Behind,
     /// Nothing may be read from the state.
     Unusable,
@@ -43,7 +43,7 @@ pub(super) enum Leader {
     LostAt(Moment),
 }
 
-/// The facts that decide about a usable state.
+/// The facts from which the staleness of a usable state is judged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence {
     pub(super) leader: Leader,
@@ -101,7 +101,8 @@ mod tests {
         Moment::from_micros(ms * 1_000)
     }
 
-    /// In milliseconds since the start, at which the state was a minute old.
+    /// Checks the staleness and the age of the state. All times are in milliseconds since the server's start, at which
+    /// its state was a minute old.
     #[track_caller]
     fn check(leader: Leader, current: Option<u64>, pending: Option<u64>, now: u64, expected: (Staleness, u128)) {
         let lag = Lag { current_at: current.map(at), pending_since: pending.map(at) };

@@ -38,7 +38,7 @@ pub struct Invocation<'a> {
     /// The permissions of the request's token. None: everything is allowed.
     pub token: Option<&'a Authorizer>,
     pub is_secondary: bool,
-    /// `acl.enable_key_list_policy`
+    /// Whether `acl.enable_key_list_policy` is set, so that reading the keys under a prefix needs `list` access.
     pub(super) needs_list: bool,
     /// The deadline for finding a leader.
     pub(super) hold_until: Moment,

@@ -61,8 +61,8 @@ impl LocalServer {
         watch.has_time_jumped
     }
 
-    /// Tells the histories of keys of a jump of the time, and lets their versions age by `elapsed`. Returns false if no
-    /// tick was needed yet, so that `elapsed` is still to be reported.
+    /// Proposes a tick, if one is needed, which tells the histories of keys about a jump of the log's time and ages
+    /// their versions by `elapsed`. Returns false if `elapsed` has yet to be reported by a later tick.
     pub async fn tick_history(&self, elapsed: Duration) -> Result<bool, AttemptError> {
         let has_time_jumped = self.watch_clock();
         let micros = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);

@@ -66,7 +66,7 @@ pub struct LocalServer {
     author_quota: Mutex<AuthorQuota>,
     servers: crate::ServerPool,
     options: Options,
-    /// The last term that this server led in and in which it applied everything acknowledged before.
+    /// The last term in which this server, as the leader, has applied everything that earlier leaders acknowledged.
     caught_up_term: AtomicU64,
     rng: Mutex<SmallRng>,
     /// The latest health report, and the term in which this server led when it was made.

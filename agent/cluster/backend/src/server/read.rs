@@ -97,7 +97,8 @@ impl LocalServer {
             self.etags.record(call, call.index(view), token, |filter| call.filter(view, filter))?;
         if let Some(selection) = selection {
             R::select(&mut part, selection);
-            // A selected part gets no tag, because the tag stands for all instances that the token may read.
+            // The instances that a prepared query selects get no tag, because the tag stands for all instances that the
+            // token may read.
             tagged.etag = None;
         }
         call.drop_expired(&mut part, clock::wall());

@@ -19,7 +19,7 @@ use crate::{Backend, Error};
 
 /// How often the gate's task checks the staleness. It has to poll, because a state ages without any event.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The pauses of a request that waits at the gate.
+/// The first pause of a request that polls until this server's state may be read. The pauses grow up to `POLL_MAX`.
 const POLL_FIRST: Duration = Duration::from_millis(1);
 const POLL_MAX: Duration = Duration::from_millis(100);
 
@@ -74,8 +74,8 @@ impl LocalServer {
         self.awaits_first_state() || self.raft.is_quarantined()
     }
 
-    /// Whether this server has no usable state while another one may have one. That is not so for servers that start
-    /// from a snapshot file, which all wait for the same election.
+    /// Whether this server has no usable state while another server may have one. False for servers that start from a
+    /// snapshot file, since all of them wait for the same election.
     pub(crate) fn leaves_stale_reads_to_others(&self) -> bool {
         self.is_unusable() && !self.raft.has_only_seed() && self.servers.count() > 1
     }
@@ -87,7 +87,7 @@ impl LocalServer {
         !staleness.defers_to_leader() || (self.awaits_first_state() && !knows_leader)
     }
 
-    /// Returns once `is_met`, or fails at `until`.
+    /// Polls until `is_met` returns true. Fails with `NoLeader` at the deadline `until`.
     pub(crate) async fn hold(&self, until: Moment, is_met: &(dyn Fn(&Self) -> bool + Sync)) -> Result<(), Error> {
         let mut polls = 0;
         while !is_met(self) {
@@ -108,7 +108,7 @@ impl LocalServer {
     }
 
     /// Whether this server is new and has not caught up yet. Its state then passes through the empty state and the
-    /// whole history, and must not be read. Consul answers stale reads from such states.
+    /// whole history, and must not be read. Consul, in contrast, answers stale reads from such states.
     fn awaits_first_state(&self) -> bool {
         let is_new = self.gate.age_at_start.is_none() && self.raft.lag().current_at.is_none();
         self.raft.has_only_seed() || (is_new && self.leader() != Leader::ThisServer)

@@ -7,9 +7,9 @@ use shared_time::WallTime;
 /// The log counts as ahead of the wall clock beyond this difference. Less is usual between the clocks of servers.
 const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 
-/// The state counts the lifetime of a token from the log's time, and agents compare the result with their wall clocks.
-/// If the log is ahead, since a clock was wrong, this gives the command the time of the wall clock.
-/// Tokens that do not expire get no such time, since servers of the last release cannot read it.
+/// Puts the wall clock's time into a command that writes an expiring token, if the log's time is ahead because a clock
+/// was wrong. The state otherwise counts the token's lifetime from the log's time, while agents compare the expiry with
+/// their wall clocks. Tokens that do not expire get no such time, since servers of the last release cannot read it.
 pub(crate) fn date_tokens(command: &mut Command, store: &Store, wall: WallTime) {
     if let Command::Acl(acl) = command
         && let AclCommand::CreateToken(draft)

@@ -39,7 +39,8 @@ pub enum Waiter {
     Caller,
     /// The background refresh of an entry of an agent cache.
     Cache,
-    /// The query that the subscribers of a service share. The limit on subscriptions applies to it instead.
+    /// The blocking query that all subscribers of a service share. It is bounded by the limit on subscriptions, and not
+    /// by a limit on blocking queries.
     Feed,
 }
 

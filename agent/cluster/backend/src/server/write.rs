@@ -172,7 +172,8 @@ impl LocalServer {
         })
     }
 
-    /// Refuses a command that not every server of the cluster can read. Once such a command was applied, all can.
+    /// Refuses a command that not every server of the cluster can read. No check is needed once a command of this
+    /// format has been applied, since all servers read the format then.
     fn check_servers(&self, format: u32) -> Result<(), Error> {
         if format <= self.store().format() {
             return Ok(());

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 
 use super::sketch::{Amount, Entry, Label};
 
-/// The part of a caller's weight from which a name or prefix has its own row.
+/// A name or prefix gets a row of its own if it has at least this share of its caller's weight.
 const SUBJECT_SHARE: f64 = 0.4;
 /// If a source uses more tokens than this for one operation, all tokens that stay below [`TOKEN_SHARE`] share one row.
 const TOKENS_MAX: usize = 16;
@@ -51,8 +51,8 @@ fn pool_light_tokens(entries: &mut [Entry]) {
     }
 }
 
-/// Makes a row of each longest prefix that is `heavy`, and leaves the other entries in `rest`. The names are sorted, and
-/// agree in their first `depth` bytes.
+/// Makes a row of each longest prefix whose weight reaches `heavy`, and leaves the other entries in `rest`. The names
+/// are sorted, and agree in their first `depth` bytes.
 fn split(entries: &[Entry], depth: usize, heavy: f64, rows: &mut Vec<Entry>, rest: &mut Vec<Entry>) {
     let mut light = Vec::new();
     for group in entries.chunk_by(|a, b| segment(a, depth) == segment(b, depth)) {

@@ -114,8 +114,8 @@ impl Misses {
         is_full
     }
 
-    /// The position of an old entry with the most common outcome, so that a flood of one kind leaves the others alone.
-    /// A request that has repeated outlasts those that came once.
+    /// Returns the position of the entry to evict: an old entry with the most common outcome, so that a flood of one
+    /// outcome does not evict the others. A request that has repeated is kept longer than those that came once.
     fn victim(&self) -> usize {
         let with = |outcome| self.0.iter().enumerate().filter(move |(_, known)| known.outcome == outcome);
         let outcomes: BTreeSet<Outcome> = self.0.iter().map(|known| known.outcome).collect();
@@ -140,7 +140,8 @@ impl Backend {
     /// Records the end of a request that has the token of this backend. `describe` also returns the response code.
     ///
     /// Failed, empty and slow requests are sampled apart from the others, so that a busy agent keeps a rare one too. A
-    /// success is recorded only if it is in the `sample` of the heaviest callers.
+    /// success removes the earlier failures of the same request, but only if it was sampled for the list of the
+    /// heaviest callers, which `sample` tells.
     pub fn note_ending(&self, ending: Ending, sample: Option<Sample>, describe: &dyn Fn() -> (Attempt, String)) {
         let misses = &self.servers.traffic().misses;
         if let Some(outcome) = ending.miss() {

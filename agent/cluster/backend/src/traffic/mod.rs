@@ -51,7 +51,8 @@ pub enum Direction {
     Write,
 }
 
-/// Reads and writes are counted apart, so that a flood of one does not blur the other.
+/// The sampled requests of this agent. Reads and writes are counted apart, so that a flood of one kind does not blur
+/// the figures of the other.
 #[derive(Default)]
 pub(crate) struct Traffic {
     samplers: [Sampler; 2],
@@ -88,7 +89,7 @@ pub struct Counted<'a> {
 /// The token of a backend, kept without an allocation until its request is counted.
 pub struct Requester(Identity);
 
-/// A command, as far as it is counted.
+/// The facts about a command that the traffic statistics need: its method, its subject and its size.
 pub struct Change {
     method: &'static str,
     pub subject: Option<Subject>,

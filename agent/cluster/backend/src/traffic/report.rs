@@ -31,8 +31,8 @@ pub struct Selection {
 }
 
 impl Backend {
-    /// Lists the heaviest callers of this agent, without its name. Needs `operator:read`. Leaves out the requests that
-    /// the client at `without` has forwarded.
+    /// Lists the heaviest callers of this agent, and leaves the agent's name unset. Needs `operator:read`. Leaves out
+    /// the requests that the client at `without` has forwarded.
     pub fn own_top<'a>(
         &'a self,
         selection: &'a Selection,

@@ -59,7 +59,8 @@ impl Subject {
         Self { kind, name: kept.into(), is_prefix: kept.len() < name.len() }
     }
 
-    /// Stands for a name that is not known exactly. Only a token that may read all of its kind sees it.
+    /// Returns a subject that stands for a name that is not known exactly. Only a token that may read all subjects of
+    /// this kind sees it.
     pub fn any(kind: SubjectKind) -> Self {
         Self { kind, name: "".into(), is_prefix: true }
     }
@@ -100,8 +101,8 @@ pub(super) fn may_see_tokens(token: &Authorizer, blocked: &[String]) -> bool {
     token.allows_scope(Scope::Acl, Access::Read) && !is_blocked("/v1/acl/tokens", blocked)
 }
 
-/// Cuts a name before a stray token, and before a UUID. The keys of a semaphore contain the IDs of sessions, and the ID
-/// of a prepared query is a secret.
+/// Cuts a name before a token that was put into it by mistake, and before a UUID. The keys of a semaphore contain the
+/// IDs of sessions, and the ID of a prepared query is a secret.
 fn before_secret(name: &str) -> &str {
     let start = super::cut(name, NAME_BYTES_MAX);
     let fits = |(byte, shape): (&u8, &u8)| if *shape == b'x' { byte.is_ascii_hexdigit() } else { byte == shape };

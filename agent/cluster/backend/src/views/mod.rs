@@ -37,7 +37,7 @@ pub trait ViewSource: Send + Sync {
     fn open(&self, backend: &Backend, query: HealthQuery) -> Option<View>;
 }
 
-/// How a view answers a read.
+/// The functions by which a read is answered from a view, a client's streamed copy of a service's instances.
 pub struct FromView<R: Read> {
     pub query: fn(&R) -> HealthQuery,
     pub answer: fn(&R, Vec<InstanceHealth>) -> R::Reply,
@@ -79,7 +79,8 @@ impl View {
             return Viewed::AskServers { wait: until.since(clock::now()).max(PROBE_WAIT) };
         }
         match self.0.borrow().clone() {
-            // A follower may lag behind the index that the caller has from the leader.
+            // The view's server may be a follower that lags behind the index that the caller has from the leader. The
+            // servers are asked in that case.
             Some(state) if state.known_leader && state.index >= options.min_index => Viewed::Answer(state),
             _ => Viewed::AskServers { wait: PROBE_WAIT },
         }
@@ -101,7 +102,7 @@ impl View {
 }
 
 impl Backend {
-    /// Lets this client stream. Further calls have no effect.
+    /// Sets the source of views, which lets this client stream the health of services. Further calls have no effect.
     pub fn set_view_source(&self, source: Box<dyn ViewSource>) {
         let _ = self.servers.view_source().set(source);
     }

@@ -44,11 +44,12 @@ pub(crate) fn unsupported(server: &str) -> Error {
     Error::Refused(format!("the server {server} runs an earlier version without support for this request: upgrade it"))
 }
 
-/// The response for a server of an earlier version, which has no sessions and prepared queries, and how long a blocking
-/// query waits for it. None if there is no such response.
+/// Makes up an empty response in place of a server of an earlier version, which has no sessions and prepared queries.
+/// Also returns how long a blocking query waits before it gets that response. None if the request has no such
+/// substitute.
 pub(crate) fn empty_response(request: &Request) -> Option<(Duration, Response)> {
     let Request::Read { query, min_index, wait_ms, .. } = request else { return None };
-    // An empty answer about access control would deny what other servers permit.
+    // ACL queries get no empty answer, because it would deny what other servers permit.
     let answer = match query {
         Query::Sessions | Query::Session { .. } | Query::NodeSessions { .. } => Answer::Sessions(Vec::new()),
         Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {

@@ -131,8 +131,8 @@ impl Backend {
         (operation.kind(), async move { self.perform_for(origin, operation).await.map(respond) }.boxed())
     }
 
-    /// Counts a write of another agent, until the result is dropped. None: this server stops, and another one has to
-    /// execute the write.
+    /// Counts a write of another agent as in progress, until the result is dropped. None if this server is stopping, so
+    /// that another server has to execute the write.
     pub fn begin_sent_write(&self) -> Option<TaskTrackerToken> {
         let running = self.sent_writes.token();
         (!self.sent_writes.is_closed()).then_some(running)

@@ -82,7 +82,7 @@ pub(crate) enum Request {
     OpenSnapshot {
         stale: bool,
     },
-    /// The next chunk of an archive, or the last one again. Only for the server that opened it.
+    /// Reads the next chunk of an archive, or the last chunk again. Only the server that opened the archive can answer.
     ReadSnapshot {
         id: Uuid,
         number: u32,
@@ -94,7 +94,8 @@ pub(crate) enum Request {
         /// The prepared query whose execution this request is a part of.
         executes: Option<Uuid>,
         request: Box<Self>,
-        /// The name under which that query is executed. Servers before [`CALL_FORMAT`] read it in `token` instead.
+        /// The name under which the prepared query is executed. Servers before [`CALL_FORMAT`] read it in `token`
+        /// instead.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         query_name: Option<String>,
     },
@@ -201,7 +202,8 @@ impl Envelope {
 }
 
 impl Response {
-    /// The reply of an operation that travels as a call, and is read from no replica.
+    /// Creates the response to an operation that travels as a call. It is not read from a replica of the state, so it
+    /// has no leader contact and no tag.
     pub(crate) fn of_operation(index: u64, answer: Bytes, is_filtered: bool) -> Self {
         Self::Reply { index, answer, known_leader: false, last_contact_ms: 0, is_filtered, etag: None }
     }
@@ -317,8 +319,8 @@ impl From<Error> for Response {
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied(_) => WireError::PermissionDenied,
             Error::AclNotFound(_) => WireError::AclNotFound,
-            // Neither of the last two occurs here: the loop above has unwrapped every `Remote`, and only clients exceed
-            // a rate, but they answer no requests.
+            // `RateExceeded` and `Remote` do not occur here: the loop above has unwrapped every `Remote`, and only
+            // clients exceed a rate, but they answer no requests.
             Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
         };
         Self::Failed { hops: hops.min(HOPS_MAX), error, cause, throttled }
@@ -371,7 +373,8 @@ mod tests {
         assert_eq!(decode::<Envelope>(&tagged).expect("decodes"), envelope);
     }
 
-    /// The bytes for an earlier version that sent `request`, and what this version reads in them.
+    /// Returns the bytes of `response` for an agent of an earlier version that sent `request`, and the response that
+    /// this version decodes from those bytes.
     fn exchange(request: Request, response: &Response) -> (String, Response) {
         let request = downgrade_request(
             BACKEND,

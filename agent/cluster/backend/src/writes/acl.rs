@@ -133,8 +133,8 @@ impl Change for AclCommand {
         let (method, out) = match self {
             Self::Login(command) => return command.consul_call(caller),
             Self::CreateToken(draft) => (SET_TOKEN, out.field("ACLToken", &token(draft)).field("Create", &true)),
-            // The expiry is left out, so Consul keeps that of the token. The time here lacks the nanoseconds, and
-            // Consul would refuse it as a change.
+            // The expiry is left out, so that Consul keeps the token's current expiry. Our copy of that time lacks the
+            // nanoseconds, so Consul would refuse it as a change.
             Self::UpdateToken(draft) => {
                 (SET_TOKEN, out.field("ACLToken", &Token { expiration_time: None, ..token(draft) }))
             }

@@ -31,7 +31,7 @@ impl Change for Registration {
             skip_node_update: *skip_node_update,
             service: service.as_ref().map(Into::into),
             checks: Some(checks.iter().map(|check| to_check(&node.name, check)).collect()),
-            // Consul: agents register empty maps, not none.
+            // Consul: agents register empty maps rather than nil.
             node_meta: Some(node.meta.clone()),
             tagged_addresses: Some(node.tagged_addresses.clone()),
             ..to_node(node).into()
@@ -120,7 +120,7 @@ pub(super) fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Opt
 }
 
 /// Whether the token may write a resource of the node, under the given name and under the stored one: the store finds
-/// nodes without regard to case, and rules do not.
+/// nodes without regard to case, but ACL rules are case-sensitive.
 pub(super) fn writes_on_node(resource: Resource, name: &str, view: &Store, token: &Authorizer) -> Result<(), Denial> {
     let may_write = |name: &str| token.require(resource, name, Access::Write);
     may_write(name)?;
@@ -134,8 +134,8 @@ pub(super) fn may_put_node(node: &NodeFields, view: &Store, token: &Authorizer) 
     view.node_name_by_id(&node.id).map_or(Ok(()), may_write)
 }
 
-/// Whether a check may take this ID: the token could deregister the check that has it. Gossip's check belongs to the
-/// node before it exists.
+/// Checks that the token may register a check under this ID, which requires that it could deregister any check that
+/// already has the ID. The ID `serfHealth` always needs write access to the node, even before that check exists.
 pub(super) fn may_replace_check(node: &str, id: &str, view: &Store, token: &Authorizer) -> Result<(), Denial> {
     let is_own = |service: &str| !service.is_empty() && token.allows(Resource::Service, service, Access::Write);
     let is_free = !is_same_name(id, SERF_HEALTH) && view.service_of_check(node, id).is_none_or(is_own);

@@ -16,7 +16,7 @@ use crate::writes::Decision;
 pub const APPLY: &str = "Session.Apply";
 
 impl Write for SessionCommand {
-    /// The ID of a new entry, if one of HashiCorp's servers chose another one than that of the command.
+    /// The ID of a new session, if a HashiCorp server chose a different ID than the one in the command.
     type Reply = Option<Uuid>;
 
     fn into_command(self) -> Command {

@@ -1,4 +1,4 @@
-//! A command on its way through the loop of `routing`.
+//! Carries a command through the routing loop, which decides where it is executed and retries it.
 
 use agent_store::command::{AclCommand, Command, EncodedCommand, Outcome};
 use futures_util::future::BoxFuture;
