@@ -1,6 +1,6 @@
-//! The leader's response to disks that take no entries. If its own is full or hangs, it transfers the leadership to a
-//! voter whose disk works; without such a voter it stays. If the disks of too many followers are full or hang, it
-//! refuses writes with that cause. `node` starts it.
+//! The leader's response to disks that cannot store entries. If the leader's own disk is full or hangs, it transfers
+//! the leadership to a voter whose disk works; without such a voter it stays the leader. If the disks of too many
+//! followers are full or hang, it refuses writes with that cause. `node` starts it.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const SLOW_FOR: Duration = Duration::from_secs(60);
 /// The leader asks the followers about their disks when it has committed nothing for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
-/// Why no quorum can store entries; none while one can.
+/// Watches the reason why no quorum can store entries. The value is `None` while a quorum can.
 pub(super) type Stall = watch::Receiver<Option<Arc<str>>>;
 
 pub(super) fn start(raft: Reconfiguration, log: LogStore, tasks: &Tasks) -> Stall {
@@ -117,8 +117,8 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
         while !has_moved(&state.borrow()) {
             let cause = stall_cause(raft).await;
             reported_since = cause.as_ref().map(|_| reported_since.unwrap_or_else(clock::now));
-            // A follower reports its disk as soon as it is slow, but writes are refused only once the report has lasted
-            // as long as a hanging disk takes.
+            // A follower reports its disk as soon as the disk is slow. Writes are refused only once the reports have
+            // lasted so long that the disk counts as hanging (`SYNC_MAX`).
             let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= SYNC_MAX);
             let cause = if is_lasting { cause } else { None };
             if let Some(cause) = &cause
@@ -133,7 +133,7 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
     }
 }
 
-/// Names the voters that take no entries, if the others are no quorum.
+/// Returns an error text that names the voters whose disks store no entries, if the remaining voters are no quorum.
 async fn stall_cause(raft: &Reconfiguration) -> Option<Arc<str>> {
     let mut names = Vec::new();
     for follower in raft.followers() {

@@ -12,8 +12,8 @@ use shared_time::Moment;
 
 use crate::types::{LogId, consul_index_of};
 
-/// The most reported commits that wait to be applied. Beyond that, a report replaces the newest one, so the state
-/// appears older than it is until that is applied.
+/// The most commit indexes that the leader has reported and that wait to be applied. Beyond that, a new report replaces
+/// the newest one, so the state appears older than it is until the new index is applied.
 const PENDING_MAX: usize = 1_024;
 
 /// The position of the applied state relative to the leader's commits.
@@ -51,7 +51,7 @@ impl LagMeter {
         Lag { current_at: self.0.current_at.load(), pending_since: self.0.pending_since.load() }
     }
 
-    /// Records that `commit` was the last committed entry of the leader of `term` at that time.
+    /// Records that `commit` was the last committed entry of the leader of `term` at the time `at`.
     pub(crate) fn record_commit(&self, term: u64, commit: Option<&LogId>, at: Moment) {
         // A leader knows what its predecessors committed only once it has committed an entry of its own.
         if commit.is_none_or(|entry| entry.committed_leader_id().term != term) {
@@ -63,7 +63,8 @@ impl LagMeter {
             return;
         }
         reports.latest = (term, index);
-        // After a recovery from backups, a later leader may have fewer entries.
+        // Pending indexes above the new one are dropped, since after a recovery from backups a later leader may have
+        // fewer entries.
         while reports.pending.len() >= PENDING_MAX || reports.pending.back().is_some_and(|(last, _)| *last > index) {
             reports.pending.pop_back();
         }

@@ -85,7 +85,7 @@ pub struct GossipServer {
     pub may_have_cluster: bool,
 }
 
-/// An event for the event pump.
+/// An event of Raft, which the agent publishes in its event stream.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Notice {
     Raft(RaftEvent),

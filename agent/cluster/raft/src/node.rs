@@ -363,7 +363,8 @@ impl Raft {
         self.inner.published.store()
     }
 
-    /// Whether [`Raft::store`] is still the seed, which a cluster that this server joins may have outdated.
+    /// Whether [`Raft::store`] is still the initial state from `bootstrap_snapshot`. That state may be outdated if this
+    /// server joins a cluster that has formed already.
     pub fn has_only_seed(&self) -> bool {
         self.inner.published.is_seed()
     }
@@ -378,18 +379,18 @@ impl Raft {
         self.inner.state.clone()
     }
 
-    /// Has the leader execute `operation`, on any server. Waits up to `hold` while there is no leader or another change
-    /// is under way.
+    /// Has the leader execute `operation`. May be called on any server. Waits up to `hold` while there is no leader or
+    /// another change is under way.
     pub fn operate(&self, operation: Operation, hold: Duration) -> BoxFuture<'_, Result<String, ChangeError>> {
         Box::pin(async move { forward::operate(&self.inner.reconfiguration, operation, hold).await })
     }
 
-    /// Changes of the configuration and the leadership, for the leader.
+    /// Returns the handle by which the leader changes the configuration and transfers the leadership.
     pub fn reconfiguration(&self) -> &Reconfiguration {
         &self.inner.reconfiguration
     }
 
-    /// The first start of Raft on a server without state.
+    /// Returns the handle by which Raft is first started on a server without state.
     pub fn initializer(&self) -> Initializer {
         self.inner.initializer.clone()
     }
@@ -447,8 +448,8 @@ impl Raft {
     }
 
     /// Returns once this server's data directory is known to be a copy of another live server's. From then on it takes
-    /// no part in Raft. The result is false if only gossip says so, which may not have noticed the original's death
-    /// yet.
+    /// no part in Raft. Returns true if the original has answered. Returns false if the only evidence is gossip, which
+    /// may not have noticed the original's death yet.
     pub async fn until_copy(&self) -> bool {
         self.inner.observed.elections.until_copy().await
     }
@@ -463,7 +464,8 @@ impl Raft {
         self.inner.observed.elections.is_copy()
     }
 
-    /// The time that an entry would get now. Only for a leader, whose term it anchors at the wall clock.
+    /// The time that an entry would get now. Only a leader may call this, because the first call in a term starts the
+    /// clock of that leadership from the wall clock.
     pub fn entry_time(&self) -> WallTime {
         let term = self.inner.state.borrow().term;
         let mut entry_clock = self.inner.entry_clock.lock();
@@ -549,8 +551,9 @@ fn openraft_config(timing: &Timing) -> Result<openraft::Config, OpenError> {
     openraft::Config {
         cluster_name: "agent".to_owned(),
         heartbeat_interval: millis(timing.narrowest().heartbeat),
-        // `campaign` starts the elections. openraft's lease is its longest election timeout; the shortest is the time
-        // in which the target of a transfer has to catch up.
+        // openraft's election timer is off, because `campaign` starts the elections. openraft still uses
+        // `election_timeout_max` as its lease, and `election_timeout_min` as the time in which the target of a transfer
+        // has to catch up.
         enable_elect: false,
         election_timeout_min: millis(LEASE_CEILING / 2),
         election_timeout_max: millis(LEASE_CEILING),
@@ -558,9 +561,11 @@ fn openraft_config(timing: &Timing) -> Result<openraft::Config, OpenError> {
         snapshot_policy: SnapshotPolicy::Never,
         // openraft purges nothing by itself: `maintenance` does, and keeps what the older snapshot needs.
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A restart is a new term: no server leads without having been elected since it started.
+        // A leader that restarts does not resume its term: no server leads without having been elected since it
+        // started.
         enable_leader_restore: Some(false),
-        // A server whose log went back gets the missing entries. `data_loss` has the consequences for its vote.
+        // A server whose log has lost its end gets the missing entries again. `data_loss` handles the consequences for
+        // its vote.
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
     }

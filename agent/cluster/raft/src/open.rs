@@ -107,7 +107,7 @@ pub(super) struct Disks {
     pub(super) log: Arc<dyn Disk>,
     pub(super) snapshots: Arc<dyn Disk>,
     pub(super) segment_bytes: u64,
-    /// This server has had a log: a missing one is damage.
+    /// Whether this server has had a log before, so that a missing log counts as damage.
     pub(super) is_log_expected: bool,
 }
 

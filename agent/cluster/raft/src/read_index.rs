@@ -20,9 +20,10 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request;
 use crate::types::ServerId;
 
-/// The most that a silent follower delays a round, beyond two round trips.
+/// The longest time for which a silent follower delays a round of term requests, in addition to two round trips.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(25);
-/// How long the choice of followers holds, and the pause after a failed round.
+/// How long only the nearest followers are asked for their terms before all voters are asked again. Also the pause
+/// after a failed round.
 const CHOICE_TTL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]

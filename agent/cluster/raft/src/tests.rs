@@ -321,7 +321,7 @@ async fn a_failed_snapshot_stops_nothing_and_is_retried() {
         options.retention.snapshot_interval = Duration::ZERO;
     };
     let (raft, tasks, _notices) = open_in(dir.path(), small).await;
-    // A directory has the name of the temporary file, and cannot be removed as a file.
+    // A directory with the name of the temporary file makes snapshots fail, since it cannot be removed as a file.
     let obstacle = dir.path().join("raft/snapshots/new.tmp");
     std::fs::create_dir(&obstacle).expect("a directory");
     for at in 0..50 {

@@ -45,8 +45,8 @@ struct Proposal {
     servers: Vec<(u128, Founder)>,
     /// The servers that have agreed already, the proposer among them.
     agreed: Vec<u128>,
-    /// The fingerprint of the proposer's `bootstrap_snapshot`. It is sent along because gossip may still have the one
-    /// of the proposer's previous start.
+    /// The fingerprint of the proposer's `bootstrap_snapshot`. It is sent along because gossip may still have the
+    /// fingerprint from the proposer's previous start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     snapshot: Option<String>,
 }
@@ -145,8 +145,8 @@ impl BootstrapCoordinator {
     }
 
     /// Returns the name of another server in the pool that answers that it has Raft state. Asks again until each server
-    /// that gossip lists with a cluster has answered or failed. `listed` returns them as they are now; this
-    /// coordinator's own list follows a join a moment later.
+    /// that gossip lists with a cluster has answered or failed. `listed` returns gossip's current servers, and is
+    /// needed because this coordinator's own list shows a join only a moment later.
     pub async fn find_server_with_state(&self, listed: impl Fn() -> Vec<GossipServer>) -> Option<String> {
         loop {
             let alive = listed();
@@ -186,7 +186,7 @@ impl BootstrapCoordinator {
             let text = match next_step(&self.own, &alive) {
                 Step::Wait(why) => tokio::select! {
                     absent = self.describe_absent(&alive) => why + &absent,
-                    // A new member may be the missing one.
+                    // The probing is abandoned when the members change, since a new member may be the missing server.
                     changed = members.changed() => if changed.is_ok() { continue } else { return },
                     changed = state.changed() => if changed.is_ok() { continue } else { return },
                 },
@@ -241,7 +241,8 @@ impl BootstrapCoordinator {
         futures_util::future::join_all(probes).await.into_iter().flatten().collect()
     }
 
-    /// Agrees, gets the agreement of all others, and forms the cluster.
+    /// Records this server's agreement to the cluster of `founders`, gets the agreement of all other founders, and
+    /// forms the cluster.
     async fn propose(&self, founders: &Founders) -> Result<(), ProposalError> {
         let _turn = self.turn.lock().await;
         if self.initializer.has_state().await {

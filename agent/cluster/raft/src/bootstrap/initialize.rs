@@ -68,8 +68,8 @@ impl Initializer {
             result.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", agreement.place())))
         })
         .await;
-        // The founders are entered into the directory now, since votes are requested before there is a configuration,
-        // and are reported by name.
+        // The founders are entered into the directory of peers now, because votes are requested before there is a Raft
+        // configuration, and the reports of votes name the servers.
         if self.state.borrow().peers.is_empty() {
             self.observed.peers.set_configuration(&raft_peers(founders));
         }
@@ -86,7 +86,8 @@ impl Initializer {
         self.initialize(members).await
     }
 
-    /// Stores the first configuration, with the seed if there is one, and starts an election.
+    /// Stores the first configuration, with the state from `bootstrap_snapshot` if there is one, and starts an
+    /// election.
     pub(crate) async fn initialize(&self, members: BTreeMap<ServerId, Peer>) -> Result<(), FormError> {
         let Some(takeover) = &self.takeover else { return Ok(self.core.initialize(members).await?) };
         takeover.complete().await?;
@@ -102,10 +103,10 @@ impl Initializer {
         let last = Some(LogId::new_term_index(0, seed.restore_index().saturating_sub(1)));
         let meta = SnapshotMetadata { last, membership: StoredMembership::new(last, membership), at: seed.time() };
         let snapshots = Arc::clone(&self.snapshots);
-        // From here on the cluster exists, also after a crash.
+        // Once this snapshot is written, the cluster exists, even after a crash.
         let body = blocking(move || snapshots.write(&meta, |out| seed.dump(out))).await?;
-        // openraft takes snapshots only from a leader, so the sender is a dummy. With its own ID as the sender, this
-        // server would lead without an election.
+        // openraft takes snapshots only from a leader, so the sender is a dummy. If this server named itself as the
+        // sender, it would lead without an election.
         let sender = Vote::new_committed(0, ServerId::default());
         self.core.install_full_snapshot(sender, Snapshot { meta: body.openraft_meta(), snapshot: body }).await?;
         Ok(self.core.trigger().elect(false).await?)

@@ -1,7 +1,7 @@
 //! The state with which a new cluster begins: `bootstrap_snapshot`.
 //!
-//! It stays in memory until the cluster forms. The proposer then makes it the first Raft snapshot, which the others get
-//! from their leader like any other. So no log has an entry before it, and no server ever replays an empty state.
+//! It stays in memory until the cluster forms. The proposer then makes it the first Raft snapshot, which the other
+//! servers get from their leader as usual. So no log has an earlier entry, and no server ever replays an empty state.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ pub struct Seed {
     pub takeover: Takeover,
 }
 
-/// The work that must be durable before this server votes or stores state. Clones share it.
+/// The takeover of the data directory by a server that starts from `bootstrap_snapshot`. This work must be durable
+/// before the server votes or stores state. Clones share it.
 #[derive(Clone)]
 pub struct Takeover {
     work: Arc<dyn Fn() -> io::Result<()> + Send + Sync>,

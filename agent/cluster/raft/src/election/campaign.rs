@@ -63,7 +63,8 @@ enum PreVote {
 struct Candidate {
     voter: Voter,
     clients: ClientFactory,
-    /// The last campaign gave way to a rival. The next one does not, since that rival may be unable to win.
+    /// Whether this server gave up its last campaign in favour of another candidate. It does not yield twice in a row,
+    /// since that candidate may be unable to win.
     has_yielded: bool,
 }
 
@@ -94,7 +95,8 @@ impl Candidate {
                 timer.voted_at = Some(now);
             }
             let is_alone = state.membership.nodes().count() == 1;
-            // A lone server sets no timer for its first election: the agent starts that one when it is ready to lead.
+            // A lone server sets no timer for its first election: the agent starts that election when it is ready to
+            // lead.
             let awaits_root = is_alone && contact.latest().is_none();
             let is_timed = state.may_campaign && !state.is_leader && !awaits_root;
             let due = timer.due(contact.heard_at(state.vote.leader_id.term), self.turn(&state), &self.timeouts());
@@ -169,7 +171,8 @@ impl Candidate {
         Ok(())
     }
 
-    /// The current state, unless this server has voted again or has heard its leader.
+    /// Returns the current state, or `None` if this server's vote has changed from `vote` or the server has a leader
+    /// again.
     async fn still_leaderless(&self, vote: Vote) -> Result<Option<VoterState>, RaftError<Config>> {
         let state = self.voter.state().await?;
         Ok((state.vote == vote && !self.voter.has_leader(&state)).then_some(state))

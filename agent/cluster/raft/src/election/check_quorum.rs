@@ -15,7 +15,7 @@ use super::timing::{SYNC_MAX, Timeouts};
 pub(super) struct QuorumCheck {
     elected_at: Moment,
     commit: u64,
-    /// The last time at which the commit index grew, or no entry waited for that.
+    /// The last time at which the commit index grew, or at which no entry was waiting to be committed.
     progressed_at: Moment,
 }
 
@@ -42,8 +42,9 @@ impl QuorumCheck {
             // Before the first answer more time is allowed, since a follower stores the new term before it answers.
             None => now.since(self.elected_at) > timeouts.silence() + timeouts.replication(),
         };
-        // A follower whose disk is full or hangs still answers, so commits can stall without silence. Stepping down
-        // then helps only if another leader could reach more voters than it would lose with this one.
+        // A follower whose disk is full or hangs still answers, so commits can stall although a quorum answers.
+        // Stepping down then helps only if at least two voters are silent: another leader might reach those, while it
+        // might lose this server.
         let is_silent = |follower: &&Progress| follower.voter && follower.contact_ms > millis(timeouts.silence());
         let may_be_bettered = followers.iter().filter(is_silent).count() > 1;
         let is_stalled = now.since(self.progressed_at) > SYNC_MAX + timeouts.silence();

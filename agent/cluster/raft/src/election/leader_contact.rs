@@ -11,7 +11,8 @@ use tokio::sync::Notify;
 
 use crate::types::ServerId;
 
-/// Messages that a dead leader sent may still be read for this long. A later one proves that it is alive.
+/// Messages that a dead leader sent may still be read for this long. A message that arrives later proves that the
+/// leader is alive.
 const IN_FLIGHT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// The last contact, with the leader's term. Clones share one record.
@@ -25,11 +26,12 @@ pub(crate) struct LeaderContact {
 struct Contact {
     /// Term and ID of the leader that is still alive, as far as known, and the time of its last message.
     leader: Option<(u64, ServerId, Moment)>,
-    /// The last time at which a leader could commit: its last message, or a quorum's answer to this server.
+    /// The last time at which a leader was known to be able to commit: the time of that leader's last message or, if
+    /// this server was the leader, of a quorum's last answer.
     latest: Option<Moment>,
     /// The term of a leader whose process seems to be gone, and since when.
     death: Option<(u64, Moment)>,
-    /// The term in which this server leads without a quorum: see `check_quorum`.
+    /// The term in which this server, as the leader, has stepped down for lack of a quorum. See `check_quorum`.
     stepped_down: Option<u64>,
     /// The term in which this server began to transfer its leadership. It takes no write in that term again.
     transferred: Option<u64>,
@@ -80,7 +82,8 @@ impl LeaderContact {
         self.lock().transferred = Some(term);
     }
 
-    /// Whether this server, as the leader of `term`, lets the others elect.
+    /// Whether this server, as the leader of `term`, has stepped down or begun a transfer, and so lets the other
+    /// servers elect a new leader.
     pub(crate) fn has_stepped_down(&self, term: u64) -> bool {
         let contact = self.lock();
         contact.stepped_down == Some(term) || contact.transferred == Some(term)
@@ -96,7 +99,7 @@ impl LeaderContact {
         self.lock().leader.filter(|(last_term, ..)| *last_term == term).map(|(.., at)| at)
     }
 
-    /// Term and ID of a leader after `term` that has sent something.
+    /// The term and ID of the leader whose message arrived last, if its term is later than `term`.
     pub(crate) fn later_leader(&self, term: u64) -> Option<(u64, ServerId)> {
         self.lock().leader.filter(|(later, ..)| *later > term).map(|(term, id, _)| (term, id))
     }

@@ -1,4 +1,4 @@
-//! This server's observations of itself and the other servers, beyond openraft's own state. `node` creates it;
+//! This server's observations of itself and the other servers, beyond openraft's own state. `node` creates them;
 //! `election`, `transport` and `bootstrap` write and read them.
 
 use tokio::sync::mpsc;

@@ -48,7 +48,7 @@ pub(crate) enum Line {
 pub(crate) enum Effect {
     Log(Line),
     Notice(Notice),
-    /// This server no longer leads.
+    /// The log line that this server no longer leads.
     StepDown {
         term: u64,
         cause: String,
@@ -68,7 +68,8 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    /// Starts with the log as it was opened, whose configuration is entry `index` (Consul's count).
+    /// Creates the observer from the state of the log as it was opened. `index` is the index of that log's
+    /// configuration entry, as Consul counts.
     pub(crate) fn new(own: ObservedServer, now: Moment, index: u64, state: RaftState) -> (Self, Vec<Effect>) {
         let effects = vec![
             Effect::Log(Line::InitialConfiguration { index, servers: describe_servers(&state.peers) }),
@@ -81,7 +82,8 @@ impl Observer {
         &self.state
     }
 
-    /// Replaces the state; `leader_since` of the new one is set here.
+    /// Replaces the observed state by `new`, and returns the effects of the change. Sets `leader_since` of the new
+    /// state.
     pub(crate) fn update(&mut self, now: Moment, wall: WallTime, mut new: RaftState) -> Vec<Effect> {
         let mut out = Vec::new();
         let old = self.state.clone();
@@ -241,7 +243,7 @@ fn progress_of_followers(state: &RaftState, metrics: &Metrics) -> Vec<Progress> 
         return Vec::new();
     };
     let heartbeats = metrics.heartbeat.as_ref();
-    // A follower that never answered this leader has been silent for as long as it leads.
+    // A follower that has never answered this leader counts as silent since the start of this leadership.
     let leading = state.leader_since.map_or(0, |since| clock::wall().micros().saturating_sub(since.micros()));
     let leading_ms = u64::try_from(leading / 1_000).unwrap_or(0);
     let progress = |peer: &RaftPeer| {
@@ -297,7 +299,7 @@ pub(crate) fn start(
     first.peers = raft_peers(membership);
     first.term = term;
     first.role = Role::Follower;
-    // The leader that the log names has sent nothing since this process started.
+    // The first state has no leader, since the leader that the log names has sent nothing since this process started.
     (first.leader_id, first.confirmed) = (None, false);
     context.set_configuration(&first.peers);
     let index = consul_index_of(membership.log_id().as_ref());
@@ -463,8 +465,8 @@ impl ObserverTask {
         let lacks_quorum = self.quorum_check.lacks_quorum(now, state, followers, quorum_age, &timing.current());
         if lacks_quorum && !contact.has_stepped_down(state.term) {
             metrics::counter!("consul.raft.transition.leader_lease_timeout").increment(1);
-            // The line names the next step itself: this server goes on replicating and holds no election, so no refused
-            // vote will name it.
+            // This log line includes the operator's next step. A candidate would get that advice with a refused vote,
+            // but this server goes on replicating and holds no election.
             let next_step = "bring the missing voters back; if too few of them have their data, recover with \
                              raft/peers.json, which raft/peers.info explains";
             tracing::warn!(name: EXPLAINED, target: "agent.server.raft", next_step, "failed to contact quorum of nodes, stepping down");

@@ -1,4 +1,4 @@
-//! The effects of two successive states.
+//! Tests of the effects that the observer derives from two successive states.
 
 use super::*;
 
@@ -69,7 +69,7 @@ fn observer(state: RaftState) -> Observer {
     Observer::new(own(), Moment::from_micros(0), 1, state).0
 }
 
-/// The state before, the state 250 ms later, and the effects.
+/// Checks the effects of a change from one state to another 250 ms later.
 #[track_caller]
 fn check(old: RaftState, new: RaftState, expected: &[&str]) {
     let effects = observer(old).update(Moment::from_micros(250_000), WallTime::from_micros(9), new);

@@ -21,8 +21,8 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request;
 use crate::types::ServerId;
 
-/// The time between two probes. It is below the election timeout, so that a candidate learns of a slow sync while it
-/// waits for that vote.
+/// The time between two probes. It is below the election timeout, so that a candidate learns of a voter's slow sync
+/// while it still waits for that voter's answer.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The most redials after a connection has closed. A process that is ending may still accept connections for a moment.
 const REDIALS_MAX: u32 = 10;

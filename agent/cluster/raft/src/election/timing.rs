@@ -52,13 +52,13 @@ impl Timeouts {
         2 * self.lease()
     }
 
-    /// The time until another server has stored a vote or an entry. It has two syncs, since one may have to wait for an
-    /// earlier one.
+    /// The time until another server has stored a vote or an entry. It allows for two syncs, since the server's sync
+    /// may have to wait for one that is in progress.
     pub(crate) fn replication(&self) -> Duration {
         self.round_trip + 2 * self.sync
     }
 
-    /// The random part of the election timeout, which follows the lease.
+    /// The range of the random part of the election timeout, which is added to the lease.
     pub(crate) fn jitter(&self) -> Range<Duration> {
         3 * self.heartbeat..5 * self.heartbeat
     }

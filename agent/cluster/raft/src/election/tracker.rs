@@ -27,9 +27,10 @@ const CANDIDATES_MAX: usize = 64;
 const EXCLUDED_FOR: Duration = Duration::from_secs(30);
 /// The least time between two log lines about one voter that cannot be reached.
 const UNREACHABLE_LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// A server that cannot ask its original considers its data directory a copy when its node ID has had a live duplicate
-/// for this long. A server that was killed and restarted elsewhere under another name has a duplicate too, but only
-/// until its death is noticed.
+/// A server concludes that its data directory is a copy when another live server has had its node ID for this long.
+/// This applies if it cannot ask the original directly. The wait is needed because a server that was killed and
+/// restarted elsewhere under another name also appears to have a duplicate, until the death of its old process is
+/// noticed.
 const COPY_AFTER: Duration = Duration::from_secs(30);
 
 /// Tracks and reports this server's elections and votes. Clones share one tracker.
@@ -54,7 +55,7 @@ struct Inner {
     leaderless_since: Option<Moment>,
     /// The latest election that this server won, until its first commit.
     won: Option<ElectionRecord>,
-    /// This server's latest election; late answers to one that was won are still reported.
+    /// This server's latest election. It is kept after it was won, so that late answers are still reported.
     election: Option<Election>,
     /// When a voter last refused this server with an [`Objection`].
     excluded_at: Option<Moment>,
@@ -62,7 +63,8 @@ struct Inner {
     unreachable_logged_at: BTreeMap<ServerId, Moment>,
     /// Since when voters have refused this server for a live duplicate of its node ID.
     duplicate_since: Option<Moment>,
-    /// Whether the server whose data directory this one has copied has answered, which proves the copy.
+    /// Whether the original, the server from which this data directory was copied, has answered. That proves that this
+    /// server is a copy.
     has_original_answered: bool,
     /// The last answer to each candidate: term, whether it was granted, whether it was a pre-vote. The same answer
     /// again is not reported: removed servers ask for as long as they run.
@@ -115,8 +117,8 @@ impl ElectionTracker {
         self.lock().cause = Some(cause.to_owned());
     }
 
-    /// Records the leader as this server sees it now. That ends this server's election: won, if it is the only voter
-    /// and so requests no votes, or lost to another leader.
+    /// Records the leader as this server sees it now. That ends this server's own election: it is lost if another
+    /// server leads, and won if this server is the only voter and so has requested no votes.
     pub(crate) fn observe_leader(&self, term: u64, leader: Option<ServerId>) {
         let mut inner = self.lock();
         let Some(leader) = leader else {
@@ -130,7 +132,8 @@ impl ElectionTracker {
                 self.win(&mut inner);
             }
             inner.last_leader = Some((term, leader));
-            // Only a new leader clears the cause: the old one may be observed again just before this server's election.
+            // Only a new leader clears the cause of the next election, since the old leader may be observed again just
+            // before this server campaigns.
             inner.cause = None;
         }
         inner.leaderless_since = None;

@@ -18,7 +18,7 @@ pub(super) struct VoterState {
     pub(super) vote: Vote,
     pub(super) last_log: Option<LogId>,
     pub(super) is_leader: bool,
-    /// This server is a voter, or its removal is not committed yet.
+    /// Whether this server may campaign: it is a voter, or its removal is not committed yet.
     pub(super) may_campaign: bool,
     pub(super) membership: Arc<StoredMembership>,
 }
@@ -70,7 +70,8 @@ impl Voter {
     ) -> Result<VoteResponse<Config>, RaftError<Config>> {
         let state = self.state().await?;
         let candidate = request.vote.leader_id.voted_for;
-        // The lease does not bind if the leader has handed over, or has restarted and is the candidate itself.
+        // The current leader's lease is no reason to refuse if that leader has transferred the leadership, or has
+        // restarted and is the candidate itself.
         let is_released = request.leadership_transfer_from.is_some() || candidate == state.vote.leader_id.voted_for;
         if self.has_leader(&state) && !is_released {
             return Ok(VoteResponse::new(state.vote, state.last_log, false));

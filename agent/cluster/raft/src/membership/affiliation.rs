@@ -31,7 +31,7 @@ pub(crate) struct Affiliation {
     pub(crate) voters: Vec<ServerId>,
     /// The leader that the server is in contact with.
     pub(crate) leader: Option<ServerId>,
-    /// The server that this one last voted for or followed.
+    /// The server that the reporting server last voted for or followed.
     pub(crate) voted_for: Option<ServerId>,
 }
 
@@ -118,8 +118,8 @@ impl Reconfiguration {
         let voted_for = vote.leader_id.voted_for;
         let mut voters = vec![voted_for];
         let knows_sender = Objection::from_text(&response.reason) != Some(Objection::NotInConfiguration);
-        // Being known counts only if the other server has no leader: a server of another cluster that has one may know
-        // this server as a mere learner.
+        // That the other server knows this one counts as evidence of a common cluster only if the other server has no
+        // leader. A server of another cluster that has a leader may know this server as a mere learner.
         if knows_sender && !vote.committed {
             voters.push(own);
         }

@@ -37,7 +37,7 @@ pub enum ChangeError {
     /// This server does not lead. Nothing changed.
     #[error("not the leader")]
     NotLeader,
-    /// Another change or the first entry of a new leader is in the way. A retry is safe.
+    /// Another change is in progress, or a new leader has not committed its first entry yet. A retry is safe.
     #[error("another change of the Raft configuration is in progress")]
     Busy,
     /// The change is refused for this reason. Nothing changed.
@@ -79,7 +79,7 @@ pub struct Reconfiguration {
 }
 
 impl Reconfiguration {
-    /// The other servers; none on a server that does not lead.
+    /// The replication state of each other server. Empty on a server that does not lead.
     pub fn followers(&self) -> Vec<Follower> {
         let metrics = self.core.metrics().borrow_watched().clone();
         let answered_at = metrics.heartbeat.clone().unwrap_or_default();
@@ -99,7 +99,7 @@ impl Reconfiguration {
         self.lost_voters.changes()
     }
 
-    /// The time between two heartbeats to the farthest server; each waits for the answer to the one before.
+    /// The time between two heartbeats to the farthest server; each heartbeat waits for the answer to the previous one.
     pub fn heartbeat_interval(&self) -> Duration {
         let timeouts = self.timing.current();
         timeouts.heartbeat + timeouts.round_trip
@@ -119,8 +119,8 @@ impl Reconfiguration {
         follower.last_contact.is_some_and(|age| age < self.timing.current().silence())
     }
 
-    /// Runs `work` for at most `limit` plus two rounds of replication. The time of those is read only after `limit`,
-    /// since a disk may turn out slow meanwhile.
+    /// Runs `work` for at most `limit` plus two rounds of replication. The duration of those rounds is determined only
+    /// once `limit` has passed, since a disk may turn out slow meanwhile.
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Result<T, Duration> {
         let mut work = std::pin::pin!(work);
         if let Ok(done) = timeout(limit, &mut work).await {
@@ -167,7 +167,8 @@ impl Reconfiguration {
         })
     }
 
-    /// Keeps this server from starting elections after it was removed: it never learns of its removal from the log.
+    /// Keeps this server from starting elections. Called after its removal from the configuration, of which it never
+    /// learns from the log.
     pub fn disable_elections(&self) {
         self.campaigns.cancel();
     }
@@ -200,7 +201,8 @@ impl Reconfiguration {
             }
             let voters: Vec<ServerId> = before.membership_config.voter_ids().filter(|id| *id != before.id).collect();
             let target = self.successor(&voters, to.map(ServerId::from)).await?;
-            // openraft cannot take a transfer back, so if the target fails, the others need this server's vote.
+            // The transfer is recorded so that this server grants votes from now on: openraft cannot take a transfer
+            // back, so if the target fails, the other servers need this server's vote.
             self.contact.record_transfer(before.current_term);
             self.core
                 .trigger()
@@ -254,7 +256,7 @@ impl Reconfiguration {
         })))
     }
 
-    /// Gives a new leader the time to hear from one of the candidates.
+    /// Gives a new leader the time to hear from one of the servers that could take over the leadership.
     async fn await_first_answer(&self, is_candidate: impl Fn(&Follower) -> bool) {
         let has_no_answer = || {
             let mut candidates = self.followers().into_iter().filter(&is_candidate).peekable();
@@ -281,7 +283,8 @@ fn change_error(error: ClientWriteError<Config>) -> ChangeError {
     use ChangeMembershipError::{InProgress, UncommittedLeaderLog};
     match error {
         ClientWriteError::ForwardToLeader(_) => ChangeError::NotLeader,
-        // The precondition of the second entry fails if autopilot has completed the joint configuration first.
+        // A membership change has two entries. `PreconditionFailed` means that autopilot has completed the joint
+        // configuration before the second entry was proposed.
         ClientWriteError::ChangeMembershipError(InProgress(_) | UncommittedLeaderLog(_))
         | ClientWriteError::PreconditionFailed(_) => ChangeError::Busy,
         ClientWriteError::ChangeMembershipError(error) => ChangeError::Refused(error.to_string()),

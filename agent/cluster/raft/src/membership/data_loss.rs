@@ -100,14 +100,15 @@ impl Admission {
         *self.lock() == Some((leader.leader_id.term, leader.leader_id.voted_for))
     }
 
-    /// Returns true the first time, for the one log line about it.
+    /// Returns true only at the first call, so that this server logs only once that it waits to be admitted.
     pub(crate) fn start_logging(&self) -> bool {
         !self.is_logged.swap(true, Ordering::Relaxed)
     }
 }
 
-/// The last entry that a candidate must have for this server's vote, though this server lacks it: its data directory is
-/// an older copy, its log lost its end, or it is behind. Clones share one record.
+/// An entry that a candidate must have to get this server's vote, although this server lacks the entry itself. That
+/// happens if this server's data directory is an older copy, its log has lost its end, or it is behind. Clones share
+/// one record.
 #[derive(Clone, Default)]
 pub(crate) struct RequiredEntry(Arc<Mutex<Option<LogId>>>);
 

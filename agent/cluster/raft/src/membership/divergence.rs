@@ -20,7 +20,7 @@ pub(crate) struct History<F> {
     pub(crate) stamp_at: F,
 }
 
-/// The claims of one message of a leader.
+/// What one message of a leader claims about that leader's vote, commit index and log.
 pub(crate) struct Claims<I, S> {
     pub(crate) vote: Vote,
     pub(crate) committed: Option<LogId>,
@@ -53,16 +53,19 @@ impl<F: Fn(u64) -> Option<Stamp>> History<F> {
         found.map(|id| id.index.min(committed.index))
     }
 
-    /// Whether both entries cannot be in one log, given that `own` is in this one.
+    /// Whether the entries `own` and `theirs` cannot both be in one log, given that `own` is committed on this
+    /// follower.
     fn excludes(&self, own: LogId, theirs: LogId) -> bool {
         let is_out_of_order = (theirs.index > own.index && theirs < own) || (theirs.index <= own.index && theirs > own);
         let has = |id: LogId| (self.stamp_at)(id.index).map(|stamp| stamp.id == id);
-        // While a snapshot is installed, the log lacks `own`, and holds the entries that the snapshot replaces.
+        // The log is compared only if it has `own`. While a snapshot is installed, the log lacks `own`, and still holds
+        // the entries that the snapshot replaces.
         is_out_of_order || (theirs.index <= own.index && has(own) == Some(true) && has(theirs) == Some(false))
     }
 }
 
-/// The message about a server whose log has diverged, with the next step: for its own log and the leader's.
+/// Returns the message about a server whose log has diverged, with the operator's next step. Both that server and its
+/// leader log it.
 pub(crate) fn describe(server: &str, leader: &str, index: u64) -> String {
     let index = consul_index(index);
     format!(

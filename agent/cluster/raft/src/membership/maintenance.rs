@@ -39,9 +39,9 @@ pub(crate) struct Maintenance {
 }
 
 impl Maintenance {
-    /// After a new snapshot: purges the entries that the older of the kept snapshots holds, except for the trailing
-    /// ones. openraft would purge up to the newest, and the log could then not continue the older one. A follower that
-    /// is further behind gets a snapshot.
+    /// Purges the log after a new snapshot, up to the older of the two kept snapshots at most, and keeps
+    /// `trailing_logs` entries before the newest snapshot. openraft would purge up to the newest snapshot, and the log
+    /// could then not continue the older one. A follower that is further behind gets a snapshot.
     pub(crate) async fn purge_log(&self, metrics: &Metrics) {
         let Some(newest) = metrics.snapshot.as_ref().map(|id| id.index) else { return };
         let Some(older) = self.snapshots.older() else { return };
@@ -53,7 +53,7 @@ impl Maintenance {
         }
     }
 
-    /// On the leader: proposes this server's name and address when the configuration has others.
+    /// On the leader: proposes this server's name and address when the configuration has different ones.
     pub(crate) fn correct_own_address(&self, metrics: &Metrics) {
         if self.outdated_address(metrics).is_none() || self.is_correcting.swap(true, Ordering::Relaxed) {
             return;

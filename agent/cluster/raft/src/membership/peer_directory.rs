@@ -28,7 +28,7 @@ pub(crate) struct PeerDirectory {
 #[derive(Default)]
 struct Servers {
     configured: BTreeMap<ServerId, ConfiguredServer>,
-    /// Addresses of the members that are alive; two for one ID where a data directory was copied.
+    /// The addresses of the live members, by server ID. An ID has two addresses if a data directory was copied.
     alive: BTreeMap<ServerId, Vec<SocketAddr>>,
 }
 
@@ -196,7 +196,8 @@ mod tests {
         directory
     }
 
-    /// The last part of the address of servers 1 to 3; 0 for none.
+    /// Checks the addresses that the directory finds for servers 1 to 3. `expected` has the last part of each address,
+    /// or 0 for no address.
     #[track_caller]
     fn check(configured: &[(u128, u8)], alive: &[(u128, u8)], expected: [u8; 3]) -> PeerDirectory {
         let directory = directory(configured, alive);

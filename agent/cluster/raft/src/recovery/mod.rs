@@ -142,7 +142,7 @@ fn refuse(dir: &Path, why: &(impl std::fmt::Display + ?Sized)) -> OpenError {
 
 /// Replays the log up to the entry that the new configuration replaces: the last committed one that is known, or the
 /// last configuration in the log if that is later. Entries after it stay in the log, and are kept if the new leader has
-/// them: servers whose logs have diverged agree as Raft servers always do.
+/// them: differences between the servers' logs are resolved by ordinary Raft replication.
 async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<(StateMachine, Option<LogId>)> {
     let mut machine =
         StateMachine::new(Arc::new(PublishedStore::default()), Arc::new(|_, _| {}), Arc::clone(snapshots));

@@ -101,12 +101,13 @@ pub(super) async fn run(check: &ReplicaCheck, raft: &Reconfiguration) {
     }
 }
 
-/// Pauses, and returns the state at the next round index, or the current one if the writes end before that.
+/// Sleeps for `pause`, and returns the state at the next round index, which the other servers choose too. Returns the
+/// current state if the writes end before that index is reached.
 async fn view_after(core: &OpenRaft, pause: Duration) -> Option<(Position, Store)> {
     let applied = || consul_index_of(core.metrics().borrow_watched().last_applied.as_ref());
     let before = applied();
     sleep(pause).await;
-    // At a steady rate of writes, the index is less than three pauses ahead.
+    // At a steady rate of writes, the round index is reached within three pauses.
     match timeout(3 * pause, view_at(core, round_index(before, applied()))).await {
         Ok(view) => view,
         Err(_) => view_at(core, 0).await,

@@ -33,8 +33,9 @@ pub(super) struct Comparison {
     verdicts: Verdicts,
     /// The numbers of the two checkpoints that were last counted, by the other server's ID.
     counted: BTreeMap<String, (u64, u64)>,
-    /// The servers of earlier releases, each with the number of the connection that refused. They count each refusal
-    /// as an error, so they are asked again only after they may have restarted.
+    /// The servers of earlier releases that have refused a request for checkpoints, each with the number of the
+    /// connection on which it did. Such servers count each refusal as an error, so they are asked again only on a new
+    /// connection, when they may have restarted.
     unsupported: Mutex<BTreeMap<Uuid, u64>>,
 }
 
@@ -147,8 +148,8 @@ impl Comparison {
 
     fn log(&self, index: u64, difference: &StateDifference) {
         let text = match difference {
-            // An undecided difference lists both servers. Only the other one is logged, and that line covers this
-            // server too.
+            // A difference that no majority has decided is listed for both servers. It is logged only for the other
+            // server, since that line covers this server too.
             StateDifference { id, is_outvoted: false, .. } if *id == self.id => return,
             StateDifference { is_outvoted: false, .. } => {
                 "a server's state differs from this one's, and no majority says yet which is right: delete nothing, \

@@ -15,7 +15,7 @@ use super::ReplicaCheck;
 use crate::membership::changes::Reconfiguration;
 use crate::storage::file::blocking;
 
-/// The file in `raft/`, with the name of a table that differs in each line.
+/// The marker file in `raft/`. Each line has the name of a table that differs from the majority's.
 pub(crate) const NAME: &str = "quarantine";
 
 /// The pause between two searches for a successor.

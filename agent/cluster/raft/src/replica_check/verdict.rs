@@ -22,12 +22,13 @@ impl Replica {
         self.checkpoints.iter().find(|checkpoint| checkpoint.position == position)
     }
 
-    /// The checkpoints of both at the latest position that they have in common.
+    /// The checkpoints of this replica and of `other` at the latest position that they have in common.
     pub(super) fn latest_pair<'a>(&'a self, other: &'a Self) -> Option<(&'a Checkpoint, &'a Checkpoint)> {
         self.checkpoints.iter().rev().find_map(|own| Some((own, other.at(own.position)?)))
     }
 
-    /// Compares this server with the majority, at its latest checkpoint for whose position a majority agrees.
+    /// Compares this server's state with the majority's. Uses its latest checkpoint at whose position a majority of the
+    /// voters has equal digests.
     pub(super) fn verdict(&self, all: &[Self]) -> Option<Verdict> {
         self.checkpoints.iter().rev().find_map(|Checkpoint { position, digest, .. }| {
             let tables = digest.differing_tables(majority_digest(all, *position)?);
@@ -67,7 +68,7 @@ impl Verdicts {
         all.iter().filter_map(|replica| self.difference(own, replica, all)).collect()
     }
 
-    /// The verdict against a server.
+    /// The latest verdict on a server, if it says that the server's state differs from the majority's.
     pub(super) fn against(&self, id: &str) -> Option<&Verdict> {
         self.0.get(id).filter(|verdict| !verdict.tables.is_empty())
     }
@@ -81,7 +82,7 @@ impl Verdicts {
         let against = self.against(&id);
         let Verdict { index, tables } = match against {
             Some(verdict) => verdict.clone(),
-            // A server also lists itself in an undecided difference, since either side may be wrong.
+            // A server also lists itself in a difference that no majority has decided, since either side may be wrong.
             None if id == own.peer.id => all.iter().find_map(|other| self.undecided(own, other))?,
             None => self.undecided(own, replica)?,
         };

@@ -17,7 +17,8 @@ const RESTORED_AFTER: Duration = Duration::from_secs(3);
 const ARRIVED_AFTER: Duration = Duration::from_millis(500);
 /// Time limit for the restored cluster to write beyond the newest backup.
 const OVERTAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// Entries beyond the newest backup after which the judge has compared that server's state.
+/// How many entries the restored cluster writes beyond the newest backup, so that the judge gets to compare the state
+/// of the server with that backup.
 const OVERTAKEN_BY: u64 = 32;
 
 impl World {
@@ -47,9 +48,9 @@ impl World {
         self.settle().await;
     }
 
-    /// Backs up all machines, restarts them, and later backs up `newest` again. Then restores the others, which use
-    /// terms and indexes of that backup a second time, and `newest` last. That server must stop, or get the state of
-    /// the others.
+    /// Backs up all machines, restarts them, and later backs up `newest` again. Then restores the other machines, which
+    /// reuse terms and indexes that are in the later backup, and restores `newest` last. The server on `newest` must
+    /// stop, or get the state of the others.
     pub(super) async fn restores_all(&mut self, newest: usize) {
         self.heal();
         self.settle().await;
@@ -91,8 +92,8 @@ impl World {
         self.machines[newest].may_diverge = false;
     }
 
-    /// Leaves one server with the latest writes, which is cut off when the others start. The wiped server must not help
-    /// the one that is `behind` to win.
+    /// Stops the founder `behind` during some writes, and then empties the disk of `wiped`. Only the third founder has
+    /// those writes now, and it is cut off from `behind`. The wiped server must not help `behind` to win an election.
     pub(super) async fn wipes(&mut self, wiped: usize, behind: usize) {
         self.heal();
         self.settle().await;

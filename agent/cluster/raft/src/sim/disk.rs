@@ -71,7 +71,7 @@ type Names = BTreeMap<String, Shared>;
 pub(crate) struct Faults {
     /// Operations until a power failure.
     pub(crate) power_in: Option<u32>,
-    /// Operations from the installation of the next snapshot of a leader until a power failure.
+    /// The number of disk operations between the next installation of a leader's snapshot and a power failure.
     pub(crate) power_in_install: Option<u32>,
     /// The disk is full.
     pub(crate) full: bool,

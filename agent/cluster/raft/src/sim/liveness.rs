@@ -20,7 +20,7 @@ use super::world::{STEP, World, live};
 const ROUND_TRIP_MS_MAX: u64 = 600;
 const SYNC_MS_MAX: u64 = 1_500;
 const LOSS_MAX: f64 = 0.05;
-/// A fault lasts for this many writes, and for [`SPAN_MIN`].
+/// A fault lasts until this many writes have succeeded, and for at least [`SPAN_MIN`].
 const WRITES_MIN: u32 = 5;
 const SPAN_MIN: Duration = Duration::from_secs(3);
 const RESET_TIME: Duration = Duration::from_millis(100);

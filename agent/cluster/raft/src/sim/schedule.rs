@@ -79,13 +79,15 @@ pub(crate) enum Fault {
     Probe,
     /// The disks of all but the leader pause for this number of milliseconds. A write must succeed after that.
     SlowFollowers(u64),
-    /// A follower's disk hangs, and after this number of milliseconds it is to take the leadership. Writes must resume.
+    /// A follower's disk hangs, and after this number of milliseconds the leadership is transferred to that follower.
+    /// Writes must resume.
     TransferToHanging(u64),
     /// Faults that spare a majority. Writes must succeed while they last.
     Lasting(Conditions),
     /// All connections of the leader are reset while it runs on.
     FalseDeath,
-    /// The leadership goes around without a pause, and the last leader leaves. No request may fail.
+    /// The leadership is transferred from server to server without a pause, and the last leader is removed. No request
+    /// may fail.
     Relay,
 }
 

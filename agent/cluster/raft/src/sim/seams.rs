@@ -84,7 +84,7 @@ pub(crate) fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 
     }
 }
 
-/// Runs blocking work at once, after a random delay.
+/// Runs blocking work on this thread, after a random delay.
 pub(crate) async fn blocking<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let takes = with(|here| here.rng.random_range(0..=BLOCKING_MS_MAX)).unwrap_or_default();
     tokio::time::sleep(Duration::from_millis(takes)).await;

@@ -149,7 +149,8 @@ impl Scripted {
             let has_id = raft.store().cluster_id().is_some();
             let is_member =
                 raft.has_log() && raft.state().borrow().peers.iter().any(|peer| peer.id == raft.id().to_string());
-            // A new server may join any cluster. A leader with an ID does not add a member of one without.
+            // Two cases are skipped. A new server may join any cluster. And a leader whose cluster has an ID never adds
+            // a member of a cluster without an ID, so it sends that member nothing.
             if !is_member || (self.cluster().is_some() && !has_id) {
                 continue;
             }
@@ -170,8 +171,9 @@ impl Scripted {
         Ok(())
     }
 
-    /// Draws a message of the stranger. Only a former cluster of the same machines has ours as voters, and its
-    /// successor begins with an ID.
+    /// Draws a random message from the server of the other cluster. It includes vote requests only if `asks_for_votes`:
+    /// only a former cluster of the same machines has our servers as voters, and the cluster that succeeds it has an ID
+    /// from its start.
     fn draw_message(self, to: ServerId, asks_for_votes: bool, rng: &mut SmallRng) -> Message {
         let vote = self.vote();
         let Stranger { term, last_index, .. } = self.stranger;

@@ -142,7 +142,8 @@ impl World {
 
     async fn live(mut self, schedule: &Schedule) -> RunResult {
         let clients = self.tasks.child();
-        // Lasting faults bring their own writer, and take long to simulate.
+        // A schedule with lasting faults gets only one client, since those faults have a writer of their own and take
+        // long to simulate.
         let has_writer = schedule.faults.iter().any(|(_, fault)| matches!(fault, Fault::Lasting(_)));
         for n in 0..if has_writer { 1 } else { CLIENTS } {
             let client = Client::new(format!("c{n}"), self.rng.random(), &self.running, &self.judge, self.bug);
@@ -331,7 +332,7 @@ impl World {
     async fn on_started(&mut self, n: usize, raft: Raft, tasks: Tasks) {
         let map = self.founders();
         if n < FOUNDERS && !self.is_emptied[n] {
-            // The agreement was durable before this start.
+            // Simulates that the founder's agreement to form the cluster was on disk before this start.
             let _ = raft.initializer().agree(&map).await;
         }
         let machine = &mut self.machines[n];

@@ -20,8 +20,8 @@ use crate::Retention;
 
 /// A snapshot is due at once after this many times the threshold.
 const THRESHOLD_FACTOR: u64 = 8;
-/// A snapshot is due at once when the log has this many bytes and more than the last snapshot: writing one costs as
-/// much as it holds.
+/// A snapshot is due at once when the log has this many bytes, and is also larger than the last snapshot. The second
+/// condition is there because the cost of writing a snapshot grows with its size.
 const LOG_BYTES_MAX: u64 = 256 << 20;
 /// Like [`LOG_BYTES_MAX`], for a server without a data directory, whose log is in memory.
 const LOG_BYTES_MAX_IN_MEMORY: u64 = 16 << 20;
@@ -112,7 +112,7 @@ impl Compaction {
             }
             // An error says that Raft has stopped, which `state` shows next.
             let _ = self.core.trigger().snapshot().await;
-            // After a failed snapshot the state stays as it is, and the loop tries again.
+            // The wait has a limit, because a failed snapshot does not change `state`. The loop then tries again.
             let _ = timeout(interval, state.wait_for(|state| state.snapshot > before.snapshot)).await;
         }
     }

@@ -19,7 +19,7 @@ pub(crate) struct Applied {
     pub(crate) time: WallTime,
     /// When the last entry was applied on this server.
     pub(crate) at: Moment,
-    /// The latest deadline in the state.
+    /// The latest deadline in the state, such as the end of a lock delay.
     pub(crate) deadline: WallTime,
 }
 

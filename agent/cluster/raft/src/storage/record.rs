@@ -1,5 +1,5 @@
 //! The values of `types` as the log and the snapshots write them: our own structs, so that openraft may change its own.
-//! The names of their fields are on disk; golden bytes in the tests hold them.
+//! The names of their fields are on disk; golden bytes in the tests pin them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -78,7 +78,8 @@ impl SnapshotFile {
         Ok(bytes)
     }
 
-    /// A copy in memory that a server of an earlier version reads. Each copy has the same bytes, so a transfer resumes.
+    /// Returns a copy of the snapshot in memory, in the format that servers of earlier versions read. Every copy has
+    /// the same bytes, so an interrupted transfer can resume.
     pub(crate) fn downgrade(&self) -> io::Result<Self> {
         let meta = agent_legacy::log::downgrade_snapshot_metadata(&record::write_meta(&self.meta, Vec::new()));
         let file = MemoryDisk::default().create(TEMPORARY_NAME, 0)?;

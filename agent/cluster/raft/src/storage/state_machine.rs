@@ -36,9 +36,9 @@ pub(crate) struct PublishedStore {
     at_micros: AtomicI64,
     /// When the batch was applied, on the monotonic clock.
     applied_micros: AtomicU64,
-    /// `store` is the seed of a cluster, and no result of the log.
+    /// Whether `store` is still the initial state from `bootstrap_snapshot`, and not the result of applying the log.
     is_seed: AtomicBool,
-    /// The index, as Consul counts, of the entry up to which the seed is served.
+    /// The state from `bootstrap_snapshot` is served until the entry with this index, as Consul counts, is applied.
     seed_until: AtomicU64,
     pub(crate) lag: LagMeter,
 }
@@ -52,8 +52,8 @@ impl PublishedStore {
         self.is_seed.load(Ordering::Acquire)
     }
 
-    /// Keeps serving the seed until the first commit that a leader reports is applied. The states before that are
-    /// hidden, since the log of a formed cluster may begin with an empty state.
+    /// Keeps serving the state from `bootstrap_snapshot` until the first commit that a leader reports is applied. The
+    /// states before that are hidden, since the log of a formed cluster may begin with an empty state.
     pub(crate) fn keep_seed_until(&self, committed: Option<&LogId>) {
         // Only the first report counts. A server that is catching up might never reach the later ones.
         let _ = self.seed_until.compare_exchange(0, consul_index_of(committed), Ordering::Relaxed, Ordering::Relaxed);
@@ -63,7 +63,7 @@ impl PublishedStore {
         self.store.load_full()
     }
 
-    /// The times from which a leader continues.
+    /// Returns the times of the applied state, from which a leader derives the times of new entries.
     pub(crate) fn times(&self) -> Applied {
         // The values are read in the reverse order of `publish`. Pairing the entry's time with a later instant is safe;
         // pairing it with an earlier one is not.
@@ -233,7 +233,7 @@ impl RaftStateMachine<Config> for StateMachine {
         for (responder, outcome) in answers {
             responder.send(outcome);
         }
-        // Only the batch is timed; each entry counts its share.
+        // Only the whole batch is timed, and an equal share of that time is recorded for each entry.
         let share = clock::now().since(start).as_secs_f64() * 1_000.0 / f64::from(count.max(1));
         self.apply_time.record_many(share, count as usize);
         self.batch_entries.set(count);

@@ -167,8 +167,8 @@ impl PeerClient {
         self.context.observed.lost_voters.remove(self.target);
         match response {
             AppendResponseRecord::Success => Ok(Ok(last_sent)),
-            // A partial answer to a heartbeat passes as a success, since openraft takes nothing but the contact from
-            // it.
+            // A `Partial` answer to a heartbeat is reported as a success, since openraft uses the answer to a heartbeat
+            // only as proof of contact.
             AppendResponseRecord::Partial(_) if self.is_for_heartbeats => Ok(Ok(prev)),
             AppendResponseRecord::Partial(_) => {
                 Err(error(Failure::Invalid("it is still installing a snapshot".to_owned())))
@@ -249,7 +249,8 @@ impl PeerClient {
         }
     }
 
-    /// Fails with the reason if this server must not become a candidate, because its vote for itself would count.
+    /// Fails with the reason if this server must not become a candidate: it is a copy of another server, or lacks
+    /// entries that it has acknowledged. Its vote for itself must not count then.
     fn check_candidacy(&self, request: &VoteRequest<Config>) -> Result<(), &'static str> {
         if self.context.observed.elections.is_copy() {
             return Err("this server's data directory is a copy of another server's");

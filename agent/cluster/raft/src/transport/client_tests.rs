@@ -28,8 +28,8 @@ const PURGED: u64 = 9;
 
 type Answer = AppendResponseRecord;
 
-/// Runs `test` with clients whose log begins after entry 9, and with a peer that answers with `respond`; none refuses a
-/// message as malformed.
+/// Runs `test` with clients whose log begins after entry 9, and with a peer that answers with `respond`; if that
+/// returns `None`, the peer refuses the message as malformed.
 async fn with_peer<T, F: Future<Output = T>>(
     respond: impl Fn(Message) -> Option<Response> + Send + Sync + 'static,
     test: impl FnOnce(ClientFactory, Peer) -> F,

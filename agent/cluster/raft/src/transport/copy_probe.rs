@@ -15,8 +15,9 @@ use crate::types::ServerId;
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts a task that asks at this server's former address, for as long as the configuration has it. A sole voter does
-/// not ask, since its copy could falsify no votes.
+/// Starts a task that asks whether another server with this ID still answers at this server's former address, for as
+/// long as the configuration has that address. A sole voter does not ask, since a copy of it could not falsify any
+/// vote.
 pub(crate) fn start(id: ServerId, pool: Pool, observed: Observations, tasks: &Tasks) {
     let own_address = observed.elections.own_address();
     let end = tasks.token();

@@ -1,6 +1,6 @@
-//! The messages between Raft servers as they travel: our own structs, so that openraft may change its own. `client`
-//! and `request` send them, `server` answers. The names of their fields and variants are on the wire; golden
-//! bytes in the tests hold them.
+//! The messages between Raft servers as they travel: our own structs, so that openraft may change its own. `client` and
+//! `request` send them, `server` answers. The names of their fields and variants are on the wire; golden bytes in the
+//! tests pin them.
 
 use agent_store::command::EncodedCommand;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
@@ -34,7 +34,7 @@ pub(crate) enum Message {
     Transfer(TransferRequestRecord),
     Snapshot(SnapshotChunk),
     Operate(Operation),
-    /// From the leader to a server without a log: it is a learner and may accept entries.
+    /// From the leader to a server without a log: tells the server that it is a learner and may accept entries.
     AdmitLearner(VoteRecord),
     /// Asks whether there is disk space for more entries.
     HasSpace,
@@ -216,7 +216,8 @@ impl From<&VoteRequest<Config>> for VoteRequestRecord {
 impl From<VoteRequestRecord> for VoteRequest<Config> {
     fn from(asked: VoteRequestRecord) -> Self {
         let mut request = Self::new(asked.vote.into(), asked.last.map(Into::into));
-        // The record does not name the leader: the voter puts in the one that it follows.
+        // The message does not name the leader that has requested the transfer, so the voter fills in the leader that
+        // it follows.
         request.leadership_transfer_from = asked.transfer.then_some(request.vote);
         request
     }

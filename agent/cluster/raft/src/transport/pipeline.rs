@@ -34,9 +34,9 @@ struct InFlight {
     last: Option<LogId>,
     entries: usize,
     bytes: u32,
-    /// The success of this request is not reported, because a later commit notice ends at the same entry. openraft
-    /// would take it for the answer to that notice too, and so for proof of a later contact, on which consistent reads
-    /// rely.
+    /// Whether the success of this request is withheld from openraft, because a later commit notice, a request without
+    /// entries, ends at the same entry. openraft would take the success for the answer to that notice too, and so for
+    /// proof of a later contact, on which consistent reads rely.
     is_success_withheld: bool,
 }
 
@@ -77,8 +77,8 @@ impl Pipeline<'_> {
             let notice_in = self.send_due_notice();
             let has_room = self.takes_requests && !self.is_full();
             let next_request = async {
-                // The next request is taken only once there are further entries. Otherwise it would be a commit notice,
-                // which withholds the success of the batch in flight.
+                // The next request is taken only once the log has further entries. Otherwise it would be a commit
+                // notice without entries, and the success of the batch in flight would have to be withheld.
                 if let Some(latest) = self.in_flight.back() {
                     self.log.until_after(latest.last).await;
                 }
@@ -124,8 +124,8 @@ impl Pipeline<'_> {
     /// Sends the held commit notice if it is due. Otherwise returns the time left, if the notice waits for nothing
     /// else.
     fn send_due_notice(&mut self) -> Option<Duration> {
-        // A commit notice waits for the batches in flight: a follower that lacks the entry before a notice concludes
-        // that it has lost it.
+        // A commit notice waits until no batch is in flight. If it overtook a batch, the follower would lack the entry
+        // that the notice refers to, and would conclude that it has lost that entry.
         if !self.in_flight.is_empty() {
             return None;
         }

@@ -58,8 +58,8 @@ impl Server {
         }
     }
 
-    /// Refuses an unknown candidate that has no cluster ID, once this server has one. A server that joined after this
-    /// one had learned the ID would know it too.
+    /// Refuses a candidate that is not in the configuration and has no cluster ID, once this server has a cluster ID. A
+    /// legitimate candidate that joined after this server had learned the ID would know the ID too.
     fn check_candidate_without_id(&self, vote: Vote) -> Result<(), Refusal> {
         let raft = &self.reconfiguration;
         if raft.pool.cluster_id().is_some() && raft.peers.is_unknown(vote.leader_id.voted_for) {
@@ -86,8 +86,9 @@ impl Server {
             }
             return Err(Refusal::new(RefusalCode::Busy, "it asks its voters about this leader"));
         };
-        // The voters may all have been replaced. A leader with an ID has checked this server before it added it, and a
-        // server that has not reached its own configuration entry has nothing to lose.
+        // If no quorum of the voters answers, they may all have been replaced. The leader is then accepted in two
+        // cases: it has a cluster ID, and so has checked this server before adding it; or this server has not yet
+        // received the configuration that includes it, and so has nothing to lose.
         let needs_no_confirmation = has_id || raft.peers.is_unknown(self.id);
         if leaders.contains(&leader) || (!has_quorum && needs_no_confirmation) {
             return Ok(());

@@ -60,11 +60,12 @@ pub(crate) struct Server {
     pub(crate) is_installing: AtomicBool,
     /// The loss of entries was logged, which is done only once.
     pub(crate) is_loss_logged: AtomicBool,
-    /// Stops this server when its entries contradict its leader's.
+    /// The agent's tasks, which are failed to stop this server when its entries contradict its leader's.
     pub(crate) tasks: Tasks,
 }
 
-/// Sets the flag until it is dropped, also when the sender disconnects while its snapshot is installed.
+/// Marks a snapshot as being installed until this guard is dropped. The flag is thus also cleared if the sender
+/// disconnects during the installation.
 struct Installing<'a>(&'a AtomicBool);
 
 impl<'a> Installing<'a> {
@@ -124,8 +125,8 @@ impl Server {
                 }
                 self.append(record, call.payload.len()).await?
             }
-            // The term is read from the log, which has a vote before the candidate learns of it. openraft's metrics may
-            // not.
+            // The term is read from the log, because a vote is in the log before the candidate learns of it. openraft's
+            // metrics may show the vote only later.
             Message::Term => self.log.vote().map_or(Response::NoLog, |vote| Response::Term(vote.leader_id.term)),
             Message::SyncTime => Response::SyncTime { ms: millis(self.log.sync_time()) },
             // Earlier versions send these two messages, and recognise an objection by its text.
@@ -146,7 +147,7 @@ impl Server {
                 Response::Admitted
             }
             Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none() && !self.log.is_slow()),
-            // A server without a log cannot be the original of a copy: its directory was moved away from it.
+            // A server without a log cannot be the original of a copy: its data directory was moved, not copied.
             Message::Address if self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none() => {
                 Response::NoLog
             }
@@ -283,9 +284,9 @@ impl Server {
         Ok((VoteResponseRecord::new(&response, reason.text.clone()), reason))
     }
 
-    /// Refuses candidates beyond the rules of Raft, which hold for servers that have kept all they acknowledged. A
-    /// server without a log does not know what it acknowledged before: it votes only for servers that it agreed to form
-    /// a cluster with.
+    /// Refuses candidates for reasons beyond the rules of Raft, since those rules assume that servers have kept
+    /// everything that they acknowledged. A server without a log does not know what it acknowledged before, so it votes
+    /// only for servers with which it has agreed to form a cluster.
     fn check_candidate(&self, request: &VoteRequest<Config>, from: IpAddr) -> Result<(), VoteReason> {
         if self.has_no_log_for(&request.vote) {
             let text = "its log is empty: it must not vote until it was removed and added again; where nobody can be \

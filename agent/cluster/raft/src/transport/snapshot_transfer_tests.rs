@@ -172,7 +172,7 @@ async fn an_interrupted_snapshot_transfer_is_resumed() {
     leader.raft.reconfiguration().add_learner(uuid::Uuid::from_u128(8), "two", &address).await.expect("added");
     check_has_all(&leader, &follower).await;
     let sent = sent.load(Ordering::Relaxed);
-    // A transfer from the start would send one and three quarters of the size.
+    // If the second transfer had begun from the start, the total would be one and three quarters of the size.
     assert!(size > 5 << 20 && sent > size && sent < size * 3 / 2, "{sent} bytes for a snapshot of {size}");
     follower.end().await;
     leader.end().await;

@@ -72,7 +72,7 @@ impl Model {
                 log.save_vote(&vote).await.expect("saved");
                 self.vote = Some(vote);
             }
-            // Acknowledged entries are committed here, and never truncated.
+            // In this model, acknowledged entries count as committed, and so are never truncated.
             1 if self.next() > self.acked => {
                 let from = rng.random_range(self.acked..self.next());
                 let last = from.checked_sub(1).map(|at| self.entries.get(&at).map_or(0, |e| e.log_id.leader_id.term));

@@ -105,7 +105,7 @@ pub(crate) fn frame_bytes(payload: usize) -> u64 {
     ((FRAME_BYTES + payload) as u64).next_multiple_of(ALIGN)
 }
 
-/// Appends a frame to `out` and moves the chain on.
+/// Appends a frame to `out`, and advances the cursor `chain` past it.
 pub(crate) fn write(chain: &mut Cursor, frame: &Frame, payload: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     let length = u32::try_from(payload.len()).expect("the log refuses payloads that do not fit");
@@ -245,7 +245,7 @@ impl Head {
         })
     }
 
-    /// The place of the segment's first frame.
+    /// The cursor for the segment's first frame.
     pub(crate) fn chain(&self) -> Cursor {
         Cursor { salt: self.salt, prev: self.prev, position: self.base + HEAD_BYTES as u64 }
     }

@@ -28,14 +28,14 @@ pub(crate) struct EntryIndex {
     /// Index of the first slot.
     first: u64,
     slots: VecDeque<Slot>,
-    /// Entries before this one were in segments that are deleted.
+    /// The entries before this index were in segments that have been deleted.
     origin: u64,
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
 }
 
-/// An entry that does not continue the log.
+/// The error for an entry that does not continue the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("found entry {found} instead of {expected}")]
 pub(crate) struct OutOfOrder {
@@ -124,8 +124,8 @@ impl EntryIndex {
         Ok(())
     }
 
-    /// Removes the entries from `from` on. Some may have been deleted with their segment: other entries with the same
-    /// indexes were purged later.
+    /// Removes the entries from `from` on. `from` may precede the first entry: during recovery, the truncated entries
+    /// may be in a segment that was deleted when later entries with the same indexes were purged.
     pub(crate) fn truncate(&mut self, from: u64) {
         if from < self.first {
             self.first = from;

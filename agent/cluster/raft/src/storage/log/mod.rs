@@ -68,7 +68,7 @@ pub(crate) fn exists(dir: &std::path::Path) -> bool {
     entries.any(|entry| entry.file_name().to_str().and_then(frame::segment_number).is_some())
 }
 
-/// Why the log cannot grow.
+/// The reason why the log cannot grow, with a remedy.
 #[derive(Clone, Debug)]
 pub(crate) struct NoSpace {
     pub(crate) reason: Arc<str>,
@@ -257,7 +257,8 @@ impl LogStore {
         self.until(|index| index.last() > id).await;
     }
 
-    /// Returns once this entry was appended, and not only another one at its index.
+    /// Returns once the entry with this log ID has been appended or purged. An entry of another term at the same index
+    /// does not count.
     pub(crate) async fn until_contains(&self, id: LogId) {
         self.until(|index| index.purged() >= Some(id) || index.stamp(id.index).is_some_and(|own| own.id == id)).await;
     }
@@ -415,8 +416,9 @@ impl RaftLogReader<Config> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let end = {
             let state = self.shared.lock();
-            // The entry was purged meanwhile. Later entries would leave a hole, and an error would stop openraft.
-            // Without entries it sends an empty message, for which `transport::client` ends the stream.
+            // If the first entry was purged meanwhile, no entries are returned: later entries would leave a hole, and
+            // an error would stop openraft. openraft then sends an empty message, at which `transport::client` ends the
+            // stream.
             if state.index.slot(start).is_none() {
                 return Ok(Vec::new());
             }

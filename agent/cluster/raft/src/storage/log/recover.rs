@@ -397,8 +397,9 @@ impl Window {
         Ok(bytes.filter(|bytes| header.matches(salt, base + offset, bytes)).map(|bytes| (header, bytes)))
     }
 
-    /// Detects a truncated file: it ends inside the frame at `offset`, which follows `prev`, or so soon after `offset`
-    /// that there may have been one. Returns the size that the file had at least.
+    /// Detects a truncated file, and returns the least size that the file must have had. A file counts as truncated if
+    /// it ends inside the frame at `offset`, whose predecessor has the checksum `prev`, or so soon after `offset` that
+    /// a frame may have begun there.
     fn ends_early(&mut self, prev: u32, offset: u64, segment_bytes: u64) -> io::Result<Option<u64>> {
         let rest = self.size.saturating_sub(offset);
         if let Some(head) = self.get(offset, FRAME_BYTES)? {

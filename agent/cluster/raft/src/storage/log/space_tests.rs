@@ -148,7 +148,7 @@ async fn a_truncated_log_is_refused_with_the_next_step() {
         assert!(indexes(&log).await.len() <= 10);
         log.close().await;
     }
-    // Nothing was lost after the last entry.
+    // A file that was truncated behind its last entry has lost nothing, and opens.
     let dir = tempfile::tempdir().expect("a directory");
     assert_eq!(open_truncated(dir.path(), whole + 64).await, Ok(10));
 }

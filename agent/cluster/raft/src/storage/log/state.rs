@@ -153,8 +153,8 @@ impl State {
     /// The possible sizes of the next segment, the best first, if it is time to allocate it.
     pub(super) fn next_segment_sizes(&self) -> Option<Vec<u64>> {
         let ahead = if self.next_bytes == 0 { self.segment_bytes / 4 } else { 0 };
-        // No further file is allocated while the last segment has none, since that segment may still take the one
-        // allocated ahead.
+        // No further file is allocated while the last segment has no file, since that segment may still take the file
+        // that was allocated ahead.
         let is_last_there = self.segments.back().is_some_and(|segment| segment.file.is_some());
         if !is_last_there || self.fits(self.requested_bytes.max(ahead)) {
             return None;
@@ -209,7 +209,7 @@ impl State {
         }
     }
 
-    /// Removes the entries up to `upto`, and the segments that have no others.
+    /// Removes the entries up to `upto`, and the segments that have no later entries.
     pub(super) fn purge(&mut self, upto: LogId) {
         self.append_frame(Kind::Purge, upto.leader_id.term, upto.index, &[]);
         self.index.purge(upto);

@@ -214,7 +214,8 @@ fn wait_for_batch(shared: &Shared) -> Option<(Batch, bool)> {
     }
 }
 
-/// Takes everything that is to be written. The committed position is written alone only after it `lingered`.
+/// Takes everything that is to be written. If only the committed position has changed, it is written only once it has
+/// waited for a batch in vain, which `lingered` tells.
 pub(super) fn take_batch(state: &mut State, lingered: bool) -> Option<Batch> {
     let sync = !state.steps.is_empty() || !state.waiters.is_empty() || state.is_closing;
     let is_due = sync || (lingered && state.is_committed_unwritten());

@@ -18,7 +18,8 @@ impl Wakeup {
     }
 }
 
-/// `sync_takes` waits for as long as the disk at a place takes for a batch, with or without a sync.
+/// Writes batches until the log is closed or fails. `sync_takes` simulates the duration of a batch; its arguments are
+/// the disk's path and whether the batch is synced.
 pub(super) async fn run<F: Future<Output = ()>>(shared: Arc<Shared>, sync_takes: fn(String, bool) -> F) {
     let _ended = shared.ended.clone().drop_guard();
     let mut writer = Writer::new(&shared);

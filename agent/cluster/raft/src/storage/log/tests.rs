@@ -279,7 +279,7 @@ async fn an_interrupted_segment_creation_is_repeated() {
         let entries: Vec<Entry> = (0..20).map(|index| set(1, index, 50)).collect();
         log.clone().blocking_append(entries).await.expect("appended");
         log.close().await;
-        // The start of the next segment.
+        // Writes only a part of the next segment's head, as if its creation had been interrupted.
         let chain = log.shared.lock().chain;
         let head = frame::Head { salt: 1, prev: chain.prev, number: 2, base: chain.position }.write();
         let file = disk.create(&frame::segment_name(2), SMALL_SEGMENT_BYTES).expect("created");
