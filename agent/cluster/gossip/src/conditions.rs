@@ -1,4 +1,4 @@
-//! Sets the conditions that a pool's notices show, and clears them when the member in question joins.
+//! Sets the agent's conditions from a pool's notices, and clears those about a member when that member joins.
 
 use std::net::IpAddr;
 use std::time::Duration;

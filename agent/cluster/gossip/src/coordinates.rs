@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::Gossip;
 use super::request::{PoolCoordinates, Request};
 
-/// Distances of nodes from one of them.
+/// The network distances from one node to all other nodes.
 pub struct Distances {
     from: Coordinate,
     /// The coordinates by node name in lower case.

@@ -11,7 +11,7 @@ use super::request::Request;
 
 /// The longest payload. Two type bytes precede it.
 pub const DIRECT_BYTES_MAX: usize = PACKET_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES - 2;
-/// Payloads that wait for their reader, which learns how many it has missed.
+/// The most payloads that wait for their reader. A reader that falls further behind learns how many it has missed.
 pub(super) const WAITING_MAX: usize = 256;
 
 impl Gossip {

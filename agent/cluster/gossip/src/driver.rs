@@ -271,8 +271,8 @@ impl Driver {
             Notice::Direct(payload) => drop(self.direct.send(payload)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
             Notice::Log(LogEvent::Stranger { name, address, reason }) => {
-                // If the queue is full the refusal is dropped, since it already holds as many strangers as can be
-                // watched.
+                // If the queue is full, this refusal is dropped: the queue already holds as many servers of other
+                // clusters as can be watched.
                 let _ = self.strangers.try_send(Refusal { name: name.to_string(), address, reason, at: clock::now() });
             }
             Notice::MergeRequested { peer } => {
@@ -295,7 +295,7 @@ impl Driver {
                 } else {
                     ("name", "give this node another name")
                 };
-                // Stop without a leave: a leave would mark the other node as left.
+                // Stop without leaving the pool: a leave would mark the other node with the same name as left.
                 self.tasks.fail(format!(
                     "another node has the same {identity}, and only {matching} of {responses} members voted for this \
                      one; {fix}"

@@ -53,7 +53,7 @@ pub(super) enum JoinError {
     /// No answer, or not from a gossip port. The text is Go's.
     #[error("{0}")]
     Unreachable(String),
-    /// The agents differ in their keys or datacenters, or have one ID.
+    /// The two agents differ in their gossip keys or datacenters, or have the same node ID.
     #[error("{1}")]
     Refused(Kind, String),
     /// The pool has a Consul server of this datacenter. This server has no state, and must stop.
@@ -70,12 +70,14 @@ impl Gossip {
         self.join_hosts(addresses, false).boxed()
     }
 
-    /// Like [`Self::join`], for an operator's request. Such a join also moves a client that waits for its own servers.
+    /// Like [`Self::join`], for an operator's request. Such a join can also move a client to another cluster while it
+    /// still waits for the servers of its own.
     pub fn join_by_operator(&self, address: String) -> BoxFuture<'_, JoinOutcome> {
         self.join_hosts(vec![address], true).boxed()
     }
 
-    /// The gossip address of the last member of another cluster that this server should start over for.
+    /// Watches the gossip address of the latest member of another cluster for which this server should give up its own
+    /// cluster and start over.
     pub fn merge_requests(&self) -> watch::Receiver<Option<SocketAddr>> {
         self.merge_requests.clone()
     }

@@ -46,7 +46,6 @@ enum Cipher {
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Do not print the key.
         write!(f, "Key({} bytes)", self.bytes.len())
     }
 }

@@ -121,8 +121,8 @@ pub enum ForceLeaveError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForceLeaveOutcome {
     Left,
-    /// Nothing changed, because the member is alive or suspect. Consul accepts the request, and can leave the member
-    /// stuck in leaving.
+    /// Nothing changed, because the member is alive or suspect. Consul, in contrast, accepts such a request, and the
+    /// member can then get stuck in the status `leaving`.
     StillAlive,
 }
 
@@ -236,7 +236,8 @@ impl Gossip {
         let _ = self.requests.send(Request::AnnounceCluster(id)).await;
     }
 
-    /// Announces whether this server would give its cluster up for one at its join addresses.
+    /// Announces whether this server is provisional: whether it would give up its cluster for a cluster that appears at
+    /// its join addresses.
     pub async fn set_provisional(&self, is_provisional: bool) {
         // An error is ignored: it means that the pool's task has ended.
         let _ = self.requests.send(Request::SetProvisional(is_provisional)).await;

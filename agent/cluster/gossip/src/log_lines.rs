@@ -40,7 +40,8 @@ impl Scope {
     }
 }
 
-/// tracing needs a constant target, hence one arm for each logger. `explained` marks a line that makes no condition.
+/// Logs a line under the logger of a scope. `tracing` needs a constant target, hence one arm for each logger.
+/// `explained` marks a line that must not raise a condition of the agent.
 macro_rules! line {
     ($scope:expr, $logger:ident, explained $level:ident, $($rest:tt)+) => {
         line!(@ $scope, $logger, $level, [name: EXPLAINED,] $($rest)+)

@@ -23,7 +23,8 @@ const PARALLEL_JOINS: usize = 10;
 /// The delay before the next member is tried, so that one that does not answer holds up no other.
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// The result of a rejoin. If several members were tried, the variant that is listed later counts.
+/// The result of a rejoin. If several members were tried, the best result counts, which is the variant that is declared
+/// last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejoined {
     Nobody,
@@ -44,7 +45,8 @@ impl Gossip {
     }
 
     /// Whether the pool of this former member has been reached. Any live peer is enough in the LAN pool. In the WAN
-    /// pool it must be of the same datacenter, whose servers may all have restarted and know no other.
+    /// pool the peer must be in the former member's datacenter, since the servers of one datacenter may all have
+    /// restarted and know no other datacenter.
     fn has_reached(&self, node: &PreviousNode) -> bool {
         let datacenter = |name: &str| name.rsplit_once('.').map(|(_, datacenter)| datacenter.to_owned());
         self.has_live_peer(|name| self.pool == Pool::Lan || datacenter(name) == datacenter(&node.name))
@@ -84,7 +86,7 @@ impl Gossip {
     }
 
     /// Joins more members than a datacenter has servers. Servers that start together could otherwise meet only each
-    /// other, and not learn what the clients believe of their predecessors.
+    /// other, and would not learn what the clients still record about the servers' previous runs.
     pub fn rejoin_many(&self) -> BoxFuture<'_, Result<(), ForeignServerError>> {
         Box::pin(async move {
             let nodes = self.shuffled_previous_nodes();

@@ -52,8 +52,8 @@ pub fn prefer_clients(bytes: &[u8], own: &str, servers: &[&str]) -> Option<Vec<u
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PoolSnapshot {
     alive: BTreeMap<String, String>,
-    /// The members before the last leave, for `rejoin_after_leave`. Serf has them in the file, too, since it never
-    /// compacts a short one.
+    /// The members before the last leave, for `rejoin_after_leave`. Serf's files still have them too, since serf never
+    /// compacts a short file.
     before_leave: BTreeMap<String, String>,
     pub(super) clocks: Clocks,
     /// Lines that could not be parsed.
@@ -72,7 +72,7 @@ impl PoolSnapshot {
                 snapshot.unknown_lines += 1;
             }
         }
-        // Only this agent itself was alive since the leave.
+        // If only this agent itself has been alive since the leave, the members from before the leave are restored.
         if rejoin_after_leave && snapshot.alive.len() <= 1 {
             let alone = std::mem::take(&mut snapshot.alive);
             snapshot.alive = std::mem::take(&mut snapshot.before_leave);

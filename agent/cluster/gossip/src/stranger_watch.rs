@@ -22,8 +22,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long a stranger's condition is held. It outlasts the pause between two reviews.
 const CONDITION_TIME: Duration = Duration::from_secs(20);
-/// A cluster of several servers forgets a stranger after this time without a refusal, since its `retry_join` may have
-/// been corrected. A single server may be one part of a cluster that has never formed, and does not forget.
+/// A cluster of several servers forgets a server of another cluster after this time without a refusal, since that
+/// server's `retry_join` may have been corrected. A single server never forgets, because it may be one part of a
+/// cluster that has never formed.
 const MEMORY: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Refusal {

@@ -18,8 +18,9 @@ use super::traffic::{LABELLED, Traffic};
 /// The time limit for receiving a message and sending the response, the same as memberlist's.
 pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest message that needs no permit, received or decompressed: the state of some thousand members. Without
-/// permits, other hosts could fill the memory with a hundred messages of the maximum size.
+/// The size up to which a message, as received or decompressed, needs no permit of the semaphore for long messages. It
+/// is enough for the state of a few thousand members. Without permits, other hosts could fill the memory with a hundred
+/// messages of the maximum size.
 const LARGE_MESSAGE_BYTES: usize = 256 << 10;
 pub(super) const INVALID_MESSAGE: &str = "not a gossip message";
 pub(super) const LABELLED_MESSAGE: &str = "message of a labelled pool, this one has no label";

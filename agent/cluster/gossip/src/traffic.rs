@@ -6,7 +6,7 @@ use metrics::Counter;
 use shared_events::Pool;
 use tokio::sync::Semaphore;
 
-/// Messages with memberlist's label for the pool. This pool has none.
+/// The counter of messages that carry a memberlist label, which names a pool. Quorate's pools have no label.
 pub(super) const LABELLED: &str = "quorate.gossip.labelled";
 
 /// Limit on long messages in memory, for each direction.

@@ -60,7 +60,7 @@ pub enum Rejection {
     ForeignServer { name: String, datacenter: String },
     #[error("Member '{}' is a server of another cluster, and two clusters never merge: {}", .0.server.name, .0)]
     OtherCluster(Box<Stranger>),
-    /// The only server of the pool runs, and this server is a copy of it.
+    /// This server's data directory is a copy of that of the pool's only server, which is still running.
     #[error(
         "Member '{name}' runs with this server's node ID, so this data directory is a copy of that one: to move the \
          server, stop '{name}' and run the command join; to run both, recover this one with raft/peers.json"
@@ -121,14 +121,17 @@ impl AdmissionPolicy {
         }
     }
 
-    /// Checks the whole state of a push/pull. One inadmissible member rejects all of it. Two other members with one
-    /// node ID do not, unlike in Consul: the pool has admitted both, and nobody could join it any more.
+    /// Checks the whole state of a push/pull, and rejects all of it if one member is inadmissible. Unlike in Consul,
+    /// two other members with the same node ID are no reason for that: the pool has admitted both, and nobody could
+    /// join it any more.
     fn check_all(&self, members: &[(Alive<'_>, State)]) -> Result<(), Rejection> {
         for (alive, state) in members.iter().filter(|(_, state)| *state != State::Left) {
             match self.check(alive.node, &to_tags(alive.meta)) {
-                // A Consul server does not reject the whole state here: `strangers` decides whose pool it is.
+                // A HashiCorp server among the members does not cause the whole state to be rejected here: `strangers`
+                // decides which cluster the pool belongs to.
                 Err(Rejection::ForeignServer { .. }) => {}
-                // The member is this agent's earlier name, or a stopped copy. It is refused if it returns.
+                // A dead member with this agent's node ID is this agent under an earlier name, or a stopped copy of it.
+                // It is refused only if it comes back.
                 Err(Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
                 outcome => outcome?,
             }
@@ -219,11 +222,13 @@ impl Swim {
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
         self.counters.members_rejected += 1;
         let stranger = match rejection {
-            // Only the cluster is logged, since the other side finds the next step in the error of its join. A client
-            // in an outage logs the whole text, since its users may have no other hint.
+            // For a server of another cluster, only that cluster is logged, since the refused side finds the next step
+            // in the error of its join. A client that has lost its own servers logs the whole text, since its users may
+            // have no other hint.
             Rejection::OtherCluster(stranger) if stranger.is_refused_in_outage => Some(stranger.to_string()),
             Rejection::OtherCluster(stranger) => Some(stranger.server.cluster.to_string()),
-            // Until this server has a cluster, gossip may still list the servers that it replaces.
+            // A HashiCorp server is reported as belonging to another cluster only once this server has a cluster. Until
+            // then, gossip may still list the servers that this one replaces.
             Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul.to_string()),
             _ => None,
         };

@@ -28,7 +28,8 @@ pub(super) enum BroadcastClass {
 
 /// Additional transmissions on pings and acks, after the transmit limit: about three seconds' worth.
 const PIGGYBACKS_MAX: u32 = 6;
-/// A broadcast is piggybacked for one to two periods. The limit matters when hundreds share the packets.
+/// A broadcast that has reached its transmit limit is piggybacked for one to two of these periods. This time limit
+/// matters when hundreds of broadcasts share the packets.
 const PIGGYBACK_PERIOD: Duration = Duration::from_secs(4);
 
 /// The kind of packet that broadcasts are added to.

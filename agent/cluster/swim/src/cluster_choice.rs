@@ -19,7 +19,8 @@ use super::push_pull::DialPurpose;
 use super::strangers::{Cluster, Server};
 use super::{Output, Swim};
 
-/// Limit on remembered rivals, and on candidates. A further one replaces one of them.
+/// The most rival clusters, and the most candidate servers, that a client remembers. A further entry replaces an
+/// existing one.
 const REMEMBERED_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -28,7 +29,8 @@ pub(super) struct ClusterChoice {
     pub(super) candidates: BTreeMap<Name, Candidate>,
 }
 
-/// A refused server that is no rival. The client moves to it when the last of its own servers stops.
+/// A refused server of another cluster that may be the successor of this client's cluster. The client moves to that
+/// cluster when the last of its own servers stops.
 #[derive(Debug)]
 pub(super) struct Candidate {
     pub(super) server: Server,
@@ -38,8 +40,8 @@ pub(super) struct Candidate {
 }
 
 impl ClusterChoice {
-    /// Stops treating a cluster as a rival if this member, another client, announces that an operator has moved it
-    /// there.
+    /// Stops treating a cluster as a rival, one that this client must not move to, if `member` is another client that
+    /// announces that an operator has moved it to that cluster.
     pub(super) fn follow_other_client(&mut self, member: &Member) {
         if self.rivals.is_empty() {
             return;
@@ -51,13 +53,14 @@ impl ClusterChoice {
 }
 
 impl Swim {
-    /// Whether a server belongs to a rival cluster. Rivals count while a server of the client's own cluster is listed,
-    /// even one that has left, since it may only be restarting. A client of a `-dev` cluster has nothing to lose, and
-    /// so no rivals.
+    /// Whether a server belongs to a rival, a cluster that this client must not move to by itself. Rivals count while a
+    /// server of the client's own cluster is listed, even a server that has left, since it may only be restarting. A
+    /// client of a `-dev` cluster has nothing to lose, and so has no rivals.
     pub(super) fn is_rival(&self, other: &Server) -> bool {
         let is_no_successor =
             other.is_dev || self.may_be_wiped_peer(other) || self.cluster_choice.rivals.contains(&other.cluster);
-        // A client records only a durable cluster for its next start.
+        // A client that still awaits its servers counts as having a durable cluster, since it never records a `-dev`
+        // cluster for its next start.
         let has_durable_cluster = self.clusters.awaits_own_servers || self.own_servers().any(|(_, own)| !own.is_dev);
         is_no_successor && has_durable_cluster
     }
@@ -85,7 +88,8 @@ impl Swim {
         true
     }
 
-    /// A client that lists no server of its own, because it is new or all were replaced, takes the listed ones at once.
+    /// Moves a client to the cluster of the listed servers at once if it lists no server of its own cluster, because it
+    /// is new or all its servers were replaced.
     pub(super) fn adopt_listed_cluster(&mut self, now: Moment, out: &mut Output) {
         if self.may_own_cluster_run() {
             return;
@@ -108,7 +112,8 @@ impl Swim {
         if own.len() > node_ids.len() / 2 {
             others.iter().for_each(|other| self.add_rival(&other.cluster));
         }
-        // A server may have been listed since the check began.
+        // All of the client's servers must be known to be gone, including any that was listed only after the liveness
+        // check began.
         let are_own_gone = self.remaining_own_servers().all(|server| liveness.gone.contains(server));
         // A restarted client does not move while a join is under way: on a slow link, the join takes longer than the
         // check.
@@ -132,9 +137,10 @@ impl Swim {
     fn move_to(&mut self, now: Moment, cluster: Cluster, out: &mut Output) {
         self.cluster_choice.rivals.remove(&cluster);
         self.clusters.own = Some(cluster);
-        // The next review clears this flag if a server of the new cluster is listed.
+        // The next review of the servers clears this flag if a server of the new cluster is listed.
         self.clusters.awaits_own_servers = true;
-        // The former servers are hidden first, since the new ones refuse a state that lists them.
+        // The former servers are hidden first, since the servers of the new cluster refuse a push/pull that lists them
+        // as alive.
         self.hide_strangers(out);
         let candidates = std::mem::take(&mut self.cluster_choice.candidates);
         for Candidate { server, record, is_in_pool } in candidates.into_values() {
@@ -160,7 +166,8 @@ impl Swim {
     }
 }
 
-/// The cluster with the most of these servers. A client does not belong to servers that have no cluster ID.
+/// The cluster that has the most of these servers. Only HashiCorp's servers and servers with a cluster ID count, since
+/// a client cannot belong to other servers.
 pub(super) fn largest_cluster<'a>(servers: impl Iterator<Item = &'a Server>) -> Option<Cluster> {
     let mut sizes = BTreeMap::<&Cluster, usize>::new();
     for server in servers.filter(|server| matches!(server.cluster, Cluster::Consul | Cluster::Id(_))) {

@@ -19,7 +19,7 @@ use super::packet::{
 use super::serf_codec::{SerfMessage, write_direct};
 use super::{Notice, Output, Packet, Swim};
 
-/// Gossip runs this many times as often while we leave: nothing else is left to do.
+/// Gossip runs this many times as often while this member leaves the pool, since it has nothing else left to do.
 const LEAVING_SPEEDUP: u32 = 10;
 /// Gossip runs this many times as often as memberlist's `gossip_interval`. That shortens the delay and costs no
 /// bandwidth, since the transmit limit stays and packets are usually not full.
@@ -27,7 +27,8 @@ const GOSSIP_SPEEDUP: u32 = 4;
 /// Larger pools draw random indexes instead of filtering all members.
 const SCAN_MEMBERS_MAX: usize = 64;
 
-/// Sends one message as it is. It has no broadcasts, since a broken path would use up their transmissions.
+/// Sends a payload to one agent in a packet of its own. No broadcasts are piggybacked, since a broken path to that
+/// agent would use up their transmissions.
 pub(super) fn send_direct(to: SocketAddr, payload: &[u8], out: &mut Output) {
     out.packets.push(Packet { to, bytes: Message::User(&write_direct(payload)).to_bytes() });
 }
@@ -61,8 +62,9 @@ impl Swim {
         selected
     }
 
-    /// The next `count` other members for which `is_eligible` holds, in turn. Unlike a random choice, eight
-    /// transmissions of a broadcast then reach eight members: all of a small pool, from the first sender alone.
+    /// Returns the next `count` other members for which `is_eligible` holds, in round-robin order. Unlike with a random
+    /// choice, each transmission of a broadcast then reaches a different member, so that the first sender alone reaches
+    /// all members of a small pool.
     fn next_gossip_targets(&mut self, count: usize, is_eligible: impl Fn(&Member) -> bool) -> Vec<Name> {
         let mut targets = Vec::with_capacity(count);
         for _ in 0..self.probe_order.len() {

@@ -17,11 +17,12 @@ use super::provenance::PreviousState;
 use super::serf_codec::{self, Intent};
 use super::{ForceLeaveRefusal, LogEvent, Notice, Output, Swim};
 
-/// Limits on intents about unknown nodes. Serf keeps them for five minutes, too.
+/// The most intents about unknown nodes that are kept. They expire after five minutes, as in serf.
 const PENDING_MAX: usize = 4096;
 const PENDING_LIFETIME: Duration = Duration::from_secs(300);
 
-/// How long a member may stay leaving. One that really leaves is gone before this, however slowly the messages spread.
+/// How long a member may keep the status `leaving`. A member that really leaves is gone before this, however slowly the
+/// messages spread.
 pub(super) const LEAVE_INTENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -100,8 +101,8 @@ impl Swim {
             return false;
         }
         if member.name == self.me && !self.leave_phase.is_leaving() {
-            // This intent is not from this process, but perhaps from before a restart, and others may list us as
-            // leaving because of it. A newer join intent corrects that.
+            // This join intent names us, but is not from this process. It may be from before a restart, and a leave
+            // intent from that time may make others list us as leaving. A newer join intent corrects that.
             self.announce_join();
             return false;
         }
@@ -156,8 +157,8 @@ impl Swim {
         }
         if intent.prune && name != self.me && self.members.get(&name).is_some_and(Member::is_dead_or_left) {
             self.remove_member(&name, Cause::Pruned, out);
-            // Remember the intent, so that late copies of older ones are not new and do not replace this one in the
-            // queue.
+            // The intent is remembered although the member is pruned, so that late copies of older intents do not count
+            // as new, and do not replace this one in the broadcast queue.
             self.pending_intents.remember(now, &Intent { is_leave: false, ..*intent });
             return true;
         }
@@ -165,8 +166,8 @@ impl Swim {
         self.members.get(&name).is_some_and(|member| member.status == MemberStatus::Left)
     }
 
-    /// The member announced its leave, or another node did so in its name, but it is still alive: list it as alive
-    /// again. Consul leaves such a member in leaving for ever.
+    /// Lists a member as alive again if it is still alive long after it, or another node in its name, announced its
+    /// leave. In Consul such a member keeps the status `leaving` for ever.
     pub(super) fn leave_intent_expired(&mut self, name: &Name, out: &mut Output) {
         let mut provenance = self.provenance(None);
         let Some(member) = self.members.get_mut(name) else { return };

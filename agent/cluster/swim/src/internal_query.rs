@@ -20,7 +20,7 @@ impl Swim {
         out: &mut Output,
     ) {
         match (name, KeyAction::from_name(name)) {
-            // `query` has sent the ack, which is the whole answer.
+            // A ping needs nothing more: `query` has already sent the ack, which is the whole answer.
             ("ping", _) => {}
             ("conflict", _) => {
                 let Ok(about) = std::str::from_utf8(payload) else {

@@ -23,7 +23,8 @@ const OPERATOR_TAG: &str = "by_operator";
 pub(super) struct Join {
     pub(super) id: OperationId,
     pub(super) to: SocketAddr,
-    /// An operator has just asked for this join, unlike `retry_join` and a rejoin, which may be repeated for days.
+    /// Whether an operator has just asked for this join. False for `retry_join` and for a rejoin, which may be repeated
+    /// for days.
     pub(super) is_by_operator: bool,
 }
 
@@ -84,7 +85,7 @@ impl Swim {
                 }
             }
             Ok(StreamMessage::Error(text)) => Err(PushPullError::Preflight(text.to_owned())),
-            // Other responses pass here: the join that follows reports them.
+            // Any other response is not treated as an error here: the actual join that follows reports it.
             _ => Ok(()),
         };
         match outcome {
@@ -101,7 +102,8 @@ impl Swim {
         out: &mut Output,
     ) -> Vec<u8> {
         match &outcome {
-            // A client answers with an error, since its state would not show its verdict: it may list no live server.
+            // A client that rejects the peer answers with an error instead of its state. It may list no live server, so
+            // the peer could not tell from that state that the clusters differ.
             Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
             Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.server.is_dev => {
                 out.notices.push(Notice::MergeRequested { peer: stranger.server.address });

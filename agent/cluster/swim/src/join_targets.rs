@@ -22,9 +22,9 @@ const TARGETS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct JoinTargets {
-    /// Each address has the server that the last state listed there, even as failed.
+    /// The join addresses, each with the server that a peer's state last listed at that address, even as failed.
     servers: BTreeMap<SocketAddr, Option<Server>>,
-    /// An operator's join that was answered replaces the addresses of the configuration.
+    /// Whether an operator's join has been answered, and its address has replaced those of the configuration.
     is_by_operator: bool,
 }
 
@@ -46,8 +46,8 @@ impl Swim {
         servers.entry(address).or_default();
     }
 
-    /// Finds the servers at the join addresses in a peer's state. This precedes the exchange of this server's own
-    /// record, so that no pool gets that record without the tag.
+    /// Finds the servers at this server's join addresses in a peer's state. This happens before this server sends its
+    /// own record, so that no pool gets that record without the tag that names the cluster to be joined.
     pub(super) fn find_join_targets(&mut self, members: &[(Alive<'_>, State)], exchange: Exchange, out: &mut Output) {
         if !self.is_server_without_state() {
             return;
@@ -58,7 +58,8 @@ impl Swim {
         let living = members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
         let living: Vec<Server> = living.filter_map(|(alive, _)| self.server_of(alive)).collect();
         let current = largest_cluster(living.iter());
-        // A pool that has moved to other servers still lists the former ones as failed.
+        // Only servers of the pool's current cluster count, since a pool that has moved to other servers still lists
+        // the former ones as failed.
         let is_current = |server: &Server| current.as_ref().is_none_or(|cluster| *cluster == server.cluster);
         for (alive, _) in members {
             if self.join_targets.servers.contains_key(&alive.address) {
@@ -69,8 +70,8 @@ impl Swim {
         self.announce_target_cluster(out);
     }
 
-    /// Announces the cluster at the join addresses in a tag. Live servers there count before failed ones, and an empty
-    /// tag withdraws an earlier one.
+    /// Announces in a tag which cluster is at this server's join addresses. Live servers at those addresses take
+    /// precedence over failed ones. An empty tag withdraws an earlier announcement.
     pub(super) fn announce_target_cluster(&mut self, out: &mut Output) {
         if !self.is_server_without_state() {
             return;
@@ -85,8 +86,8 @@ impl Swim {
         self.announce_tag(JOINS_TAG, id, out);
     }
 
-    /// Asks to give up this server's provisional cluster after meeting a stranger. Only a stranger that is at a join
-    /// address, or is listed by the agent there, counts.
+    /// Asks the agent to give up this server's provisional cluster, after it has met a server of another cluster. That
+    /// server counts only if it is at one of the join addresses, or is listed by the agent at such an address.
     pub(super) fn give_up_provisional_cluster(&self, stranger: &Server, exchange: Exchange, out: &mut Output) {
         let peer = match exchange {
             Exchange::OwnPreflight { to, .. } => to,
@@ -110,7 +111,8 @@ impl Swim {
     }
 }
 
-/// The other side of a join that an operator has asked for, on either side.
+/// The address of the peer, if this exchange is the preflight of a join that an operator has asked for at either of the
+/// two agents.
 fn peer_of_operator(members: &[(Alive<'_>, State)], exchange: Exchange) -> Option<SocketAddr> {
     match (exchange, members) {
         (Exchange::OwnPreflight { to, is_by_operator: true }, _) => Some(to),

@@ -15,7 +15,7 @@ pub(super) enum LeavePhase {
     NotLeaving,
     BroadcastingIntent,
     BroadcastingDeath,
-    /// Everything was sent, but others may still probe us.
+    /// The leave has been broadcast, and this member stays up because others may still probe it.
     Propagating,
     Left,
 }

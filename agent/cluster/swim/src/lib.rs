@@ -148,7 +148,8 @@ pub enum Operation {
     Ping { id: OperationId, name: String },
     /// Sets the cluster ID of this server. Has no reply.
     AnnounceCluster(String),
-    /// Announces whether this server would give its cluster up for one at its join addresses. Has no reply.
+    /// Announces whether this server is provisional: whether it would give up its cluster for a cluster that appears at
+    /// its join addresses. Has no reply.
     SetProvisional(bool),
     /// Ends in [`Notice::Left`] when the leave has spread, or at once in a pool of one.
     Leave,
@@ -198,8 +199,8 @@ pub enum ForceLeaveRefusal {
     /// No member has this name. Nothing changed.
     #[error("no member of that name")]
     Unknown,
-    /// The member is alive, so nothing changed. Consul accepts the operation, and can leave the member stuck in
-    /// leaving.
+    /// The member is alive, so nothing changed. Consul, in contrast, accepts the operation, and the member can then get
+    /// stuck in the status `leaving`.
     #[error("the member is alive")]
     Alive,
 }
@@ -207,7 +208,7 @@ pub enum ForceLeaveRefusal {
 /// Results and events, in the order in which they happened.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Notice {
-    /// A member changed. Never `Present`.
+    /// A member has changed. The event is never `Present`.
     Member(MemberEvent),
     JoinEnded {
         id: OperationId,
@@ -244,7 +245,7 @@ pub enum Notice {
     NameConflictLost {
         matching: usize,
         responses: usize,
-        /// The other node has our node ID, too.
+        /// Whether the other node also has our node ID, so that one data directory is a copy of the other.
         is_copy: bool,
     },
     /// This server should start over, and join the other cluster of `peer`. Either `peer` is a `-dev` server that an
@@ -487,8 +488,8 @@ impl Swim {
         swim
     }
 
-    /// Starts as a member that `other` already lists, and with the members that `other` knows. Both share the records,
-    /// so a simulation can run pools of thousands without a hundred million of them.
+    /// Starts as a member that `other` already lists, and with the members that `other` knows. The two instances share
+    /// the members' records, so that a simulation can run pools of thousands without keeping a hundred million records.
     pub fn with_members_of(other: &Self, config: Config, now: Moment, seed: u64) -> Self {
         let mut swim = Self {
             members: other.members.clone(),

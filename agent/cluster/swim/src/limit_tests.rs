@@ -36,7 +36,7 @@ fn nested_compression_shares_one_size_limit() {
     let large = compress(&vec![kind::USER; 1000 << 10]).expect("it gets smaller");
     assert!(large.len() < 3000, "{}", large.len());
     assert_eq!(visits(&large), (1, true));
-    // One alone is within the limit, all together are not.
+    // One such message alone is within the size limit, but thirty together are not.
     let bomb = compound(&vec![large; 30]);
     assert_eq!(visits(&bomb), (1, false));
     let twice = compress(&bomb).expect("it gets smaller still");
@@ -67,7 +67,8 @@ fn scan(bytes: &[u8]) -> Result<bool, DecodeError> {
 
 #[test]
 fn invalid_stream_is_refused_before_its_end() {
-    // A member that is an endless array, such a ping, and a compressed message with an unknown field.
+    // Three invalid messages: a push/pull whose member is an endless array, a ping that is an endless array, and a
+    // compressed message with an unknown field.
     let mut endless = vec![kind::PUSH_PULL];
     let mut writer = Writer(&mut endless);
     writer.map(1);

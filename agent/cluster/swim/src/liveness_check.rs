@@ -29,7 +29,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long a check waits for the UDP ack after a refused connection, since a firewall rejects a connection sooner than
 /// the ack arrives.
 const UDP_GRACE: Duration = Duration::from_millis(100);
-/// Beyond this number of checks at a time, disputed joins fail.
+/// The most liveness checks that run at the same time. Beyond that, a join that needs such a check fails.
 const CHECKS_MAX: usize = 16;
 /// The most servers in one check: far more than two clusters have.
 const SERVERS_MAX: usize = 64;
@@ -46,7 +46,7 @@ pub(super) enum Deferred {
         join: Join,
         bytes: Vec<u8>,
     },
-    /// No input: the listed servers have changed.
+    /// No input is deferred: the check was started because the listed servers have changed.
     Review,
 }
 
@@ -121,7 +121,8 @@ impl LivenessChecks {
     }
 
     pub(super) fn on_udp_ack(&mut self, seq: u32) {
-        // Each process counts from 1, so a late ack for the predecessor at this address can have the same number.
+        // An ack counts only if a UDP ping is pending. Each process counts its sequence numbers from 1, so a late ack
+        // for the previous process at this address can have the same number.
         if let Some((_, ping)) = self.ping(seq)
             && ping.udp == UdpPing::Pending
         {

@@ -1,7 +1,7 @@
 //! The record of one member. It has SWIM's [`State`] (does it answer?) and serf's [`MemberStatus`] (did it mean to
 //! leave?).
 //!
-//! `transitions` changes the first, `intent` and `transitions` the second.
+//! `transitions` changes the state, and both `intent` and `transitions` change the status.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -277,7 +277,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Always 8 bytes, like Go's library for a float64.
+    /// Writes a float, always in 8 bytes, as Go's library does for a float64.
     pub fn float(&mut self, value: f64) {
         self.0.push(0xcb);
         self.0.extend(value.to_bits().to_be_bytes());

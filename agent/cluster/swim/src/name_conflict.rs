@@ -25,8 +25,9 @@ const CONFLICT_RESPONSE: u8 = 6;
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// After a move to a new address, push/pulls run this many times as often until the others accept it.
 const MOVED_PUSH_PULL_SPEEDUP: u32 = 10;
-/// Minimum age of a conflict about our own name before the vote. Within this time the pool detects the death of the
-/// node at the old address, which moved here or was replaced by us, and gives the name away.
+/// The minimum age of a conflict about our own name before the pool is asked to vote on it. If we have moved from the
+/// other address, or have replaced the node there, the pool detects that node's death within this time, and gives the
+/// name to us.
 pub(super) const VOTE_AFTER: Duration = Duration::from_secs(60);
 /// Limit on remembered reports.
 const REPORTED_MAX: usize = 64;
@@ -117,8 +118,9 @@ impl Swim {
         let Some(holder) = self.members.get(name) else { return };
         if *name == self.me {
             self.name_conflicts.is_copy = is_same_node(holder, claim);
-            // We moved, or replace a node that was lost, and the others still list the old address. They accept the
-            // new one some time after the death of the old one, so exchange states with them soon.
+            // We may have moved, or replaced a lost node, while the other members still list the old address. They
+            // accept the new address some time after they have declared the old one dead, so the next push/pull is
+            // brought forward.
             let soon = now + self.config.timing.push_pull_interval_for(self.live_count()) / MOVED_PUSH_PULL_SPEEDUP;
             if self.deadlines.at(&Timer::PushPull).is_none_or(|at| soon < at) {
                 self.deadlines.arm(Timer::PushPull, soon);

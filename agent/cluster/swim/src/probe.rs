@@ -30,15 +30,16 @@ const NACK_PROTOCOL: u8 = 4;
 /// Indirect probes start after this fraction of memberlist's probe timeout. On a working network an ack takes a
 /// hundredth of the timeout, so waiting longer gains nothing.
 const INDIRECT_AFTER_PART: u32 = 4;
-/// The successor is probed in every other cycle only in pools with more members than this. Smaller pools probe every
-/// member often enough in turn.
+/// Every other probe cycle goes to our successor in the ring of names, but only in pools with more members than this.
+/// In smaller pools, the ordinary probe order reaches every member often enough.
 const SUCCESSOR_MEMBERS_MIN: usize = 3;
 /// Pause between two TCP pings after the first was refused. A restart that takes longer is reported as a failure.
 const STREAM_PING_RETRY_AFTER: Duration = Duration::from_millis(200);
-/// The largest pool in which the TCP port of every probed member is checked. In larger ones only the successor's is:
-/// one member that can prove a death is enough.
+/// The largest pool in which the TCP port of every probed member is checked. In larger pools only the port of our
+/// successor in the ring of names is checked, since it is enough that one member can prove a death.
 const PORT_CHECK_MEMBERS_MAX: usize = 16;
-/// The check of a port is repeated after a push/pull interval, and dropped after this many.
+/// The check of a member's TCP port is repeated after one push/pull interval. Its result is forgotten after this many
+/// intervals.
 const PORT_CHECK_INTERVALS_MAX: u32 = 4;
 
 #[derive(Debug, Default)]
@@ -114,8 +115,8 @@ impl Probe {
     }
 }
 
-/// Whether a member is a Consul server, which a refused connection does not fail at once. Its leader would release the
-/// node's locks immediately, while a migration is still stopping the other followers.
+/// Whether a member is a HashiCorp server. A refused connection does not fail such a member at once, because its leader
+/// would release the node's locks immediately, while a migration is still stopping the other followers.
 fn is_hashicorp_server(meta: &[u8]) -> bool {
     ServerTags::parse(&to_tags(meta)).is_some_and(|server| !server.is_quorate)
 }
@@ -136,7 +137,8 @@ impl Swim {
     }
 
     /// The member to probe next. Every other cycle probes our successor in the ring of names, so that every member is
-    /// probed at least every two intervals. With a random order alone, one in a hundred would wait for four.
+    /// probed at least every two intervals. With a random order alone, one member in a hundred would wait for four
+    /// intervals.
     fn next_target(&mut self) -> Option<Name> {
         self.probe.last_was_successor = !self.probe.last_was_successor;
         if self.probe.last_was_successor && self.live_count() > SUCCESSOR_MEMBERS_MIN {
@@ -332,7 +334,8 @@ impl Swim {
             std::mem::take(&mut self.probe.phase)
         {
             self.awareness.change(-1);
-            // Forwarded acks have no payload, and later ones do not measure the round trip.
+            // Only a direct ack within the probe timeout updates the coordinate. Forwarded acks have no payload, and
+            // late acks do not measure the round trip.
             let round_trip = now.since(cycle.sent);
             if round_trip <= self.config.timing.probe_timeout {
                 self.update_coordinate(now, &cycle.target, round_trip, payload);

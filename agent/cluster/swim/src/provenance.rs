@@ -56,8 +56,8 @@ impl Swim {
         Provenance { from: from.map(str::to_owned), source: Some(self.source), ..Provenance::default() }
     }
 
-    /// The provenance of a change by an intent. It names this agent if that requested the operation; the intents of
-    /// others do not name their sender.
+    /// The provenance of a change that an intent has caused. It names this agent if this agent requested the operation.
+    /// The intents of other members do not name their sender.
     pub(super) fn provenance_of_operation(&self) -> Provenance {
         self.provenance((self.source == Source::Own).then_some(&*self.me))
     }

@@ -111,8 +111,8 @@ impl Swim {
             .members
             .values()
             .filter(|member| !member.is_tombstone)
-            // A hidden stranger is sent as dead: nobody adds a dead member, and a stranger that was emptied can still
-            // refute the record.
+            // A hidden server of another cluster is sent as dead: no peer adds a dead member, and the server can still
+            // refute the record once its data directory has been emptied.
             .map(|member| (member.to_alive(), if member.is_hidden { State::Dead } else { member.state }))
             .collect();
         stream::push_pull(join, known.into_iter(), &self.serf_state().to_bytes())
@@ -309,7 +309,7 @@ impl Swim {
     }
 
     fn merge_serf(&mut self, now: Moment, state: &SerfState, out: &mut Output) {
-        // The peer sends the next time that it will use, and has seen the one before.
+        // The peer sends the next Lamport time that it will use, so the last time that it has seen is one less.
         self.member_clock.witness(state.ltime.saturating_sub(1));
         self.event_clock.witness(state.event_ltime.saturating_sub(1));
         self.query_clock.witness(state.query_ltime.saturating_sub(1));
@@ -317,7 +317,7 @@ impl Swim {
         for &name in &left {
             // A leave in the peer's list is ignored for a member that is alive here. That list may be days old, and a
             // member that has returned since would never learn that it has to refute it. If the peer knows of a later
-            // leave, its state has just made the member left here.
+            // leave, merging its SWIM state has already marked the member as left here.
             if !self.members.get(name).is_some_and(|member| member.is_dead_or_left() || member.name == self.me) {
                 continue;
             }

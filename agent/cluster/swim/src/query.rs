@@ -218,7 +218,7 @@ impl Swim {
         }
     }
 
-    /// All filters must match. One that cannot be decoded does not.
+    /// Whether this member matches all filters of a query. A filter that cannot be decoded does not match.
     fn matches_filters(&self, query: &QueryMessage<'_>, out: &mut Output) -> bool {
         query.filters.iter().all(|bytes| match Filter::read(bytes) {
             Ok(Filter::Nodes(names)) => names.contains(&&*self.me),
@@ -280,7 +280,8 @@ impl Swim {
         }
     }
 
-    /// Forwards a response. Only to members, so that nobody can make us send packets to other hosts.
+    /// Forwards a relayed response. The target must be a member, so that nobody can make us send packets to other
+    /// hosts.
     pub(super) fn on_relay(&mut self, relay: &RelayMessage<'_>, out: &mut Output) {
         if !self.members.values().any(|member| member.address == relay.to && !member.is_dead_or_left()) {
             self.counters.refused += 1;

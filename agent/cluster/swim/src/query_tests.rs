@@ -127,7 +127,7 @@ fn query_collects_one_response_per_member_until_its_timeout() {
     }
     let other = ResponseMessage { ltime: 1, id: id ^ 1, from: "b", flags: FLAG_ACK, payload: b"" };
     subject.receive(&[Message::User(&other.to_bytes())]);
-    // 200 ms × 16 × log10(4), rounded up.
+    // The query's timeout is 200 ms × 16 × log10(4), with the logarithm rounded up.
     let out = subject.advance(Duration::from_millis(3300));
     let result = result(&out).expect("the timeout has passed").expect("the query was sent");
     assert_eq!(result.nodes, 3);

@@ -66,8 +66,9 @@ impl Swim {
         out.notices.push(Notice::Member(MemberEvent::Reaped(MemberReport { state, provenance })));
     }
 
-    /// Tries to reconnect to one failed member; the more have failed, the likelier. They take turns: a member that is
-    /// back may have no other way to rejoin, and a random choice could pass it over for many minutes.
+    /// Tries to reconnect to one failed member, with a chance that grows with the number of failed members. The failed
+    /// members take turns: a member that is back may have no other way to rejoin, and a random choice could pass it
+    /// over for many minutes.
     pub(super) fn reconnect(&mut self, out: &mut Output) {
         let failed: Vec<Name> = self
             .members
@@ -84,7 +85,7 @@ impl Swim {
         }
         let turn = match &self.last_reconnect {
             Some(last) => failed.partition_point(|name| name <= last) % failed.len(),
-            // Start at a random one, so that not all members try the same.
+            // The first turn goes to a random failed member, so that not all members try the same one.
             None => self.random_below(failed.len()),
         };
         let name = Name::clone(&failed[turn]);

@@ -111,8 +111,8 @@ impl Swim {
         }
     }
 
-    /// Whether a server is kept out of the published members. A hidden one stays hidden until a liveness check has
-    /// found it running, since it may be a predecessor that gossip has not failed yet.
+    /// Whether a server is kept out of the published members. A hidden server of another cluster stays hidden until a
+    /// liveness check has found it running, since it may be a predecessor that gossip has not failed yet.
     pub(super) fn is_kept_out(&self, member: &Member, server: &Server) -> bool {
         self.is_stranger(server) || (member.is_hidden && self.is_other(server))
     }

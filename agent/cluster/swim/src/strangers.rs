@@ -19,13 +19,14 @@ use super::member::{Member, to_meta, to_tags};
 use super::name::Name;
 use super::{Output, Swim};
 
-/// The cluster that a server announces. Of two with as many servers, a client prefers the later variant.
+/// The cluster that a server announces. If two clusters have equally many servers, a client prefers the variant that is
+/// declared later.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cluster {
     /// A server before 0.4.0, which announces no cluster. A cluster with an ID has no such server.
     EarlierVersion,
-    /// An upgraded server of a cluster that has no ID yet, or a member that has not received the ID. Only Raft can
-    /// tell.
+    /// A server that announces no cluster ID: it is an upgraded server of a cluster that has no ID yet, or it has not
+    /// received its cluster's ID. Only Raft can tell which cluster it belongs to.
     Unassigned,
     Consul,
     Id(String),
@@ -46,7 +47,8 @@ pub struct Server {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stranger {
     pub server: Server,
-    /// The server is a rival of this client's cluster, and is refused although no server of that cluster runs.
+    /// Whether this client refuses the server although no server of its own cluster runs, because the server's cluster
+    /// is a rival that the client must not move to.
     pub(super) is_refused_in_outage: bool,
 }
 
@@ -55,7 +57,8 @@ pub(super) struct Clusters {
     pub(super) own: Option<Cluster>,
     /// This client has started or moved, and has listed no server of its cluster since.
     pub(super) awaits_own_servers: bool,
-    /// The other listed servers of this datacenter. Those that wait for their cluster have none.
+    /// The other listed servers of this datacenter, by name. The value is `None` for a server that still waits for its
+    /// cluster.
     pub(super) servers: BTreeMap<Name, Option<Server>>,
 }
 
@@ -123,14 +126,15 @@ impl Swim {
         self.notify_member(&self.me, self.provenance(Some(&self.me)), MemberEvent::Updated, out);
     }
 
-    /// Leaves a stranger out, unless it has the name and address of a listed member, whose record it must replace.
+    /// Whether to process an alive message, as far as clusters are concerned. A server of another cluster is refused,
+    /// unless it has the name and address of a listed member, whose record it must replace.
     pub(super) fn admits_cluster(&mut self, now: Moment, alive: &Alive<'_>, out: &mut Output) -> bool {
         let Some(server) = self.server_of(alive) else { return true };
         if !self.is_stranger(&server) || self.is_listed(&server) {
             return true;
         }
-        // A server that becomes a candidate is not reported yet, since it may be the successor. The review reports it
-        // if it is not.
+        // A server that this client may move to is not reported yet, since its cluster may be the successor of the
+        // client's own. Otherwise the next review of the servers reports it.
         if !self.add_candidate(now, alive, &server) {
             self.reject(now, alive, &self.rejection(server, None), out);
         }
@@ -150,8 +154,8 @@ impl Swim {
         self.with_own_servers(self.strangers_in(members, exchange).into_iter().map(|(_, server)| server).collect())
     }
 
-    /// Refuses the state of another cluster's pool. With the `liveness` of the disputed servers, a client may move to
-    /// that cluster instead, and a server overlooks the strangers that are gone.
+    /// Refuses the state of another cluster's pool. Once the `liveness` of the disputed servers is known, a client may
+    /// move to that cluster instead, and a server ignores those servers of the other cluster that are gone.
     pub(super) fn check_pool(
         &mut self,
         now: Moment,
@@ -226,8 +230,8 @@ impl Swim {
         for (alive, state) in members {
             let Some(server) = self.server_of(alive) else { continue };
             let is_living = matches!(state, State::Alive | State::Suspect);
-            // A server without a cluster ID may join us, but we must not join it: its clients would take our cluster
-            // for theirs.
+            // A server without a cluster ID may join us, but we must not join it: its clients would mistake our cluster
+            // for their own.
             let may_be_member = server.cluster == Cluster::Unassigned && sender.is_none();
             if is_living && sender.is_some() && self.may_be_original(&server) {
                 originals.push((alive, server));
@@ -241,20 +245,21 @@ impl Swim {
                 strangers.push((alive, server));
             }
         }
-        // An original counts as a stranger only if it is the sole server, whose copy would lead and share its clients.
-        // Among several servers, Raft detects a copy.
+        // A running server with our node ID, of which this server is a copy, counts as another cluster only if it is
+        // the sole server: the copy would then lead too, and share its clients. Among several servers, Raft detects a
+        // copy.
         if !has_own_server {
             strangers.append(&mut originals);
         }
         strangers.retain(|(_, server)| {
             let is_ours = has_own_server && sender != Some(server.address);
             let is_merged = if self.is_server() && server.cluster == Cluster::Consul {
-                // Anti-entropy with such a pool goes on: the admission policy leaves the server out, and its clients
-                // may be ours.
+                // Anti-entropy with a pool that lists a HashiCorp server goes on: the admission policy leaves that
+                // server out, and the pool's clients may be ours.
                 exchange == Exchange::AntiEntropy
             } else {
-                // A pool that takes this server for its predecessor is merged, since it sends requests here until it
-                // has the new record.
+                // The state of a pool that mistakes this server for its predecessor is merged, since that pool sends
+                // requests here until it has this server's new record.
                 !is_preflight && (has_predecessor || self.is_listed(server))
             };
             !is_ours && !is_merged
@@ -311,7 +316,8 @@ impl Swim {
         }
     }
 
-    /// Whether this server's data directory is a copy of that server's, if that one runs.
+    /// Whether this server may be a copy of `server`: both have the same cluster and node ID, but different addresses.
+    /// It is a copy if `server` still runs.
     fn may_be_original(&self, server: &Server) -> bool {
         let has_own_id = self.admission.policy.as_ref().is_some_and(|policy| policy.node_id == server.node_id);
         self.is_server() && self.is_own(server) && has_own_id && server.address != self.config.address

@@ -99,7 +99,8 @@ impl Agent {
             answered += 1;
             let Ok(StreamMessage::Bare(Message::Ping(ping))) = StreamMessage::read(&dial.bytes) else { continue };
             let host: u8 = ping.node.parse().unwrap();
-            // A client in the place of a server ends the check as soon as a closed port does.
+            // A host that runs no server answers the ping as a client. That ends the liveness check as quickly as a
+            // closed port would.
             let payload = to_meta(&config(host, self.running.get(&host).map_or(CLIENT, String::as_str)).tags);
             let ack = Message::Ack { seq: ping.seq, payload: &payload }.to_bytes();
             self.swim.handle(NOW, Input::DialAnswered { dial: dial.id, bytes: &ack }, &mut out);

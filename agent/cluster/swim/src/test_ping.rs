@@ -1,4 +1,4 @@
-//! The pings of a self-test. Unlike a probe, one changes nothing, with or without an ack.
+//! The pings of a self-test. Unlike a probe, such a ping changes nothing in the pool, with or without an ack.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use super::codec::{Message, Ping, PingSource};
 use super::packet::pack;
 use super::{Notice, OperationId, Output, Packet, Swim};
 
-/// The most unanswered pings that are remembered: several times those of one self-test. Beyond it the oldest is
-/// forgotten.
+/// The most unanswered pings that are remembered, which is several times as many as one self-test sends. Beyond that,
+/// the oldest ping is forgotten.
 const UNANSWERED_MAX: usize = 1024;
 
 /// The unanswered pings by sequence number.

@@ -29,7 +29,8 @@ enum AliveOutcome {
     Accept,
 }
 
-/// Whether both have the same node ID: the node has moved, or was copied.
+/// Whether the listed member and the alive message have the same node ID, which means that the node has moved or was
+/// copied.
 pub(super) fn is_same_node(member: &Member, alive: &Alive<'_>) -> bool {
     let id = to_tags(&member.meta).remove("id").filter(|id| !id.is_empty());
     id.is_some() && id == to_tags(alive.meta).remove("id")
@@ -64,8 +65,8 @@ impl Swim {
         };
         let name = Name::clone(&member.name);
         match self.classify_alive(now, member, alive) {
-            // The member may have restarted with its first incarnation. Nobody probes it, so it would not learn until a
-            // push/pull that it has to refute its end.
+            // The member may have restarted with its first incarnation, so it is sent a suspicion to refute. Nobody
+            // probes a dead member, so it would otherwise learn of its reported death only at a push/pull.
             AliveOutcome::Stale if member.is_dead_or_left() => {
                 let accusation = Accusation { incarnation: member.incarnation, node: &name, from: &self.me };
                 let bytes = pack(&[Message::Suspect(accusation).to_bytes()], false);
@@ -93,8 +94,8 @@ impl Swim {
                 _ if self.is_successor_of(member, alive) => AliveOutcome::Accept,
                 State::Left => AliveOutcome::Accept,
                 State::Dead if long_dead => AliveOutcome::Accept,
-                // The node has refuted its death at the old address: a late message from there cannot have this
-                // incarnation.
+                // The same node, at a new address, has refuted the death of its old address. A late message from the
+                // old address cannot have this higher incarnation.
                 State::Dead if alive.incarnation > member.incarnation && is_same_node(member, alive) => {
                     AliveOutcome::Accept
                 }
@@ -129,7 +130,8 @@ impl Swim {
         let name = Name::clone(&member.name);
         if member.status == MemberStatus::Leaving {
             self.deadlines.arm(Timer::LeaveIntent(Name::clone(&name)), now + LEAVE_INTENT_TIMEOUT);
-            // The intent may be from before a restart. Then the member refutes it.
+            // The leave intent is broadcast again because it may be from before the member's restart. The member then
+            // refutes it.
             self.broadcast_intent(&Intent { is_leave: true, ltime: member.status_ltime, node: &name, prune: false });
         }
         self.members.insert(Name::clone(&name), member);
@@ -232,7 +234,8 @@ impl Swim {
             self.refute(accusation.incarnation, Some(accusation.from), out);
             return;
         }
-        // The suspect and the first accuser cannot confirm. If too few others are left, expect no confirmations.
+        // Neither the suspected member nor the first accuser can confirm a suspicion. If too few others are left,
+        // expect no confirmations.
         let wanted = timing.suspicion_multiplier.saturating_sub(2);
         let expected = if live_count.saturating_sub(2) < wanted as usize { 0 } else { wanted };
         let min = suspicion::min_timeout(timing.suspicion_multiplier, live_count, timing.probe_interval);
@@ -252,8 +255,8 @@ impl Swim {
         self.notify_member(accusation.node, provenance, MemberEvent::Suspected, out);
     }
 
-    /// A suspicion with a newer incarnation implies that the member refuted ours, although the refutation has not
-    /// arrived here. Drop our accusers and our timer.
+    /// Clears our suspicion of a member, with its accusers and its timer, if `newer` has a higher incarnation. That
+    /// implies that the member has refuted our suspicion, although the refutation has not arrived here.
     fn clear_refuted_suspicion(&mut self, now: Moment, newer: &Accusation<'_>, out: &mut Output) {
         let mut provenance = self.provenance(Some(newer.node));
         let Some(member) = self.members.get_mut(newer.node) else { return };

@@ -47,7 +47,7 @@ pub(crate) struct Datacenter {
     pub(crate) permitted: BTreeSet<String>,
     /// Pairs of a host and the one that it joins every second.
     pub(crate) retry_joins: Vec<(NodeId, NodeId)>,
-    /// The first breach of `permitted`.
+    /// The first case in which a client used a cluster that is not `permitted`.
     pub(crate) violation: Option<String>,
     used_hosts: usize,
     steps: u32,

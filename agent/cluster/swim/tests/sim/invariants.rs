@@ -17,7 +17,7 @@ use shared_time::Moment;
 use super::injected_bug::{Instance, MemberView};
 use super::network::NodeId;
 
-/// The limits in `swim`.
+/// The limits of `swim` on its broadcast queue and on open streams, repeated here for the checker.
 const QUEUE_MAX: usize = 16_384;
 const DIALS_MAX: usize = 256;
 /// Piggybacked transmissions of a broadcast after its transmit limit.
@@ -182,7 +182,8 @@ impl InvariantChecker {
             }
         }
         for (name, incarnation) in summary.suspicions {
-            // Suspicions from before it was listed, or was back, are about an earlier process.
+            // Suspicions from before the member was listed, or was listed again, are about an earlier process and are
+            // not recorded.
             if instance.view(&name).is_some() && !out.notices.iter().any(|notice| is_new_member(notice, &name)) {
                 let highest = history.suspected_incarnations.entry(name).or_default();
                 *highest = incarnation.max(*highest);
@@ -192,8 +193,8 @@ impl InvariantChecker {
             history.open_dials.remove(&dial);
         }
         self.check_output(id, now, summary.is_wake, instance, &mut history, out);
-        // The output of this step may have broadcasts about a member from before and after it was listed again. They
-        // cannot be told apart.
+        // The counts of transmissions about a newly listed member are reset. The output of this step may have
+        // broadcasts about that member from before and after it was listed again, which cannot be told apart.
         history.transmissions.retain(|_, (about, _)| !out.notices.iter().any(|notice| is_new_member(notice, about)));
         self.histories.insert(id, history);
     }
@@ -504,7 +505,7 @@ mod tests {
         let mut fixture = Fixture::new();
         let bytes = answer();
         let summary = InputSummary::of(&Input::DialAnswered { dial: fixture.dial, bytes: &bytes });
-        // The node itself does not get the response.
+        // Only the checker sees the response; the node is told that the dial has failed.
         let mut out = Output::default();
         let deaf = Input::DialFailed { dial: fixture.dial, reason: String::new(), refused: false };
         fixture.instance.handle(fixture.now, deaf, &mut out);

@@ -1,5 +1,5 @@
-//! Pools of thousands of members. One starts converged, with shared records, because separate ones would be a hundred
-//! million. Another starts with members that do not know each other. `SIM_MEMBERS` sets the size.
+//! Pools of thousands of members; `SIM_MEMBERS` sets the size. One pool starts converged and shares the members'
+//! records, since separate copies would number a hundred million. In another pool, no member knows any other at first.
 
 use std::time::Duration;
 

@@ -47,7 +47,7 @@ fn choose_nodes(world: &mut World, count: usize) -> Vec<NodeId> {
 struct FalsePositives {
     /// Healthy members that any member declared failed.
     all: usize,
-    /// The part of them declared failed by a healthy member.
+    /// The number of healthy members that a healthy member declared failed.
     at_healthy: usize,
 }
 

@@ -1,5 +1,5 @@
-//! Draws what operators do to a datacenter. After each step, all clients must use the cluster that the operator means,
-//! and at no time another one.
+//! Draws random operator actions on a datacenter. After each step, all clients must use the cluster that the operator
+//! intends, and at no time any other cluster.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ fn draw(rng: &mut SmallRng) -> Step {
             Step::Replace(Replacement {
                 stop,
                 pause: first,
-                // Servers that leave in turn keep their quorum to the end.
+                // No early join if the old servers leave in turn, since they then keep their quorum to the end.
                 is_joined_early: !keeps_hosts && stop != Stop::Leave && rng.random_ratio(1, 3),
                 keeps_names: keeps_hosts || rng.random(),
                 keeps_hosts,
@@ -287,7 +287,7 @@ fn the_copy_of_an_only_server_joins_once_the_original_has_stopped() {
     let refusal = datacenter.join_by_operator(copy[0].host, 0).expect_err("the original runs");
     assert!(refusal.contains("is a copy") && !datacenter.run_until(seconds(10), lists_copy), "{refusal}");
     datacenter.stop(own[0].host, Stop::Kill);
-    // The join itself may still fail on the original's record.
+    // The result is ignored: the join itself may still fail, because the original server is still listed.
     let _ = datacenter.join_by_operator(copy[0].host, 0);
     assert!(datacenter.run_until(seconds(1), lists_copy));
 }
@@ -298,7 +298,8 @@ fn servers_that_have_left_in_turn_are_all_alive_after_their_start_in_any_order()
         let (mut datacenter, mut servers) = Datacenter::with_cluster(seed, "own", 3);
         servers.iter().for_each(|server| datacenter.stop(server.host, Stop::Leave));
         servers.shuffle(datacenter.world.rng());
-        // Only the last to start joins: first a client, which lists the others as left.
+        // Only the server that starts last joins the others. It first joins a client, which still lists the other
+        // servers as left.
         servers.chunks(1).for_each(|server| datacenter.start_servers(server));
         for to in [CLIENTS.start, servers[0].host, servers[1].host] {
             datacenter.join_by_operator(servers[2].host, to).expect("one cluster");

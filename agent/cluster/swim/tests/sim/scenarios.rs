@@ -77,7 +77,8 @@ fn without_faults_no_member_fails() {
 #[test]
 fn killed_member_fails_for_all() {
     run_seeds("kill", 20, |seed| {
-        // In the larger pool, only the predecessor has checked the port. It does so within two probes.
+        // In the larger pool, only a member's predecessor in the ring of names checks its TCP port. It does so within
+        // two probes.
         let mut world = converged_pool(if seed % 2 == 0 { 16 } else { 24 }, seed);
         world.run(3 * SECOND);
         world.kill(5);

@@ -223,8 +223,8 @@ fn apply(world: &mut World, action: &Action) {
     }
 }
 
-/// Repairs the network and resumes all nodes; stopped ones stay away. Two halves that declared each other failed would
-/// reconnect some time, but the operator's join does not wait for that.
+/// Repairs the network, resumes all paused nodes, and joins the nodes again; stopped nodes stay stopped. Two halves
+/// that declared each other failed would reconnect eventually, but the join saves waiting for that.
 fn end_faults(world: &mut World) {
     world.log_line(|| "faults stop".to_owned());
     world.network.heal();
@@ -237,7 +237,8 @@ fn end_faults(world: &mut World) {
     join_by_hand(world);
 }
 
-/// Joins a node that stays, since one that is leaving may stop before it gets the join.
+/// Has all nodes that are not leaving join one of them. A node that is leaving is no target, since it may stop before
+/// it gets the join.
 fn join_by_hand(world: &mut World) {
     let mut staying = world.running();
     staying.retain(|id| world.status(*id, *id) == Some(MemberStatus::Alive));

@@ -576,7 +576,7 @@ impl World {
                     StreamOutcome::Lost => {}
                 }
             }
-            // The node ignores the second of two results.
+            // The timeout of the dial is always scheduled. If a response arrives first, the node ignores the timeout.
             let late = Event::DialFailed { to: id, generation, dial: dial.id, reason: "i/o timeout", refused: false };
             self.push(self.now + dial.limit, late);
         }
