@@ -167,7 +167,7 @@ impl Connection {
         self.inner.is_encrypted
     }
 
-    /// Whether the peer runs an earlier version, which reads positional formats only.
+    /// Whether the peer runs an earlier version, which reads only the positional encoding, without field names.
     pub fn is_legacy(&self) -> bool {
         self.inner.is_legacy
     }
@@ -273,7 +273,7 @@ impl Shared {
     }
 
     fn complete(&self, id: u64, outcome: CallOutcome) {
-        // The caller may have given up.
+        // The call is missing if its caller has given up.
         if let Some(call) = self.lock().calls.remove(&id) {
             let _ = call.outcome.send(outcome);
         }

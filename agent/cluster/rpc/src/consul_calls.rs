@@ -33,7 +33,7 @@ use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool,
 const BACKOFF: Duration = Duration::from_millis(500);
 /// The most calls in progress, with those that were given up. Further ones fail without being sent.
 const CALLS_MAX: usize = 16_384;
-/// A server may wait for a leader before it signs.
+/// The time limit of a request for a certificate. It is long because a server may wait for a leader before it signs.
 const SIGNING_TIME_MAX: Duration = Duration::from_secs(15);
 pub const AUTO_ENCRYPT_SIGN: &str = "AutoEncrypt.Sign";
 /// The first byte of a connection for calls without yamux, which only HashiCorp's servers accept.
@@ -129,7 +129,7 @@ impl Pool {
             self.inner.tasks.spawn("consul call", async move {
                 let call = pool.complete_consul_call(address, &method, arguments, within);
                 if let Some(answer) = stop.run_until_cancelled(call).await {
-                    // The caller may have given up.
+                    // An error is ignored: it means that the caller has given up.
                     let _ = answered.send(answer);
                 }
                 drop(permit);
@@ -167,7 +167,7 @@ impl Pool {
         Box::pin(async move {
             let undialled = |error| Error::NeverSent { address, reason: Unsent::Dial(error) };
             let call = async {
-                // The request has a token, so it is never sent in plain text.
+                // The request contains an ACL token, so it is never sent in plain text.
                 let tls = self
                     .inner
                     .certificates
@@ -233,7 +233,7 @@ impl Pool {
             let mut connection = self.consul_connection(address).await.map_err(Unsent::Dial)?;
             match connection.control.open_stream().await {
                 Ok(stream) => return Ok((YamuxStream(stream), connection)),
-                // An idle connection had ended: retries once on a new one.
+                // The pooled connection had ended while it was idle, so the call is retried once on a new connection.
                 Err(_) if !is_retry => is_retry = true,
                 Err(_) => return Err(Unsent::Closed),
             }

@@ -1,10 +1,10 @@
 //! Remote procedure calls between agents on port 8300: multiplexed over a few connections, each with a deadline.
 //!
 //! The first byte of a connection names its protocol. Consul uses 0 to 9, and the connections of its agents go to a
-//! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The root starts [`serve`] with a handler for each [`Service`], and
-//! gives a [`Pool`] to the modules that call other agents. Payloads are opaque here, except that `legacy` translates
-//! them for earlier versions. A connection that begins with a TLS handshake has the same protocol inside, so a server
-//! with a certificate serves plain and encrypted connections together.
+//! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The agent starts [`serve`] with a handler for each [`Service`],
+//! and gives a [`Pool`] to the modules that call other agents. Payloads are opaque here, except that `legacy`
+//! translates them for earlier versions. A connection that begins with a TLS handshake has the same protocol inside, so
+//! a server with a certificate serves plain and encrypted connections together.
 
 mod connection;
 mod consul_calls;

@@ -15,7 +15,7 @@ const DEPTH_MAX: usize = 64;
 /// Room for the levels of a usual message, so that a scan allocates once.
 const DEPTH_EXPECTED: usize = 16;
 
-/// The empty map, which answers a request that asks for nothing, and follows an error.
+/// The empty map. It is the body of an answer that has no result, and of an answer that reports an error.
 pub const EMPTY: [u8; 1] = [0x80];
 
 /// Why the end of a message cannot be found.
@@ -51,7 +51,8 @@ impl Scan {
         self.values
     }
 
-    /// The length of the message at the beginning of `bytes`, to which each call adds. None: more bytes are needed.
+    /// Returns the length of the message at the beginning of `bytes`, or None if more bytes are needed. Each call must
+    /// pass the same bytes as the last one, with any new bytes appended.
     pub fn end(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         while let Some(missing) = self.missing.last_mut() {
             if *missing == 0 {
@@ -377,7 +378,7 @@ mod tests {
     fn extensions_and_bottomless_lists_are_refused() {
         assert_eq!(Scan::default().end(&[0xc7, 1, 1, 1]), Err(Malformed::Type(0xc7)));
         assert_eq!(Scan::default().end(&[0x91; 100]), Err(Malformed::Depth));
-        // A forged length only waits for bytes that never come.
+        // With a forged length, the scan merely waits for more bytes.
         assert_eq!(Scan::default().end(&[0xdf, 0xff, 0xff, 0xff, 0xff, 0x01]), Ok(None));
     }
 

@@ -36,7 +36,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     Ok(agent_codec::decode(bytes)?)
 }
 
-/// Like [`decode`], for a request whose sender is not authorized yet.
+/// Like [`decode`], but limits the number of values in the payload. For a request whose sender is not authorized yet.
 pub fn decode_untrusted<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let mut scan = Scan::default();
     let mut seen = 0;

@@ -251,8 +251,8 @@ impl Pool {
         self.call_over((address, Priority::Bulk, 1 + long.connection), service, payload, within).await
     }
 
-    /// Like [`Pool::call`], for a response that may be large. It is one frame, so the other responses on its connection
-    /// wait for it.
+    /// Like [`Pool::call`], for a response that may be large. Such calls have a separate connection, because a response
+    /// is a single frame, and delays all other responses on its connection.
     pub async fn call_large(
         &self,
         address: SocketAddr,
@@ -279,7 +279,7 @@ impl Pool {
                 Err(_) => return Err(never(Unsent::Deadline)),
             };
             match connection.call(service, payload.clone(), deadline).await {
-                // An idle connection had ended: retries once on a new one.
+                // The pooled connection had ended while it was idle, so the call is retried once on a new connection.
                 Err(Error::NeverSent { reason: Unsent::Closed, .. }) if !is_retry => is_retry = true,
                 result => return result,
             }
@@ -319,7 +319,8 @@ impl Pool {
     }
 
     fn look_up(&self, key: Key, ignores_backoff: bool) -> Lookup {
-        // A reload may have switched TLS on: calls in progress end on the old connection, others use a new one.
+        // A reload may have switched TLS on. Calls in progress then finish on the old connection, and new calls get a
+        // new connection.
         let must_encrypt = self.inner.certificates.always_encrypts();
         let is_usable = |one: &Connection| !one.is_closed() && (one.is_encrypted() || !must_encrypt);
         let mut slots = self.lock();

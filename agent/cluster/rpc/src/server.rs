@@ -50,8 +50,8 @@ const WRITE_BYTES: usize = 256 << 10;
 /// The first byte of HashiCorp's agents before a TLS handshake.
 pub(super) const CONSUL_TLS: u8 = 3;
 
-/// Starts accepting connections; ends with `tasks`. `consul`: serves HashiCorp's agents. Returns the limit of
-/// connections from one address, which may be changed.
+/// Starts accepting connections, until `tasks` end. `consul` serves the connections of HashiCorp's agents. Returns the
+/// limit on the connections from one address, which the caller may change.
 pub fn serve(
     listener: TcpListener,
     handlers: Handlers,
@@ -145,7 +145,7 @@ struct AgentConnection {
     stream: Stream,
     version: u8,
     priority: Priority,
-    /// The peer may send the messages of servers.
+    /// Whether the peer may send the messages that only servers send.
     is_server: bool,
 }
 
@@ -230,7 +230,8 @@ async fn negotiate(
     }
     let (_, priority) = common?;
     if priority == Priority::Urgent {
-        // Consul counts the connections that it hands to Raft. Here the urgent connections stand for those.
+        // In Consul, this metric counts the connections that are handed to Raft. Here it counts the urgent connections,
+        // which carry Raft's votes and heartbeats.
         metrics::counter!("consul.rpc.raft_handoff").increment(1);
     }
     Some((version, priority))

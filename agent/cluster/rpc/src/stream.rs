@@ -1,4 +1,4 @@
-//! The stream of a connection: TCP, or TLS over TCP. Reading and writing ends in tasks of their own.
+//! The stream of a connection: TCP, or TLS over TCP. Its read and write halves are used by separate tasks.
 
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -215,7 +215,7 @@ async fn calls_of_one_priority_share_a_connection() {
         let answer = fixture.pool.call(fixture.address, Priority::Bulk, Service::Raft, payload.clone(), LONG).await;
         assert_eq!(answer.expect("an answer"), payload);
     }
-    // Two of the eight connections allowed for an address; six more must fit.
+    // The pool should use only two of the eight connections allowed for an address, so six more must fit.
     for _ in 0..6 {
         let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
         stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
@@ -260,7 +260,7 @@ async fn a_connection_without_a_handshake_is_closed() {
     assert_eq!(send_raw(fixture.address, b"\x40\x01").await, b"");
 }
 
-/// Only Linux has more than one loopback address.
+/// Runs only on Linux, since other systems have only one loopback address.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn clients_that_connect_together_all_get_a_handshake() {
@@ -337,7 +337,7 @@ async fn long_calls_fit_again_after_those_of_one_connection_ended() {
         }
     };
     begin(&mut calls, LONG_CALLS_MAX).await;
-    // The calls alternate between the connections, so this ends those of one.
+    // The calls alternate between the connections, so dropping every other call ends all calls of one connection.
     let mut is_first = false;
     calls.retain(|_| {
         is_first = !is_first;
@@ -379,7 +379,7 @@ async fn a_server_with_a_certificate_serves_plain_and_encrypted_connections() {
     let fixture = Fixture::with_certificates(LIMITS, open(&server).expect("loaded")).await;
     assert_eq!(ask_with(&fixture, Certificates::default()).await, Ok(Bytes::from_static(b"x")));
     assert_eq!(ask_with(&fixture, open(&client).expect("loaded")).await, Ok(Bytes::from_static(b"x")));
-    // The certificate is not announced by gossip, so it is not used.
+    // Gossip does not announce that the server takes TLS, so this client does not use it.
     assert_eq!(ask_with(&fixture, open(&server).expect("loaded")).await, Ok(Bytes::from_static(b"x")));
 }
 

@@ -25,7 +25,8 @@ pub(super) const HELLO_BYTES: usize = 4;
 
 /// The largest payload of a request, and of a reply in version 1. Holds the largest command of the Raft log.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
-/// The largest reply. Tagged records take about twice the bytes, and every list that version 1 carries has to fit.
+/// The size limit of a reply. Records with field names take about twice the bytes of positional ones, and every list
+/// that fits into a reply of protocol version 1 has to fit.
 pub(super) const REPLY_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 /// The header of a request: kind, ID, service and time left.
 const HEAD_BYTES_MAX: usize = 14;

@@ -32,7 +32,8 @@ static URGENT_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(cor
 #[error("other large requests have kept all cores busy for {} s", WAIT_MAX.as_secs())]
 pub struct Overloaded;
 
-/// Runs the first step of a read. Heavy work waits until a core is free of other such work, or is refused.
+/// Runs the first step of a read. Heavy work waits until a core is free of other heavy work, and is refused if that
+/// takes too long.
 pub async fn try_run<T>(weight: usize, work: impl FnOnce() -> T) -> Result<T, Overloaded> {
     if !is_heavy(weight) {
         return Ok(work());
@@ -44,7 +45,8 @@ pub async fn try_run<T>(weight: usize, work: impl FnOnce() -> T) -> Result<T, Ov
     Ok(off_worker(work))
 }
 
-/// Like [`try_run`], for a request that was admitted or has changed the state: at the end of its wait it runs anyway.
+/// Like [`try_run`], but runs the work anyway when the wait for a core times out. For a request that has already been
+/// admitted or has changed the state.
 pub async fn run<T>(weight: usize, work: impl FnOnce() -> T) -> T {
     if !is_heavy(weight) {
         return work();

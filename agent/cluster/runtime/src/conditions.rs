@@ -15,8 +15,8 @@ use shared_time::{Moment, Recurrence, WallTime};
 
 use crate::clock;
 
-/// The `name:` of a warning or an error in the log that makes no [`Kind::RepeatedError`]: another condition covers it,
-/// or healthy agents log it too.
+/// The `name:` that keeps a warning or an error in the log from raising a [`Kind::RepeatedError`]. It is for lines that
+/// another condition covers, or that healthy agents log too.
 pub const EXPLAINED: &str = "explained";
 
 /// How long the condition of a refusal is [held](hold). It needs a time limit because nothing shows that the refused
@@ -30,8 +30,8 @@ pub const EVIDENCE_BYTES_MAX: usize = 400;
 const EVIDENCE_REFRESH: Duration = Duration::from_secs(1);
 
 static TABLE: Mutex<Table> = Mutex::new(Table(BTreeMap::new()));
-/// Whether the table has entries of each kind. Requests that succeed clear conditions, and must not share a lock for
-/// it.
+/// Whether the table has entries of each kind. These flags are outside the table's lock, because every successful
+/// request clears conditions, and requests must not contend for a lock to do so.
 static IS_PRESENT: [AtomicBool; Kind::ALL.len() + 1] = [const { AtomicBool::new(false) }; _];
 static ARE_NAMES_WITHHELD: AtomicBool = AtomicBool::new(false);
 
@@ -72,7 +72,7 @@ pub fn retain(kind: Kind, lasts: impl Fn(&str) -> bool) {
     }
 }
 
-/// Sets the conditions of a kind that a measurement has `found`, by subject and evidence, and clears its others.
+/// Replaces all conditions of a kind by those that a measurement has `found`, each given as subject and evidence.
 pub fn replace(kind: Kind, found: &[(String, String)]) {
     retain(kind, |known| found.iter().any(|(subject, _)| cut(subject, SUBJECT_BYTES_MAX) == known));
     for (subject, evidence) in found.iter().take(SUBJECTS_MAX) {
@@ -93,7 +93,8 @@ pub fn current() -> Vec<Condition> {
     conditions
 }
 
-/// Keeps subjects and evidence in this process from now on. For an agent whose log is closed, since they quote it.
+/// Stops the subjects and evidence of conditions from leaving this process. For an agent that blocks
+/// `/v1/agent/monitor`, since they quote the log.
 pub fn withhold_names() {
     ARE_NAMES_WITHHELD.store(true, Ordering::Relaxed);
 }
@@ -237,7 +238,8 @@ mod tests {
         Moment::from_micros(second * 1_000_000)
     }
 
-    /// `expected` has the second at which the condition began, and its count.
+    /// Records occurrences at these `seconds`, and checks the condition at `now`. `expected` has the second at which
+    /// the condition began, and its count.
     #[track_caller]
     fn check(lifetime: Lifetime, seconds: &[u64], now: u64, expected: Option<(i64, u64)>) {
         let mut table = Table(BTreeMap::new());

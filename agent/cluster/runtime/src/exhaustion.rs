@@ -25,7 +25,7 @@ pub fn note_failed_write(error: &io::Error) -> bool {
     is_full
 }
 
-/// The cause, if a write has just found no room.
+/// The kind of the error, if a write to the data directory has recently failed for lack of space.
 pub fn recent_full_disk() -> Option<io::ErrorKind> {
     let (at, cause) = (*FULL_DISK.lock())?;
     (clock::now().since(at) <= SHORTAGE_TIME).then_some(cause)

@@ -279,7 +279,7 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<(Socket, SocketAddr)> {
             }
             socket => {
                 let socket = socket?;
-                // `net.ipv6.bindv6only` can change the default.
+                // The option is set explicitly, since `net.ipv6.bindv6only` can change its default.
                 socket.set_only_v6(false)?;
                 (socket, any(Ipv6Addr::UNSPECIFIED.into()))
             }

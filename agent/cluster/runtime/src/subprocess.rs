@@ -20,7 +20,7 @@ use crate::output_tail::Tail;
 
 /// The capacity of a pipe.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Output beyond this is read slowly, so that a program that never stops writing does not keep this one busy.
+/// Output beyond this is read slowly, so that a program that never stops writing does not keep the agent busy.
 const FAST_BYTES_MAX: u64 = 8 << 20;
 const SLOW_PAUSE: Duration = Duration::from_millis(10);
 
@@ -60,8 +60,8 @@ impl Program<'_> {
                 let maximum = getrlimit(Resource::Nofile).maximum;
                 Ok(setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum })?)
             };
-            // The child lowers the limit itself. Set by the parent after the start, it would come too late for the
-            // program's first files.
+            // The child process lowers its limit of open files itself. If the parent set the limit after the start,
+            // that would be too late for the first files that the program opens.
             #[expect(unsafe_code, reason = "two system calls between fork and exec, which allocate nothing")]
             unsafe {
                 command.pre_exec(lower);

@@ -70,7 +70,7 @@ impl Interface {
         };
         match error {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => None,
-            // A client's certificate need not be one for servers.
+            // A client agent's certificate need not permit server authentication.
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } if !is_server => None,
             error => Some(OwnCertificateError { file: identity.file.clone(), cause: explain_certificate(&error) }),
         }

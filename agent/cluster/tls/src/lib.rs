@@ -95,7 +95,8 @@ struct Sources {
 struct Automatic {
     /// On a server: the roots of the built-in CA.
     roots: Vec<CertificateDer<'static>>,
-    /// On a client: its certificate, and how the servers verify each other.
+    /// On a client: the certificate that a server has signed for it. The fields below have its lifetime, and the
+    /// settings by which the client verifies servers.
     identity: Option<Identity>,
     lifetime: Option<Lifetime>,
     server_cas: Vec<CertificateDer<'static>>,
@@ -117,7 +118,8 @@ struct Set {
     checks: Option<CheckClients>,
     /// `verify_incoming` of the RPC port.
     demands_tls: bool,
-    /// The name that another server's certificate must have, if `verify_server_hostname` is set too.
+    /// The name that another server's certificate must have, if both `verify_incoming` and `verify_server_hostname` are
+    /// set.
     server_name: Option<ServerName<'static>>,
 }
 
@@ -313,7 +315,8 @@ impl Set {
         let own_errors = [false, true].map(|is_server| rpc.check_own(server_name.as_ref()?, is_server));
         let interfaces = [&settings.rpc, &settings.https].into_iter().chain(&settings.grpc);
         let paths = interfaces.flat_map(|it| [&it.ca_file, &it.ca_path, &it.cert_file, &it.key_file]);
-        // Consul: a certificate in a file serves HTTPS, and the automatic one goes to servers.
+        // Consul: HTTPS prefers a certificate from a file, while RPC to the servers prefers the one from
+        // `auto_encrypt`.
         https.identity = https.identity.or_else(|| automatic.identity.clone());
         rpc.identity = automatic.identity.or(rpc.identity);
         rpc.cas.extend(automatic.server_cas);

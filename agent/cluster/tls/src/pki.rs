@@ -171,8 +171,9 @@ impl rcgen::SigningKey for Unsigned {
     }
 }
 
-/// Makes a certificate for `public_key`. Names are DER; the default of both is that of `params`. `rcgen` cannot sign
-/// it: it drops repeated parts of a name, such as the second `DC`, and reads neither Consul's keys nor P-521.
+/// Makes a certificate for `public_key`. `subject` and `issuer` are names in DER, and both default to the name in
+/// `params`. The certificate is signed here and not by `rcgen`, which drops repeated parts of a name, such as a second
+/// `DC`, and reads neither Consul's keys nor P-521.
 pub(super) fn issue(
     params: &CertificateParams,
     subject: Option<&[u8]>,

@@ -35,7 +35,7 @@ pub struct Tls {
     pub verify_incoming: bool,
     pub min_version: String,
     pub shown_cipher_suites: Vec<&'static str>,
-    /// HTTPS, or DNS over TLS or HTTPS, is served.
+    /// Whether the agent serves HTTPS, DNS over TLS or DNS over HTTPS, and so needs a certificate.
     pub needs_certificate: bool,
     /// The setting `enable_agent_tls_for_checks`.
     pub is_for_checks: bool,

@@ -263,8 +263,9 @@ pub(super) fn backdated(now: WallTime) -> WallTime {
     WallTime::from_micros(now.micros() - CLOCK_SKEW.as_secs().cast_signed() * 1_000_000)
 }
 
-/// When a certificate that arrived at `now` is renewed: at random after 50 to 70 % of its time, so that agents come one
-/// by one, and servers may be down for the rest. Never within a second, even if the clocks disagree.
+/// Returns when to renew a certificate that arrived at `now`: at random after 50 to 70 % of its remaining lifetime, so
+/// that agents do not all renew at once, and servers may be down for the rest of it. The result is at least a second
+/// away, even if the clocks disagree.
 pub fn renewal_time(certificate: &IssuedCert, now: WallTime) -> WallTime {
     let left = certificate.valid_before.micros().unwrap_or_default() - now.micros();
     let per_mille = 500 + i64::from(uuid::Uuid::new_v4().as_fields().1 % 200);

@@ -33,8 +33,8 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     {
         return Err(Error::State);
     }
-    // A key that reads as the placeholder comes from a configuration that was read, changed and sent back, so the old
-    // key is kept.
+    // A private key that equals the placeholder for hidden values comes from a configuration that was read, changed and
+    // sent back, so the old key is kept.
     if let Some(key) = old.and_then(|old| old.config.config.get(PRIVATE_KEY))
         && config.config.get(PRIVATE_KEY).is_some_and(|given| given == HIDDEN)
     {
@@ -97,7 +97,8 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     Ok(authority)
 }
 
-/// The CA without the roots whose certificates have long expired. None if there are no such roots.
+/// Returns the CA without the roots that were rotated out more than two leaf lifetimes ago. None if there are no such
+/// roots.
 pub fn without_old_roots(authority: &Authority, now: WallTime) -> Option<Authority> {
     let kept_for = 2 * Settings::read(&authority.config).ok()?.leaf_ttl;
     let is_old = |root: &Root| {

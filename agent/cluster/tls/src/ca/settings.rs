@@ -27,7 +27,7 @@ pub struct Settings {
     pub(super) cross_signs: bool,
 }
 
-/// Where the root comes from. Another source means another root.
+/// Where the CA's root comes from. A change of the source rotates the root.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Source {
     Generated { kind: String, bits: usize },

@@ -56,7 +56,7 @@ fn a_certificate_of_the_new_root_is_trusted_by_those_who_know_the_old_one() {
         let leaf = sign(&second, &web(&first), &[]).expect("signed");
         assert_eq!([&first, &second, &stranger].map(|by| is_trusted(&leaf, by)), [true, true, false]);
         assert_eq!((&*leaf.service, leaf.service_uri.ends_with("/dc/dc1/svc/we%20b%2F1")), ("we b/1", true));
-        // What an operator reads has no key, and can be sent back.
+        // The configuration that an operator reads has no private key, and can be sent back unchanged.
         let shown = second.config.clone().shown();
         assert!(!json!([shown, second.public_roots()]).to_string().contains("PRIVATE"));
         assert_eq!(configure(Some(&second), shown, NOW).expect("unchanged").roots, second.roots);
