@@ -91,7 +91,8 @@ fn is_ignored(number: i32) -> bool {
 pub(super) struct Child(tokio::process::Child);
 
 impl Child {
-    /// Starts the words as one line for the shell, or as a program with its arguments.
+    /// Starts the child. With `has_shell`, `words` are joined into one command line for the shell; otherwise they are a
+    /// program and its arguments.
     pub(super) fn start(
         words: &[String],
         has_shell: bool,
@@ -218,7 +219,7 @@ impl Orphans {
     }
 }
 
-/// The children of this process in the wanted states.
+/// Lists the children of this process whose state in `/proc` satisfies `is_wanted`.
 fn children(is_wanted: fn(&str) -> bool) -> Vec<Pid> {
     let own = rustix::process::getpid().as_raw_nonzero().get().to_string();
     let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };

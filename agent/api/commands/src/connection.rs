@@ -82,7 +82,7 @@ pub(super) fn settings(flags: &Parsed) -> Settings {
     override_settings(Settings::from_environment(), flags)
 }
 
-/// Consul: an empty flag counts as unset.
+/// Overrides `settings` with the connection flags. As in Consul, an empty flag counts as unset.
 fn override_settings(mut settings: Settings, flags: &Parsed) -> Settings {
     let text = |name: &str| flags.given_text(name).filter(|text| !text.is_empty()).map(str::to_owned);
     let path = |name: &str| text(name).map(PathBuf::from);

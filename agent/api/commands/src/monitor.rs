@@ -36,7 +36,8 @@ async fn monitor(call: &Call) -> Result<Output, Output> {
             _ = &mut interrupted => return Ok(Output::default()),
             chunk = stream.chunk() => match chunk {
                 Ok(Some(chunk)) => if print(&chunk).is_err() {
-                    // The reader has closed the pipe.
+                    // Printing fails when the reader of standard output has closed the pipe, which ends the command
+                    // normally.
                     return Ok(Output::default());
                 },
                 Ok(None) | Err(_) => return Err(Output::failure(

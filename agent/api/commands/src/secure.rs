@@ -72,7 +72,7 @@ struct Plan<'a> {
     auto_encrypt: bool,
 }
 
-/// The datacenter or the domain, for the names in the certificates.
+/// The datacenter name or the domain, either of which goes into the names in the certificates.
 struct Name {
     text: String,
     /// The configuration line that sets the name. Empty unless the user asked for the name, because the line would
@@ -181,8 +181,8 @@ impl Plan<'_> {
         pki::sign(certificate, key, &request, self.validity)
     }
 
-    /// Writes the folder of an agent: `secure.hcl`, and its certificates in a directory where no configuration is
-    /// looked for.
+    /// Writes the folder of one agent: `secure.hcl`, and a subdirectory with its certificates. The agent does not read
+    /// that subdirectory as configuration.
     fn agent(&self, name: &str, role: Role) -> Result<(), WriteError> {
         let folder = self.folder(name)?;
         let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
@@ -321,7 +321,8 @@ mod tests {
         runtime.block_on(INIT.run("agent", &words))
     }
 
-    /// Runs the command on a host with one file. Returns its warnings, and the settings and environment that it wrote.
+    /// Runs `secure init` with `flag` on a host whose configuration is the one file `name`. Returns the command's
+    /// warnings, the settings that it wrote for a server, and the environment that it wrote for the operator.
     fn init_beside(name: &str, text: &str, flag: &str) -> (String, Settings, String) {
         let parent = tempfile::tempdir().expect("a directory");
         std::fs::write(parent.path().join(name), text).expect("written");

@@ -15,11 +15,11 @@ use super::requests::{RETRY_PAUSE, Requests};
 /// The session's TTL, as in Consul's commands.
 const TTL: Duration = Duration::from_secs(15);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
-/// How long after the last renewal the child is asked to exit. Servers invalidate a session twice its TTL after that
-/// renewal, and the child is gone by then.
+/// How long after the session's last renewal the child process is asked to exit. Servers invalidate a session twice its
+/// TTL after that renewal, so this leaves the child 7 seconds to exit before the lock is lost.
 pub(super) const TTL_LEASE: Duration = Duration::from_secs(2 * TTL.as_secs() - 7);
-/// A shorter lease that is safe if the session's node fails, which can happen at any time after a renewal. Only the
-/// lock delay of 15 seconds then keeps other holders out.
+/// A shorter replacement for `TTL_LEASE` that is safe even if the session's node fails. Such a failure can invalidate
+/// the session at any time after a renewal, and then only the lock delay of 15 seconds keeps other holders out.
 pub(super) const DELAY_LEASE: Duration = Duration::from_secs(13);
 const DESTRUCTION_TIME: Duration = Duration::from_secs(3);
 
@@ -51,7 +51,8 @@ impl<'a> Session<'a> {
 
     /// Renews the session until it is invalidated, or may have expired unnoticed: `lease` after its last renewal.
     pub(super) async fn lost(&self, lease: Duration) {
-        // The last renewal may be old already: the creation was slow, or the wait for a lock has just ended.
+        // Shorten the first pause, because the last renewal may be old already: the session's creation was slow, or the
+        // wait for a lock has just ended.
         let mut pause = RENEWAL_INTERVAL.saturating_sub(clock::now().since(self.renewed.get()));
         loop {
             sleep(pause).await;

@@ -103,7 +103,8 @@ pub(super) fn verify(file: File) -> Result<(Metadata, Contents), Output> {
     read.map_err(|error| Output::failure(format!("Error verifying snapshot: {error}")))
 }
 
-/// Converts a state as a restore would, and keeps only the summary.
+/// Converts the state in a snapshot as a restore would, but discards the converted records and returns only their
+/// summary.
 pub(super) fn convert(state: &mut dyn Read) -> Result<Contents, StateError> {
     agent_archive::convert(state, &Contents::default(), |_| Ok(()))
 }
@@ -179,7 +180,8 @@ async fn save(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(format!("Saved and verified snapshot to index {}\n", metadata.index)))
 }
 
-/// Inserts facts about the agent into the file name, before the extension. Consul: their order is fixed.
+/// Inserts the values that `-append-filename` asks for (version, datacenter, node, status) into the file name, before
+/// the extension. Consul: they always appear in that order.
 async fn with_facts(call: &Call, path: &Path, wanted: &str, client: &Client) -> Result<PathBuf, Output> {
     let agent: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying agent"))?;
     let of_config = |name: &str| agent["Config"][name].as_str().unwrap_or_default();

@@ -114,7 +114,8 @@ pub(super) fn validity(call: &Call) -> Result<Validity, Output> {
     Ok(Validity { now: agent_runtime::clock::wall(), days })
 }
 
-/// A domain or datacenter, which becomes part of file names.
+/// Returns the value of a flag that names a domain or datacenter. Unusual characters are refused, because the value
+/// becomes part of file names.
 pub(super) fn label<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
     let text = call.flags.text(flag).trim_end_matches('.');
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);

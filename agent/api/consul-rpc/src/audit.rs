@@ -1,4 +1,4 @@
-//! Writes the changes of HashiCorp's agents, and of other datacenters, to the audit log.
+//! Writes to the audit log the changes that Consul agents and other datacenters request by RPC.
 
 use std::net::SocketAddr;
 

@@ -27,9 +27,11 @@ use crate::incoming::MethodError;
 
 /// A stream is closed when no more bytes of a partly received call arrive for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// Memory is reserved in steps of this size as a message arrives. The first step is free.
+/// Memory is reserved in steps of this size as a message arrives. The first step does not count against the
+/// connection's limit.
 const STEP_BYTES: usize = 64 << 10;
-/// The memory for the calls that arrive on one connection: twice the largest one.
+/// The memory limit, in steps of `STEP_BYTES`, for all calls that are arriving on one connection. It is twice the size
+/// of the largest call.
 const STEPS_MAX: usize = 2 * FRAME_BYTES_MAX / STEP_BYTES;
 /// The most MessagePack values in one call. An empty value takes one byte on the wire, but may be decoded into a struct
 /// of hundreds of bytes.

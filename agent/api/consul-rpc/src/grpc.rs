@@ -94,7 +94,8 @@ impl Status {
     fn trailers(&self) -> HeaderMap {
         let code = match self {
             Self::Backend(error) if error.is_too_many_requests() => 8,
-            // Consul: UNKNOWN, so that clients recognise a refused token by the text.
+            // Like Consul, send other backend errors with the code UNKNOWN; clients recognise a refused token by the
+            // error's text.
             Self::Backend(_) => 2,
             Self::InvalidArgument(_) | Self::UnknownAuthMethod(_) => 3,
             Self::PermissionDenied(_) => 7,

@@ -3,7 +3,7 @@
 use super::connection::Decrement;
 use super::grpc::Api;
 
-/// The connection counts as open until the result is dropped.
+/// Counts a gRPC connection, which stays in the gauge of open connections until the returned guard is dropped.
 pub(super) fn count_connection(api: Api) -> Decrement {
     metrics::counter!("consul.grpc.server.connection.count", "server_type" => server_type(api)).increment(1);
     let open = metrics::gauge!("consul.grpc.server.connections", "server_type" => server_type(api));
@@ -11,7 +11,7 @@ pub(super) fn count_connection(api: Api) -> Decrement {
     Decrement(open)
 }
 
-/// A stream counts as open until the result is dropped.
+/// Counts a gRPC request. A stream stays in the gauge of open streams until the returned guard is dropped.
 pub(super) fn count_request(api: Api, is_stream: bool) -> Option<Decrement> {
     metrics::counter!("consul.grpc.server.request.count", "server_type" => server_type(api)).increment(1);
     if !is_stream {

@@ -60,7 +60,7 @@ pub enum MethodError {
     AutopilotNotInitialized,
     #[error(transparent)]
     SeveralTokenFilters(#[from] SeveralTokenFilters),
-    /// The arguments are refused, for a reason that is only reported.
+    /// The arguments are invalid. The text is only reported to the caller; no code depends on it.
     #[error("{0}")]
     Rejected(String),
 }
@@ -111,7 +111,7 @@ pub(crate) struct CommonArgs {
     quorate_cache: bool,
 }
 
-/// The node from which distances count, and the address of the client.
+/// The origin of a query: the node from which `?near=` measures distances, and the client's IP address.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Source {
@@ -156,7 +156,8 @@ impl Incoming {
         if args.needs_enterprise() {
             return Err(MethodError::Enterprise);
         }
-        // Consul: nodes of two datacenters have no distance.
+        // As in Consul, a source node in another datacenter is ignored, because network coordinates of different
+        // datacenters cannot be compared.
         if !["", backend.datacenter()].contains(&&*args.source.datacenter) {
             args.source.node.clear();
         }

@@ -11,7 +11,8 @@ use uuid::Uuid;
 
 pub(super) const KIND: &str = "service-intentions";
 
-/// The name of a field in a record, and in a source of a config entry.
+/// The fields that are copied between the two forms of an intention. Each pair is a field's name in an intention record
+/// and its name in a source of a config entry.
 const SOURCE_FIELDS: [(&str, &str); 8] = [
     ("SourceName", "Name"),
     ("SourceType", "Type"),
@@ -23,8 +24,9 @@ const SOURCE_FIELDS: [(&str, &str); 8] = [
     ("Description", "Description"),
 ];
 
-/// Returns a config entry for each destination. Consul: its migration drops the intentions of other namespaces, and one
-/// for all namespaces yields to its twin for the default one.
+/// Converts intention records to one config entry for each destination. Like Consul's migration, it drops the
+/// intentions of other namespaces, and prefers an intention for the default namespace to one for all namespaces that
+/// has the same source and destination.
 pub(super) fn to_entries(records: &[Bytes]) -> Vec<Vec<u8>> {
     let mut records: Vec<&Bytes> = records.iter().filter(|record| is_in_default_namespace(record)).collect();
     records.sort_by_key(|record| Reverse(value::<u8>(record, "Precedence")));

@@ -13,7 +13,8 @@ use crate::incoming::{Answered, Incoming};
 
 /// How long the client remembers the answer, in nanoseconds.
 const TTL_NS: u64 = 1_000_000_000;
-/// Each kind of resource, the field with its rules, and the field of a rule with its prefix.
+/// The legacy policy format for each kind of resource: the field that lists its rules, and the field of such a rule
+/// that holds the name prefix.
 const FIELDS: [(Resource, &str, &str); 7] = [
     (Resource::Agent, "Agents", "Node"),
     (Resource::Event, "Events", "Event"),

@@ -79,7 +79,8 @@ pub(super) async fn config_entries(_: &Context, mut incoming: Incoming) -> Answe
     for (kind, of_kind) in &entries {
         for entry in of_kind {
             out.extend(encode(kind));
-            // A secondary copies only entries with a later index than its last list.
+            // Give each entry the list's index, because a secondary datacenter copies only entries with a later index
+            // than its last list.
             out.extend(with_field(entry, "ModifyIndex", &meta.index).ok_or_else(unreadable)?);
         }
     }

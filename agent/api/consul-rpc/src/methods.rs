@@ -176,9 +176,9 @@ struct QueryExecution {
     limit: i64,
     /// Asks only for instances in the service mesh. Quorate has no mesh, so the result is empty.
     connect: bool,
-    /// The query that has failed over.
+    /// The prepared query that the other datacenter has failed over to this one.
     query: ConsulQuery,
-    /// The agent that asks.
+    /// The agent that received the request to execute the query.
     agent: Source,
 }
 
@@ -250,7 +250,8 @@ struct CoordinateUpdate {
 pub(super) async fn update_coordinate(context: &Context, mut incoming: Incoming) -> Answered {
     let CoordinateUpdate { node, coord, segment } = incoming.take_arguments()?;
     incoming.require(Resource::Node, &node, Access::Write).await?;
-    // Updates for a segment are ignored without an error. Consul stores them.
+    // A coordinate for a network segment gets an empty node name, so that it is ignored without an error. Consul stores
+    // such coordinates.
     let node = if segment.is_empty() { node } else { String::new() };
     if context.lan.set_coordinate(node, coord).await {
         Ok(EMPTY.to_vec())

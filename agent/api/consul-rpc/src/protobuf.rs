@@ -13,7 +13,8 @@ use shared_api::catalog::{self, NodeService};
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::service_options::ServiceOptions;
 
-/// Earlier clients name the service in `key`, later ones in `subject`.
+/// A Consul client's request to subscribe to a service. Older clients name the service in `key`, newer ones in
+/// `subject`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct SubscribeRequest {
     #[prost(int32, tag = "1")]

@@ -29,7 +29,7 @@ macro_rules! methods {
     };
 }
 
-/// The methods that belong to no datacenter.
+/// The methods that this server answers itself, whichever datacenter the call names.
 static GLOBAL: &[(&str, Handler)] = methods![
     "Catalog.ListDatacenters"            => methods::datacenters,
     "Coordinate.ListDatacenters"         => methods::server_coordinates,

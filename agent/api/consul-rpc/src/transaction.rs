@@ -111,7 +111,7 @@ pub(super) async fn read(context: &Context, mut incoming: Incoming) -> Answered 
         Ok(operations) => (operations.into_iter().map(read).collect(), None),
         Err(errors) => (Vec::new(), Some(errors)),
     };
-    // Consul: a transaction cannot be waited on.
+    // As in Consul, a read-only transaction is never a blocking query.
     let reply = incoming.backend.call(ReadOnlyTxn { reads }, incoming.args.without_blocking()).await?;
     let out = Meta { index: 0, ..Meta::new(&reply) }.write();
     Ok(finish(out, errors.map_or_else(|| convert(reply.answer), Err)))

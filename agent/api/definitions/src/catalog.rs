@@ -165,7 +165,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
     if mesh::has_sidecar(fields) {
         return Err(DefinitionError::Unsupported("sidecar services (Connect.SidecarService)"));
     }
-    // Consul: invalid weights are replaced by the defaults here.
+    // Like Consul's catalog, replace invalid weights by the defaults instead of refusing the registration.
     let weights =
         fields.object("Weights").and_then(|of| validate_weights(of.number("Passing"), of.number("Warning")).ok());
     let address_of = |(tag, at): (String, Fields)| (tag, (at.text("Address"), at.number("Port")));
@@ -200,7 +200,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
     }
 }
 
-/// Validates the metadata of a service. Consul: a server panics when it restores a snapshot with invalid metadata.
+/// Validates the metadata of a service. Invalid metadata must not be stored, because a Consul server panics when it
+/// restores a snapshot that contains any.
 pub(super) fn service_meta_error(node: &str, service: &ServiceFields) -> Option<String> {
     let reason = metadata_error(&service.meta)?;
     Some(format!("Invalid Service Meta for node {node} and serviceID {}: {reason}", service.id))

@@ -1,5 +1,5 @@
 //! Check definitions of catalog registrations. They are stored in Consul's normal form for external monitors, and never
-//! executed. Called by `catalog_register`.
+//! executed. Called by `catalog`.
 
 use serde_json::{Map, Value};
 use shared_api::normal_form;

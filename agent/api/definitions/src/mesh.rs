@@ -125,7 +125,8 @@ pub fn has_sidecar(given: &Fields) -> bool {
     given.object("Connect").is_some_and(|connect| connect.get("SidecarService").is_some())
 }
 
-/// Returns Consul's error for settings that contradict each other.
+/// Validates the settings of a proxy or gateway. Returns Consul's error text if any are missing or contradict each
+/// other.
 pub fn fault(service: &ServiceFields) -> Option<String> {
     let mut faults = Vec::new();
     let proxy: Value = serde_json::from_str(&service.proxy).unwrap_or_else(|_| default_proxy());

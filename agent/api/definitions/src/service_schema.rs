@@ -83,7 +83,8 @@ static AGENT_ADDRESS: Struct = Struct {
     fields: &[field("Address", TEXT), field("Port", INT)],
 };
 
-/// Fields of a check. The arguments are those that differ between checks of services and standalone checks.
+/// The fields that all check definitions share. The macro's arguments are the additional fields in which a service's
+/// checks and standalone checks differ.
 macro_rules! check_fields {
     ($($first:expr),*) => {
         &[

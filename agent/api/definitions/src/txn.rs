@@ -157,7 +157,7 @@ fn unknown_verb(kind: &str, verb: &str) -> DefinitionError {
     DefinitionError::Invalid(format!("unknown {kind} operation: {verb}"))
 }
 
-/// Consul: an unknown verb does not make a transaction a write.
+/// Whether a KV verb makes its transaction a write. As in Consul, an unknown verb does not.
 fn is_kv_write(verb: &str) -> bool {
     matches!(verb, "set" | "cas" | "lock" | "unlock" | "delete" | "delete-cas" | "delete-tree")
 }
@@ -292,7 +292,7 @@ fn write_of(verb: &str) -> Option<Write> {
     }
 }
 
-/// The modify index that the object must have. None if the verb has no condition.
+/// Returns the modify index that a `cas` or `delete-cas` operation requires its object to have. `None` for other verbs.
 fn condition(verb: &str, fields: &Fields) -> Option<u64> {
     matches!(verb, "cas" | "delete-cas").then(|| fields.number("ModifyIndex"))
 }

@@ -16,19 +16,19 @@ use super::record::{Data, Record, Soa};
 use super::request::Request;
 use super::wire::{self, Response, ResponseCode, Transport, UDP_SIZE_MIN};
 
-/// Consul: the most servers in an NS answer.
+/// The most name servers in an NS answer, as in Consul.
 const NAME_SERVERS_MAX: usize = 3;
-/// Consul: the most answers for a client without EDNS, whatever `udp_answer_limit` is.
+/// The most answers for a client without EDNS, whatever `udp_answer_limit` is. The value is Consul's.
 const PLAIN_UDP_ANSWERS_MAX: usize = 8;
-/// Consul: the most records of a resolved alias that a client without EDNS gets.
+/// The most records of a resolved CNAME target that a client without EDNS gets, as in Consul.
 const PLAIN_ALIAS_RECORDS_MAX: usize = 5;
 /// Consul: the most answers in a response over TCP. Fewer are sent if they do not fit into the message.
 const TCP_ANSWERS_MAX: usize = 4096;
 const TCP_SRV_MAX: usize = 1024;
-/// The smallest answer: a name pointer, ten fixed bytes and an IPv4 address.
+/// The size in bytes of the smallest answer record: a name pointer, ten fixed bytes and an IPv4 address.
 const ANSWER_SIZE_MIN: usize = 16;
-/// Consul leaves this many of the 512 bytes of a UDP response free when it has limited the number of answers. Consul
-/// 1.21 leaves them free in every UDP response.
+/// The bytes of a 512-byte UDP response that stay unused once the limit on the number of answers has cut the response,
+/// as in Consul. Consul 1.21 leaves them unused in every UDP response.
 const NUMBER_LIMIT_SPARE: usize = 8;
 
 /// Settings of the answers. TTLs are in seconds.
@@ -121,7 +121,8 @@ impl AnswerBuilder<'_> {
         self.instances(serving, self.config.service_ttl(service))
     }
 
-    /// The answer of a prepared query, whose instances are selected and in order. `ttl` is the query's own.
+    /// Builds the response to a prepared query from `instances`, which are already selected and sorted. `ttl` is the
+    /// TTL that the prepared query sets; without one, the service's TTL applies.
     pub(super) fn prepared_query(&self, service: &str, ttl: Option<u32>, instances: &[InstanceHealth]) -> Response {
         let response = self.instances(instances.iter(), ttl.unwrap_or_else(|| self.config.service_ttl(service)));
         Response { depends_on_subnet: response.code == ResponseCode::NoError, ..response }
@@ -205,25 +206,26 @@ impl AnswerBuilder<'_> {
         Some(Response { answers: vec![record], authorities, ..authoritative(ResponseCode::NoError) })
     }
 
-    /// An upper bound for the instances in the answer.
+    /// Returns an upper bound for the number of instances in the response, which depends on the transport and size
+    /// limit.
     fn instances_max(&self) -> usize {
         let limit = wire::size_limit(self.request, self.transport);
         match self.transport {
             Transport::Tcp if self.request.record_type == RecordType::SRV => TCP_SRV_MAX,
             Transport::Tcp => TCP_ANSWERS_MAX,
-            // Consul: a response of 512 bytes is limited by number, a larger one by size.
+            // Consul limits a 512-byte UDP response by its number of answers, and a larger response only by its size.
             Transport::Udp if self.is_limited_by_number() => self.config.udp_answer_limit.min(PLAIN_UDP_ANSWERS_MAX),
             Transport::Udp => limit / ANSWER_SIZE_MIN,
         }
     }
 
-    /// Whether the response is limited by the number of its answers before its size.
+    /// Whether the number of answers is capped (`udp_answer_limit`) before the size limit of the response is applied.
     fn is_limited_by_number(&self) -> bool {
         self.transport == Transport::Udp && wire::size_limit(self.request, self.transport) == UDP_SIZE_MIN
     }
 
-    /// How many of `units` fit. Consul: after a limit by number, sizes are measured as if names were not
-    /// compressed.
+    /// Returns how many of `units`, each an answer with its additional records, fit into the response. Consul: once the
+    /// limit on the number of answers has cut a response, its size is measured as if names were not compressed.
     fn fitting<'r>(&self, units: impl Iterator<Item = (&'r Record, &'r [Record])>, is_truncated: bool) -> usize {
         let limit = wire::size_limit(self.request, self.transport);
         if is_truncated && self.is_limited_by_number() {
@@ -260,7 +262,8 @@ impl AnswerBuilder<'_> {
             self.push_instance(instance, ttl, &mut records, &mut none);
             let is_repeated = match records.first().map(|record| &record.data) {
                 None => continue,
-                // Consul: one alias is the whole answer, and only when no instance has an address.
+                // Like Consul, answer with a CNAME only if no instance has an IP address, and then with just the first
+                // CNAME.
                 Some(Data::Cname(_)) => {
                     if alias.is_empty() {
                         std::mem::swap(&mut alias, &mut records);
@@ -302,7 +305,7 @@ impl AnswerBuilder<'_> {
     fn srv_answers<'i>(&self, instances: impl Iterator<Item = &'i InstanceHealth>, ttl: u32, response: &mut Response) {
         let answers_max = self.instances_max();
         let mut seen = BTreeSet::new();
-        // The end of each answer's records in `additionals`.
+        // For each SRV answer, the position in `additionals` at which its records end.
         let mut ends = Vec::new();
         let mut is_truncated = false;
         let Response { answers, additionals, .. } = &mut *response;
@@ -329,14 +332,15 @@ impl AnswerBuilder<'_> {
         }
         let mut is_over_size = false;
         if is_truncated || !self.fits(response) {
-            // Consul: in a truncated response each target keeps one address.
+            // As in Consul, each SRV target keeps only one address in a truncated response.
             is_over_size = self.truncate_srv(&ends, is_truncated, response);
         }
         response.is_partial = is_truncated || is_over_size;
         response.truncated = response.is_partial && self.config.enable_truncate;
     }
 
-    /// Keeps the answers that fit, each with the records up to its first address. Returns whether any were dropped.
+    /// Drops the SRV answers that do not fit. Each remaining answer keeps its additional records only up to the first
+    /// address. Returns whether any answer was dropped.
     fn truncate_srv(&self, ends: &[usize], is_truncated: bool, response: &mut Response) -> bool {
         let begins = std::iter::once(&0).chain(ends);
         let Response { answers, additionals, .. } = response;
@@ -369,7 +373,8 @@ impl AnswerBuilder<'_> {
         let address = match (service.fields.address.as_str(), service.ip()) {
             ("", _) => node_address(),
             (_, Some(ip)) => InstanceAddress::Service(ip),
-            // Consul: an address equal to the query's name would be an alias of itself.
+            // As in Consul, use the node's address if the service's address is the queried name, which would be a CNAME
+            // to itself.
             (name, None) if node.ip().is_some() && self.is_query_name(name) => node_address(),
             (name, None) => InstanceAddress::Name(name),
         };
@@ -394,7 +399,8 @@ impl AnswerBuilder<'_> {
         }
     }
 
-    /// Whether the node is shown with its WAN address, which resolvers elsewhere would not get for its name.
+    /// Whether the node's address has been translated to its WAN address. A resolver that looked up the node's name
+    /// elsewhere would get a different address.
     fn shows_wan_address(&self, node: &Node) -> bool {
         let tagged = node.fields.tagged_addresses.iter();
         let mut tags = tagged.filter(|(_, address)| **address == node.fields.address).map(|(tag, _)| tag);

@@ -15,19 +15,21 @@ use agent_store::query::InstanceHealth;
 
 use super::answer::instance_alias;
 
-/// Limits of the cache: entries, and instances in all of them. Beyond either, the least recently used entry goes.
+/// The limits of the cache: its entries, and the instances in all entries together. Beyond either limit, the least
+/// recently used entry is evicted.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not 0");
 const INSTANCES_MAX: usize = 100_000;
-/// A client has its own copy of each record, while the entries of a server share those of its state.
+/// The most cached instances on a client agent. The limit is lower than on a server, because a client holds its own
+/// copy of each record, while a server's cache shares the records of its state.
 const INSTANCES_ON_CLIENT_MAX: usize = 20_000;
 /// Unused entries are dropped after this time, since they keep records in memory that the catalog may have removed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The instances of a service, with what resolving them needs.
+/// The instances of a service, and the host names among their addresses, which have to be resolved for an answer.
 #[derive(Debug, Default)]
 pub(super) struct ServiceInstances {
     pub(super) instances: Vec<InstanceHealth>,
-    /// The distinct addresses that are names and have to be resolved.
+    /// The instances' addresses that are host names instead of IP addresses, without duplicates.
     pub(super) aliases: BTreeSet<String>,
 }
 

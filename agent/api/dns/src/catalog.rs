@@ -16,8 +16,8 @@ use shared_api::conditions::Kind;
 use super::cache::{ServiceCache, ServiceInstances};
 use super::settings::LiveSettings;
 
-/// The condition that ACLs deny DNS stays set for this long after the last denied query, unless a query succeeds or the
-/// token is replaced.
+/// How long the condition `DnsDenied` stays set after the last query that ACLs denied. A successful query or a new
+/// token clears it earlier.
 pub(super) const DENIAL_TIME: Duration = Duration::from_secs(120);
 
 pub(super) struct Catalog {
@@ -91,8 +91,9 @@ impl Catalog {
     }
 }
 
-/// Sets the condition that ACLs deny DNS this service, and clears the condition of an empty answer, which the denial
-/// explains. Unless the service is known to exist, the query has to recur, since a single one may be a typing error.
+/// Sets the condition `DnsDenied` for this service, and clears `DnsEmpty`, since the denial explains the empty answer.
+/// Unless the service is known to exist, the condition is set only when the query recurs, because a single query may be
+/// a typing error.
 fn report_denial(service: &str, cause: &str, exists: bool) {
     let evidence = || format!("DNS answers NXDOMAIN: {cause}");
     if exists {
@@ -133,7 +134,7 @@ pub(super) async fn read<C: Call>(
         if live.allows_age(reply.last_contact_ms) {
             return Ok(reply);
         }
-        // Consul: an answer older than `max_stale` is read again from the leader.
+        // As in Consul, an answer older than `max_stale` is discarded, and the read is repeated at the leader below.
     }
     backend.call_lazy(call, ReadOptions::default(), Reuse::of_cache(known)).await
 }

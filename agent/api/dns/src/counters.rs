@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Totals since the start. The metrics `quorate.dns.…` count the same, except questions.
+/// The DNS interface's totals since the agent started. Each except `questions` also has a metric `quorate.dns.…`.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub(super) questions: AtomicU64,

@@ -50,11 +50,13 @@ impl Family {
         };
         let mut chosen = tagged(lan_tag);
         if is_translated {
-            // The backend has chosen the WAN address. The tags only add one of the other family.
+            // The backend has already translated `own` to the WAN address. A tagged address is used only if that WAN
+            // address is not of the requested family.
             if own.parse().is_ok_and(|ip| self.has(ip)) {
                 return None;
             }
-            // An agent copies a service's address into both tags. Such a copy does not replace the `wan` address.
+            // An agent copies a service's own address into both its LAN and its WAN tag. A WAN tag that equals the LAN
+            // tag is such a copy, and must not replace the translated address.
             let wan = tagged(wan_tag).filter(|wan| Some(*wan) != chosen);
             let lacks_family = own.is_empty() || own.parse::<IpAddr>().is_ok();
             chosen = if lacks_family { wan.or(chosen) } else { wan };

@@ -1,10 +1,10 @@
 //! The DNS interface on port 8600, with Consul's names, records and quirks.
 //!
-//! The root binds [`Sockets`] and calls [`serve`]. A query passes [`request`] (parsing), [`lookup`] (what the name
+//! The agent binds [`Sockets`] and calls [`serve`]. A query passes [`request`] (parsing), [`lookup`] (what the name
 //! asks for), [`catalog`] (one or two reads), [`answer`] (choice and order of the records) and [`wire`] (encoding);
 //! [`responder`] runs these steps. Names outside the domain go to [`recursor`], whose messages are in [`upstream`].
-//! [`server`] has the sockets; `encrypted` serves DNS over TLS and HTTPS.
-//! Nothing here knows Raft, gossip or where a read is answered.
+//! [`server`] has the sockets; `encrypted` serves DNS over TLS and HTTPS. Nothing here knows Raft, gossip or where a
+//! read is answered.
 
 mod answer;
 mod cache;

@@ -51,7 +51,7 @@ pub(super) enum Lookup {
     Unsupported {
         datacenter: String,
     },
-    /// A name in a reverse tree. None when it is no complete address.
+    /// A reverse lookup below `in-addr.arpa` or `ip6.arpa`. `None` if the name does not spell a complete IP address.
     Reverse(Option<IpAddr>),
     /// A name in the domain that has no meaning.
     Invalid,
@@ -129,15 +129,16 @@ impl Zone {
         match *rest {
             [] | ["service" | "node" | "addr" | "query" | "dc" | "ap" | "ns" | "port"] => true,
             [_, "port"] | ["service", _, "port"] => true,
-            // Names in the form of RFC 2782. Without the keyword `service` or `query`, only SRV queries find the whole
-            // name.
+            // These are the endings of RFC 2782 names such as `_web._tcp.service`. If the keyword `service` or `query`
+            // is omitted, only SRV queries resolve the complete name.
             [tag] | [tag, "service" | "query"] if tag.starts_with('_') => true,
             [service, tag] => service.starts_with('_') && tag.starts_with('_'),
             _ => false,
         }
     }
 
-    /// The labels before the domain. When both domains match, the longer one counts.
+    /// Returns the labels of a name that precede the DNS domain. If both `domain` and `alt_domain` match, the longer
+    /// one is removed.
     fn strip_domain<'a, 'n>(&self, labels: &'a [Label<'n>]) -> Option<&'a [Label<'n>]> {
         let before = |domain: &[String]| {
             let (rest, end) = labels.split_at_checked(labels.len().checked_sub(domain.len())?)?;
@@ -152,7 +153,7 @@ impl Zone {
     }
 
     fn parse_subdomain(&self, labels: &[Label<'_>], record_type: RecordType) -> Option<Lookup> {
-        // A port may be named like a keyword.
+        // Look for `.service.NAME.port` before looking for keywords, because a port's name may itself be a keyword.
         let names_port = |at: &usize| {
             matches!(&labels[*at..], [service, _, port, rest @ ..]
             if service == "service" && port == "port" && !rest.iter().any(|label| is_keyword(label)))

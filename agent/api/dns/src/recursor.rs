@@ -77,7 +77,7 @@ async fn resolve(text: &str) -> Result<SocketAddr, RecursorError> {
         .await
         .map_err(|_| RecursorError::LookupTimeout(host.clone()))?
         .map_err(|cause| RecursorError::Lookup { host: host.clone(), cause })?;
-    // Go's order: an IPv4 address first, if there is one.
+    // Like Go, prefer an IPv4 address if the host name has one.
     let (four, six): (Vec<_>, Vec<_>) = addresses.partition(SocketAddr::is_ipv4);
     four.first().or(six.first()).copied().ok_or(RecursorError::NoSuchHost(host))
 }
@@ -201,7 +201,8 @@ impl RecursorClient<'_> {
         None
     }
 
-    /// The records of an alias outside the domain. Consul: the first response counts, even a failure.
+    /// Asks the recursors for the records of a CNAME target outside the domain. Consul: the first response is used,
+    /// even if it reports a failure.
     pub(super) async fn resolve_alias(&self, name: &str) -> Vec<Record> {
         if self.recursors.addrs.is_empty() {
             return Vec::new();

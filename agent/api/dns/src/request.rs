@@ -84,7 +84,8 @@ impl Request {
         if !matches!(opcode, OPCODE_QUERY | OPCODE_NOTIFY) {
             return Err(Rejection::Respond(error_header(header, opcode, NOT_IMPLEMENTED)));
         }
-        // The record counts that Consul's DNS library accepts.
+        // Accept the same section counts as Consul's DNS library: one question, at most one answer, at most one
+        // authority record and at most two additional records.
         let count = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
         if count(4) != 1 || count(6) > 1 || count(8) > 1 || count(10) > 2 {
             return Err(Rejection::Respond(error_header(header, OPCODE_QUERY, FORMAT_ERROR)));
@@ -163,7 +164,7 @@ fn client_subnet(mut rest: &[u8]) -> Option<Option<Vec<u8>>> {
         let length = usize::from(read_u16(rest, 2)?);
         let (option, after) = rest.get(4..)?.split_at_checked(length)?;
         match (code, length) {
-            // Consul's DNS library rejects these two options if they are shorter.
+            // Like Consul's DNS library, reject an LLQ option below 18 bytes and an update lease option below 4 bytes.
             (OPTION_LLQ, ..18) | (OPTION_UPDATE_LEASE, ..4) => return None,
             (OPTION_SUBNET, _) => {
                 let subnet = normalize_subnet(option)?;

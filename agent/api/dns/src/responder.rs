@@ -40,7 +40,7 @@ use super::tally::Exchange;
 use super::upstream;
 use super::wire::{self, Response, ResponseCode, Transport};
 
-/// Consul: the longest chain of aliases within the domain.
+/// The longest chain of CNAMEs within the domain that is followed, as in Consul.
 const ALIAS_DEPTH_MAX: u8 = 3;
 /// The most aliases that are resolved for one response.
 const ALIASES_MAX: usize = 16;
@@ -334,7 +334,8 @@ impl Responder {
             Lookup::PreparedQuery { name, .. } => {
                 self.prepared_query(backend, live, builder, origin, depth, &name).await?
             }
-            // Consul: when the servers cannot be read, the SOA record is returned without them.
+            // As in Consul, if the list of servers cannot be read, the SOA record is still returned, without name
+            // servers.
             Lookup::StartOfAuthority => builder.soa(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::NameServers => builder.name_servers(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::Unsupported { .. } => {

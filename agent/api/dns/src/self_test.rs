@@ -19,8 +19,8 @@ use super::wire::{Response, ResponseCode};
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Handle {
-    /// Answers a query for the addresses of a service. DNS reads a name with dots as a tag and another service; that
-    /// service counts as missing unless the caller `may_read` it.
+    /// Answers a query for the addresses of a service. DNS interprets a service name with dots as `TAG.SERVICE`, which
+    /// names a different service; that service is reported as missing unless the caller `may_read` it.
     pub fn test_service<'a>(&'a self, service: &'a str, may_read: &dyn Fn(&str) -> bool) -> BoxFuture<'a, DnsAnswer> {
         let zone = &self.responder.zone;
         let name = zone.service_name(service).filter(|name| match zone.parse(name, RecordType::ANY) {

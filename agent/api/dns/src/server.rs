@@ -37,9 +37,9 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Binds one TCP listener, and a UDP socket for each core. Port 0 takes one that is free for both.
-    /// The listener is bound first and exclusively, which keeps a second agent off the UDP sockets, whose port
-    /// can be shared. An error names the network whose port is taken.
+    /// Binds one TCP listener, and a UDP socket for each core. With port 0, the UDP sockets use the port that the TCP
+    /// listener got. The listener is bound first and exclusively, so that a second agent fails before it can share the
+    /// UDP port. An error says whether `tcp` or `udp` failed.
     pub async fn bind(address: SocketAddr) -> Result<Self, (&'static str, io::Error)> {
         let tcp = sockets::listen(address).map_err(|error| ("tcp", error))?;
         let port = tcp.local_addr().map_err(|error| ("tcp", error))?.port();
@@ -84,7 +84,8 @@ async fn serve_udp(responder: Arc<Responder>, socket: Datagrams, token: Cancella
                 let request = match responder.parse(&buffer[..length]) {
                     Ok(request) => request,
                     Err(rejection) => {
-                        // Errors of sending are ignored, here and below: the client has gone.
+                        // Errors of sending are ignored, here and below, because they only mean that the client cannot
+                        // be reached.
                         if let Some(bytes) = rejection {
                             let _ = socket.reply(&bytes, &ends).await;
                         }

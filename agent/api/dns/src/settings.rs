@@ -56,7 +56,8 @@ impl LiveSettings {
         is_allowed
     }
 
-    /// Whether the agent cache answers. A server has the state of its own datacenter.
+    /// Whether a lookup goes through the agent cache. A server skips the cache for its own datacenter, since it holds
+    /// that state itself.
     pub(super) fn uses_cache(&self, backend: &Backend) -> bool {
         self.use_cache && (!backend.is_server() || backend.is_remote())
     }

@@ -68,7 +68,8 @@ impl Exchange<'_> {
         let Request { name, record_type, .. } = self.request;
         let subjects = match subject_of(&zone.parse(name, *record_type)) {
             Some(subject) => vec![subject],
-            // A name with a missing or wrong suffix is still that of a service or node.
+            // A name that does not parse, for example because of a wrong suffix, may still contain the name of a
+            // service or node, so ACLs protect it like both.
             None => [SubjectKind::Service, SubjectKind::Node].map(Subject::any).into(),
         };
         Attempt {

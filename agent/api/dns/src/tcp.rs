@@ -20,7 +20,8 @@ use super::wire::Transport;
 const QUERIES_PER_CONNECTION_MAX: usize = 128;
 
 pub(super) async fn serve_tcp(responder: Arc<Responder>, listener: TcpListener, token: CancellationToken) {
-    // An error of a connection, such as a time-out or an incomplete message, concerns only its client.
+    // The error of a connection, such as a time-out or an incomplete message, is dropped because it concerns only that
+    // client.
     let responder = &*responder;
     let serve = |stream, client| async move { drop(serve_connection(responder, stream, client).await) };
     serve_connections(responder, listener, token, serve).await;

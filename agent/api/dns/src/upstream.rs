@@ -24,7 +24,7 @@ const ALIAS_RECORDS_MAX: usize = 64;
 /// The kind of a packet that arrives from a recursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The name exists, or does not: NOERROR or NXDOMAIN.
+    /// The recursor has answered with NOERROR or NXDOMAIN.
     Answer { is_truncated: bool },
     /// The recursor failed, with this response code.
     Failure(u16),

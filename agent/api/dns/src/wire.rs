@@ -20,9 +20,9 @@ const UDP_SIZE_MAX: usize = u16::MAX as usize - 68;
 /// RFC 1035: the largest UDP response for a client without EDNS.
 pub(super) const UDP_SIZE_MIN: usize = 512;
 const CLASS_IN: u16 = 1;
-/// Compression pointers have 14 bits.
+/// The largest offset that a compression pointer can hold in its 14 bits.
 const POINTER_MAX: usize = 0x3fff;
-/// Room for the names of a usual response, so that their table does not grow.
+/// The initial capacity of the table of name suffixes, enough for a usual response.
 const SUFFIXES_EXPECTED: usize = 14;
 const COMPRESSION: u16 = 0xc000;
 /// A pointer to the name of the question, which follows the header.
@@ -46,7 +46,8 @@ pub(super) struct Response {
     pub(super) authoritative: bool,
     pub(super) recursion_available: bool,
     pub(super) truncated: bool,
-    /// Some instances had no room, or share the address of another.
+    /// Whether the response leaves out instances, because they did not fit or have the same address as another
+    /// instance.
     pub(super) is_partial: bool,
     /// False where Consul omits the EDNS record although the client sent one.
     pub(super) with_edns: bool,
@@ -88,7 +89,6 @@ pub(super) fn encode(request: &Request, response: &Response, limit: usize, compr
     write(request, &empty, compress)
 }
 
-/// The encoded size of the response.
 pub(super) fn size(request: &Request, response: &Response, compress: bool) -> usize {
     write(request, response, compress).len()
 }
@@ -293,7 +293,8 @@ impl Writer {
                     self.bytes.extend(&wire[..start]);
                     return self.u16(COMPRESSION | at);
                 }
-                // A hash collision, or a name that must not be compressed.
+                // The suffix is in the table but cannot be pointed to: its hash collides, or this name must not be
+                // compressed.
                 Some(_) => {}
                 None if base + start <= POINTER_MAX => {
                     let at = u16::try_from(base + start).expect("14 bits, checked above");

@@ -1,6 +1,6 @@
 //! The HTTP API: Consul's endpoints, parameters, headers, texts and JSON, and Quorate's event stream.
 //!
-//! The root creates an [`Api`] and calls [`serve`] for each listener. A request passes from `transport` through
+//! The agent creates an [`Api`] and calls [`serve`] for each listener. A request passes from `transport` through
 //! `routing` to one of the `endpoints`, which turns an `ApiRequest` of `handler` into a response or an `ErrorResponse`.
 //! All state comes from the backend and from handles of other modules: nothing here knows Raft, SWIM or the tables of
 //! the store.

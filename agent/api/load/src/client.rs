@@ -82,7 +82,8 @@ impl Client {
         }
     }
 
-    /// Only watches a service: by the subscription of a program, or else by blocking queries.
+    /// Runs a client that registers nothing and only watches `service`: by the streaming subscription of the given
+    /// program, or else by blocking queries.
     pub(crate) async fn follow(self, service: &str, subscription: Option<Program>) {
         let mut rng = SmallRng::seed_from_u64(self.number.into());
         for turn in self.number.. {
@@ -124,7 +125,7 @@ impl Client {
         }
         self.shared.synced(self.number);
         let _ = self.shared.is_watching.subscribe().wait_for(|it| *it).await;
-        // Each service has about five watchers.
+        // Choose the second service to watch so that each service has about five watchers.
         let own = self.service(1 + self.number % (INSTANCES_PER_NODE - 1));
         let last = self.service(INSTANCES_PER_NODE - 1);
         let obey = async {
@@ -156,7 +157,8 @@ impl Client {
         }
     }
 
-    /// Consul: the pauses between coordinates and between full syncs grow with the pool.
+    /// Sends an idle client's periodic calls: coordinate updates, full syncs and pings. As in Consul, the pauses
+    /// between coordinate updates and between full syncs grow with the size of the pool.
     async fn idle(&self, control: &Control, seed: u64) -> io::Result<()> {
         let count = f64::from(self.shared.count);
         let coordinate = (count / 64.0).max(15.0);

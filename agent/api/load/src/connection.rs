@@ -85,7 +85,8 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    /// The gRPC service and the message of a subscription to a service with a short name.
+    /// Returns the name of the gRPC service and the request message for a subscription to `service`. The service's name
+    /// must be short, since Consul's message is encoded by hand with a one-byte length.
     fn request(self, service: &str) -> io::Result<(&'static str, Vec<u8>)> {
         if self == Self::Consul {
             let length = u8::try_from(service.len()).map_err(io::Error::other)?;

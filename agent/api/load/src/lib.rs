@@ -190,7 +190,7 @@ impl Swarm {
             let _ = orders.try_send(status);
         }
         self.until("writes", count, |seen| &seen.syncs).await?;
-        // Every 19th client watches a service whose instances have changed.
+        // Wait only for every 19th client, because only those watch a service whose instances have changed.
         self.until("watchers", self.shared.count / (INSTANCES_PER_NODE - 1), |seen| &seen.arrivals).await
     }
 
@@ -202,7 +202,7 @@ impl Swarm {
         (seen.replies, seen.failures)
     }
 
-    /// Forgets what was seen so far, as before a restart of the servers.
+    /// Discards the recorded replies and failures and starts a new measurement, for example before the servers restart.
     pub fn begin(&mut self) {
         (*self.shared.seen.lock(), self.began) = (Seen::default(), clock::now());
     }

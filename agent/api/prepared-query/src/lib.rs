@@ -23,7 +23,8 @@ use uuid::Uuid;
 
 pub use self::validation::{InvalidQuery, define};
 
-/// Values of `Near` that stand for a node: the agent that is asked, and the node with the client's address.
+/// The special values of a prepared query's `Near`: `_agent` stands for the node of the agent that is asked, and `_ip`
+/// for the node with the client's address.
 const NEAR_AGENT: &str = "_agent";
 const NEAR_CLIENT: &str = "_ip";
 
@@ -56,7 +57,7 @@ pub struct PreparedQueries {
 #[derive(Clone, Copy, Debug)]
 pub struct Execution<'a> {
     pub id_or_name: &'a str,
-    /// Overrides the query's own `Near`; an empty value keeps that.
+    /// Overrides the prepared query's own `Near`, unless it is empty.
     pub near: &'a str,
     pub client: IpAddr,
     pub options: ReadOptions,
@@ -67,7 +68,7 @@ pub struct Execution<'a> {
 pub struct Executed {
     pub query: PreparedQuery,
     pub instances: Vec<InstanceHealth>,
-    /// The datacenter in which the instances were found, and the number of failovers it took.
+    /// The datacenter in which the instances were found.
     pub datacenter: String,
     pub failovers: u64,
     pub known_leader: bool,

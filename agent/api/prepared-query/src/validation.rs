@@ -40,15 +40,15 @@ pub enum InvalidQuery {
     Session(IdFault),
 }
 
-/// Turns the query of a request into the one to store under `id`. Fails for a template that the token may not write,
-/// before that is compiled.
+/// Validates the prepared query of a request, and converts it to the form that is stored under `id`. For a template,
+/// the token's permission is checked first, so that an unauthorized caller cannot have it compiled.
 pub async fn define(
     backend: &Backend,
     id: Uuid,
     query: PreparedQuery,
 ) -> Result<Result<PreparedQueryFields, InvalidQuery>, agent_backend::Error> {
     let session = (!query.session.is_empty()).then(|| id::parse(&query.session, "session"));
-    // Consul: an invalid session is the last fault that is reported.
+    // Like Consul, report an invalid session ID only if the rest of the query is valid.
     let query = PreparedQueryFields::new(id, session.clone().map(Result::unwrap_or_default), query);
     if query.is_template() {
         backend.authorizer().await?.require(Resource::Query, &query.name, Access::Write)?;
@@ -56,7 +56,7 @@ pub async fn define(
     Ok(validate(&query).and(session.transpose().map(|_| query).map_err(|error| InvalidQuery::Session(error.fault))))
 }
 
-/// Returns the first fault in Consul's order.
+/// Validates a prepared query. Of several errors, returns the one that Consul would report.
 fn validate(query: &PreparedQueryFields) -> Result<(), InvalidQuery> {
     if query.name.is_empty() && query.session.is_none() && !query.is_template() {
         return Err(InvalidQuery::Unbound);

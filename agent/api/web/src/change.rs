@@ -97,7 +97,7 @@ pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body
     Ok(Answer { body, warning: headers.get(query::WARNING).and_then(|value| value.to_str().ok()).map(str::to_owned) })
 }
 
-/// The lines about what a change breaks.
+/// Draws the lines of a dialog that describe what the change would break.
 pub(super) fn effects(lines: &[(Mark, String)]) -> Markup {
     html! { @for (mark, line) in lines { p { (marked(*mark, line)) } } }
 }
@@ -123,7 +123,7 @@ pub(super) fn confirmation(required: &Confirmation) -> Markup {
     }
 }
 
-/// Whether the form has what the operation asks for now.
+/// Whether the user has given the confirmation that the operation currently requires.
 pub(super) fn is_confirmed(required: &Confirmation, given: &str) -> bool {
     match required {
         Confirmation::Enter => true,

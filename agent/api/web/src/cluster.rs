@@ -81,7 +81,7 @@ impl Cluster {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// How long no write succeeded at the last change of the leader.
+    /// For how many milliseconds no write could succeed during the last change of leader.
     pub(super) fn last_outage_ms(&self) -> Option<u64> {
         let outage = self.elections.newest().find(|it| it.outcome == Outcome::Won)?.outage;
         if let Some(OutageDuration::Millis(ms)) = outage { Some(ms) } else { None }
@@ -146,7 +146,8 @@ struct Observer<'a> {
 }
 
 impl Observer<'_> {
-    /// The state that this agent reports: its own or, for a client, that of the server that it heard last.
+    /// Returns the Raft state to show: a server's own, or on a client agent that of the server from which it last got a
+    /// Raft event.
     fn state<'e>(&self, events: &'e [Event]) -> Option<&'e RaftState> {
         let is_sign = |event: &&Event| matches!(event.body, Body::Raft(_) | Body::Replication(_));
         let heard = events.iter().filter(is_sign).max_by_key(|event| event.time).map(|event| &event.origin.node);

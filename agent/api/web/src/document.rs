@@ -117,7 +117,7 @@ fn navigation(head: &Head<'_>) -> Markup {
     }
 }
 
-/// Consul: the address of the top folder of keys ends in a slash.
+/// Appends a slash to the URL of the key browser's top folder, as in Consul's UI. Other URLs are unchanged.
 fn slashed(path: &str, address: String) -> String {
     if path == "kv" { format!("{address}/") } else { address }
 }

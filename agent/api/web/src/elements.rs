@@ -139,7 +139,8 @@ fn table_head(columns: &[Column], address: &ListAddress, default: &str) -> Marku
     }
 }
 
-/// The form that filters a list, with its result: `6 of 9`, or `?` if the token may read none of these.
+/// Draws the form that filters a list, with the number of matches, such as `6 of 9`. The number is `?` if the list is
+/// empty and the token may not read all of `resources`.
 pub(super) fn filter(
     scene: &Scene<'_>,
     resources: &[Resource],
@@ -162,7 +163,7 @@ fn is_partial(scene: &Scene<'_>, resources: &[Resource]) -> bool {
     !resources.iter().all(|resource| scene.reader.reads_all(*resource))
 }
 
-/// Whether a list may be empty only because of the token.
+/// Whether a list is empty and the token may not read all of `resources`, so that ACLs may be hiding its rows.
 pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -> bool {
     total == 0 && is_partial(scene, resources)
 }

@@ -73,7 +73,7 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     if let Some(site) = text(&FETCH_SITE) {
         return site != "same-origin";
     }
-    // Browsers send `Sec-Fetch-Site` to HTTPS and localhost only.
+    // Fall back on `Origin`, because browsers send `Sec-Fetch-Site` only to HTTPS sites and to localhost.
     let Some(origin) = text(&ORIGIN) else { return false };
     let host = origin.split_once("://").map(|(_, host)| host);
     host.is_none() || (host != text(&HOST) && host != text(&FORWARDED_HOST))

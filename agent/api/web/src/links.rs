@@ -114,7 +114,7 @@ impl ListAddress {
         }
     }
 
-    /// The query string for the same rows on another page, or in another order.
+    /// Returns the query string for this list, with the same filter, in the order `sort` and at `page`.
     pub(super) fn with(&self, sort: &str, page: u32) -> String {
         let page = if page > 0 { (page + 1).to_string() } else { String::new() };
         let others = self.others.iter().map(|(name, value)| (*name, value.as_str()));

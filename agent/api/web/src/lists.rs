@@ -18,7 +18,7 @@ use super::failure::Failure;
 use super::links::{ListAddress, ROWS};
 use super::reader::Reader;
 
-/// Pages kept, each of up to [`ROWS`] rows that share the records of the state.
+/// The most list pages in the cache. Each has up to [`ROWS`] rows, which share their records with the state.
 const PAGES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("not 0");
 /// How long an unused page stays cached. The limit exists because a page holds on to records that the state may have
 /// removed.
@@ -86,7 +86,8 @@ impl Reader {
         self.rows(query).await.ok().map(|page| page.counts)
     }
 
-    /// Reads what this agent or, for a client, a server has now, also without a leader.
+    /// Performs a stale read, which works without a leader: from this server's state or, on a client agent, from any
+    /// server's.
     pub(super) async fn read<C: Call>(&self, call: C) -> Result<C::Reply, Failure> {
         Ok(self.read_lazy(&call).await?.evaluate().await?.answer)
     }

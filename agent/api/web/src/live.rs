@@ -52,9 +52,10 @@ pub(super) struct Live {
     backend: Backend,
     tasks: Tasks,
     versions: watch::Sender<Versions>,
-    /// The versions at the time when a page was last drawn. A new stream first reports what has changed since then.
+    /// The change counters of the topics at the time when a page was last drawn. A new stream first reports what has
+    /// changed since then.
     drawn: Arc<Mutex<Versions>>,
-    /// Versions that never change, for the streams of users who may see nothing.
+    /// Change counters that never advance. The streams of users who may see nothing follow these.
     silent: watch::Sender<Versions>,
     /// The time until which the watcher task runs even without open streams; `None` if it is not running.
     lease: Arc<Mutex<Option<Moment>>>,

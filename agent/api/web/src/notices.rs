@@ -10,7 +10,7 @@ use shared_cluster::mark::Mark;
 /// How many results are kept. A few are enough, since the browser fetches a result within seconds.
 const NOTICES_MAX: usize = 100;
 
-/// A result in the reader's language.
+/// A message about the result of a change, in the user's language.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Notice {
     pub(super) mark: Mark,

@@ -42,7 +42,8 @@ pub(super) enum Submission {
 }
 
 impl Submission {
-    /// The node that drew the form, if a load balancer gave it to this one instead.
+    /// Returns the node whose agent drew the submitted form, if a load balancer has sent the form to this agent
+    /// instead.
     pub(super) fn other_agent(&self, token: &Token) -> Option<&str> {
         match self {
             Self::Stale(fields) => fields.other_agent(token),
@@ -64,7 +65,7 @@ pub(super) struct Scene<'a> {
     pub(super) has_wan: bool,
 }
 
-/// A page, drawn when the head of the document is known.
+/// A page that is ready to be drawn. Drawing is deferred until the data for the document's header is known.
 pub(super) struct View {
     pub(super) status: StatusCode,
     /// The live topics that the page shows, separated by spaces. A change of one refreshes the page.

@@ -128,7 +128,7 @@ async fn find(call: &Call) -> Result<Value, Output> {
     requests::find(call, Of::AuthMethod).await
 }
 
-/// Applies the flags to a method, and writes it.
+/// Applies the command's flags to the auth method `old`, and sends the result to the agent.
 async fn save(call: &Call, old: AuthMethod, context: &str) -> Result<Output, Output> {
     let format = Format::of(call)?;
     let kubernetes = [

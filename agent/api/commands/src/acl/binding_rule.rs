@@ -96,7 +96,7 @@ async fn find(call: &Call) -> Result<Value, Output> {
     requests::find(call, Of::BindingRule).await
 }
 
-/// Applies the flags to a rule, and writes it.
+/// Applies the command's flags to the binding rule `old`, and sends the result to the agent.
 async fn save(call: &Call, old: BindingRule, context: &str) -> Result<Output, Output> {
     let format = Format::of(call)?;
     let bind_vars = match call.flags.list("bind-vars") {

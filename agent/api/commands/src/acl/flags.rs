@@ -74,7 +74,7 @@ pub(super) fn new_name(call: &Call) -> Result<&str, Output> {
     }
 }
 
-/// The value of a flag in an update. Without one, the present value stays.
+/// Returns the value of a flag, or `present` if the flag is missing or empty, so that an update keeps the field.
 pub(super) fn given_or(call: &Call, flag: &str, present: String) -> String {
     match call.flags.text(flag) {
         "" => present,

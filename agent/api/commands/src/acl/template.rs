@@ -109,7 +109,8 @@ async fn preview(call: &Call) -> Result<Output, Output> {
     )
 }
 
-/// The value of the only variable, `name`. Empty if none is given.
+/// Parses the variables of a templated policy, and returns the value of `name`, the only variable that exists. Returns
+/// an empty string if no variable is given.
 pub(super) fn variable(given: &[String], separator: char, flag: &str) -> Result<String, Output> {
     match given.iter().map(|text| text.split_once(separator)).collect::<Vec<_>>()[..] {
         [] => Ok(String::new()),

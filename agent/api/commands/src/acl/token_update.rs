@@ -52,7 +52,7 @@ pub(super) const UPDATE: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
 };
 
-/// For each kind of grant, the flag that keeps it and those that replace it.
+/// For each kind of grant, the `-merge-…` flag that keeps the token's existing grants, and the flags that replace them.
 const KINDS: [(&str, &[&str]); 4] = [
     ("merge-policies", &["policy-id", "policy-name"]),
     ("merge-roles", &["role-id", "role-name"]),
@@ -60,7 +60,8 @@ const KINDS: [(&str, &[&str]); 4] = [
     ("merge-node-identities", &["node-identity"]),
 ];
 
-/// Whether the token keeps its grants of each of the [`KINDS`]. Consul: a replacement drops the identities too.
+/// Whether the token keeps its grants of each of the [`KINDS`]. Consul: an update that replaces grants of any kind also
+/// drops the token's identities, unless it appends grants or has the `-merge-…` flag for those identities.
 fn kept(call: &Call) -> Result<[bool; 4], Output> {
     let appends = |flags: &[&str]| flags.iter().any(|flag| has_any(call, &[&format!("append-{flag}")]));
     if let Some((_, flags)) = KINDS.iter().find(|(_, flags)| appends(flags) && has_any(call, flags)) {

@@ -140,7 +140,7 @@ async fn run(call: &Call, requests: &Requests<'_>, session: &Session<'_>, job: &
     Ok(Output { code: if answers.are_good() { 0 } else { 2 }, ..Output::default() })
 }
 
-/// Prints answers until none has come for a while.
+/// Prints the nodes' answers until no new answer has arrived for the time that `-wait` sets.
 async fn print_answers(call: &Call, requests: &Requests<'_>, directory: &str) -> Result<Answers, Output> {
     let failed = |error: Error| Output::failure(format!("Failed to read results: {error}"));
     let mut answers = Answers::new(call.flags.is_on("verbose"));

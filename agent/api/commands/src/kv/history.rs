@@ -12,7 +12,7 @@ use crate::{Call, Command, Output, Target, failure, format};
 const VALUE_CHARS_SHOWN: usize = 40;
 const LIMITS: [&str; 3] = ["max-age", "max-bytes", "max-versions"];
 
-/// Each flag that chooses what the command does, with the flags that go with it.
+/// The flags that select a mode of `kv history`, each with the other flags that are allowed in that mode.
 const MODES: [(&str, &[&str]); 4] =
     [("disable", &[]), ("enable", &LIMITS), ("purge", &["recurse"]), ("status", &["format"])];
 const LIST_FLAGS: &[&str] = &["deleted", "format", "limit", "offset", "recurse"];

@@ -1,4 +1,4 @@
-//! The command `kv put`, and reading data from arguments, files and standard input.
+//! The command `kv put`.
 
 use shared_client::{Client, Error, Request};
 use shared_go::base64::decode;
@@ -39,7 +39,7 @@ async fn put(call: &Call) -> Result<Output, Output> {
         }
     };
     let data = if call.flags.is_on("base64") {
-        // Consul prints this error too, but then writes an empty value.
+        // Invalid base64 ends the command. Consul prints the same error, but then writes an empty value.
         decode(&data).map_err(|e| Output::failure(format!("Error! Cannot base 64 decode data: {e}")))?
     } else {
         data

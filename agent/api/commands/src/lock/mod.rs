@@ -296,7 +296,8 @@ fn lease(retries: u64) -> Duration {
     Duration::from_secs(retries).clamp(DELAY_LEASE, TTL_LEASE)
 }
 
-/// Ends the child. Processes that it has started may go on.
+/// Ends the child with SIGTERM, or with SIGKILL after the grace period. Processes that the child has started may keep
+/// running.
 async fn end_child(options: &Options<'_>, mut child: Child) {
     let id = child.id().unwrap_or_default();
     options.say(&format!("Terminating child pid {id}"));

@@ -38,7 +38,8 @@ impl<'a> Mutex<'a> {
                 }
                 _ => {}
             }
-            // A free lock is refused while the lock delay of its last holder lasts.
+            // The servers refuse even a free lock while the lock delay of its last holder lasts, so pause before the
+            // next attempt.
             if was_refused {
                 taken.notify_one();
                 sleep(RETRY_PAUSE).await;

@@ -32,7 +32,8 @@ struct Slots {
 }
 
 impl Slots {
-    /// The holders that still have a session, and the index of the key `.lock`: 0 if there is none.
+    /// Parses the semaphore's key `.lock` and drops the holders that no longer have a session. Also returns the key's
+    /// modify index, which is 0 if the key does not exist.
     fn read(entries: &[KvPair], key: &str, limit: i64) -> Result<(Self, u64), LockError> {
         let Some(entry) = entries.iter().find(|entry| entry.key == key) else {
             return Ok((Self { limit, holders: BTreeMap::new() }, 0));
@@ -91,7 +92,8 @@ impl<'a> Semaphore<'a> {
             match self.write(&slots, index).await {
                 Ok(true) => return Ok(()),
                 Err(cause) if !is_temporary(&cause) => return Err(LockError::Request { action: "update lock", cause }),
-                // Another contender was faster, or the outcome is unknown.
+                // The check-and-set lost against another contender, or its outcome is unknown, so read the keys again
+                // without blocking.
                 _ => watch.reset(),
             }
         }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::acl::authenticate;
 use crate::grpc::Status;
 
-/// The values of Consul's enum of features.
+/// The numbers of the features that a server can announce, as in Consul's protobuf enum.
 const WATCH_SERVERS: i32 = 1;
 const EDGE_CERTIFICATE_MANAGEMENT: i32 = 2;
 const ENVOY_BOOTSTRAP_CONFIGURATION: i32 = 3;
@@ -92,7 +92,8 @@ impl ServerWatch {
         }
     }
 
-    /// Returns the voters that are alive. A server without a vote may still lack the state.
+    /// Returns the servers that are voters and alive. Non-voters are left out, because they may not have replicated the
+    /// state yet.
     fn ready(&self) -> Vec<Server> {
         let voters = self.backend.status().peers;
         let members = self.lan.members().borrow().clone();

@@ -116,7 +116,7 @@ pub(crate) struct AclArgs {
     pub(crate) binding_rule_id: String,
     /// Adds the policies and roles to a token.
     expanded: bool,
-    /// The filters of lists.
+    /// Restricts a list to the objects that are linked to this policy. The next fields are list filters too.
     policy: String,
     role: String,
     service_name: String,

@@ -111,7 +111,8 @@ pub(crate) async fn node_service_list(_: &Context, mut incoming: Incoming) -> An
 async fn read_node(incoming: &mut Incoming) -> Result<(Meta, Option<NodeServices>), MethodError> {
     let call: CatalogNode = incoming.take_arguments()?;
     let (mut meta, found) = incoming.read(call.clone()).await?;
-    // A node that the token may not read keeps its index, so that a blocking query waits.
+    // Like Consul, report index 1 for a missing node. A node that is only hidden from the token keeps its real index,
+    // so that a blocking query on it waits.
     if found.is_none() && incoming.require(Resource::Node, &call.node, Access::Read).await.is_ok() {
         meta.index = 1;
     }

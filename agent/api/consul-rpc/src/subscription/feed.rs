@@ -32,8 +32,8 @@ type Published = Option<Result<Arc<State>, Error>>;
 pub struct Feeds {
     by_query: Arc<Mutex<HashMap<HealthQuery, watch::Sender<Published>>>>,
     views: Arc<Semaphore>,
-    /// Limits the subscribers that are Consul clients. They are counted apart from views, since a Consul client cannot
-    /// fall back on a blocking query.
+    /// Limits the number of subscribers that are Consul clients. They are counted apart from Quorate clients, because a
+    /// Consul client cannot fall back on a blocking query when it is refused.
     consul_subscribers: Arc<Semaphore>,
 }
 

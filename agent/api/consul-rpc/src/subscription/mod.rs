@@ -123,8 +123,8 @@ impl Subscription {
         let was_current = self.feed.is_some() && self.sent.as_ref().is_some_and(|sent| !sent.is_outdated());
         match self.encoding {
             Encoding::View if now.is_outdated() => return Err(Status::Outdated),
-            // ABORTED makes a Consul client try its next server. It has no other source, so a new subscription is
-            // served even an outdated state.
+            // The state has just become outdated, and ABORTED makes a Consul client try its next server. A new
+            // subscription is served even from an outdated state, because such a client has no other source.
             Encoding::Consul if now.is_outdated() && was_current => return Err(Status::Aborted),
             _ => {}
         }

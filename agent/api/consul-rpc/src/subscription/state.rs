@@ -139,7 +139,8 @@ impl State {
     }
 }
 
-/// The part of a reply's headers whose change is sent to subscribers. The age counts in whole seconds.
+/// Returns whether the reply knows a leader, and the whole seconds since the last contact with the leader (`None` if
+/// the reply is outdated). A change of these values is sent to subscribers.
 fn contact<T>(reply: &Reply<T>) -> (bool, Option<u64>) {
     (reply.known_leader, (!reply.is_outdated()).then_some(reply.last_contact_ms / 1_000))
 }

@@ -156,7 +156,8 @@ async fn exchange(address: SocketAddr, request: &[u8], length: u64) -> Vec<u8> {
 const PING: &str = "82a353657101ad536572766963654d6574686f64ab5374617475732e50696e67 80";
 const PONG: &str = "83a54572726f72a0a353657101ad536572766963654d6574686f64ab5374617475732e50696e67 80";
 
-/// The first bytes of a connection with a new stream and a call on it, and those of the answer.
+/// Returns the bytes with which a client opens a connection and a stream and calls `Status.Ping`, and the bytes that
+/// the server must answer.
 fn first_bytes() -> (Vec<u8>, Vec<u8>) {
     let opened = "04 000100010000000100000000 000000000000000100000021";
     let accepted = "000100020000000100000000";
@@ -232,8 +233,8 @@ async fn connections_that_say_nothing_or_another_protocol_are_closed() {
 /// A request to each method that is not of the service mesh, from a client of Consul 1.8.7.
 const RECORDED: &str = include_str!("../golden/consul-1.8.7.txt");
 
-/// The recorded requests that need something which this server does not have: IDs of the recorded cluster, and the
-/// work of the leader's duties. All others succeed.
+/// The recorded requests that fail here, with their errors. They need IDs from the recorded cluster, or state that the
+/// leader's background tasks create. All other recorded requests succeed.
 const REFUSED: &[(&str, &str)] = &[
     ("ACL.RoleResolve", "ACL not found"),
     ("ACL.TokenClone", "ACL not found"),
@@ -314,7 +315,8 @@ async fn what_a_client_registered_comes_back_exactly() {
         let found = of_node().await.expect("an answer")["NodeServices"]["Services"][0].clone();
         for (name, value) in expected.as_object().expect("an object") {
             let is_same = match (value, &found[name]) {
-                // The zero values of a proxy may be missing.
+                // Compare only the proxy fields that were registered, because the reply may add fields with zero
+                // values.
                 (Value::Object(given), found) if name == "Proxy" => given.iter().all(|(name, of)| found[name] == *of),
                 // Go reads a missing text as an empty one.
                 (Value::String(given), Value::Null) => given.is_empty(),

@@ -20,7 +20,7 @@ use tokio_rustls::server::TlsStream;
 use crate::connections::IDLE_TIMEOUT;
 use crate::handle::Handle;
 
-/// Queries are answered one after the other, so one response waits to be written.
+/// The capacity of a connection's response queue. One is enough, because queries are answered one after the other.
 const RESPONSES_QUEUED_MAX: usize = 1;
 
 /// Answers queries until the client closes the connection, is silent for too long, or sends something else.
@@ -47,8 +47,8 @@ pub(super) async fn serve_connection(handle: &Handle, stream: TlsStream<TcpStrea
     }
 }
 
-/// A stream that knows whether a message has begun to arrive, or waits for the client to read it. hickory reports a
-/// time-out in these two states by the same error as an idle connection.
+/// A TLS stream that records whether a message is partly received or partly sent. hickory reports a time-out in the
+/// middle of a message with the same error as an idle connection, so only this record tells them apart.
 struct Observed {
     stream: TlsStream<TcpStream>,
     is_transferring: Arc<AtomicBool>,

@@ -25,7 +25,7 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     response::json(&request, &recent)
 }
 
-/// `/v1/changes/checks`: since when the checks have their status.
+/// `/v1/changes/checks`: reports for each check since when it has had its current status.
 pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let reply = request.read(ListCheckAges, request.read_params()?).await.map_err(conflict)?;
     let meta = QueryMeta::new(&reply);
@@ -38,7 +38,8 @@ fn checks_path(node: &str) -> String {
     format!("/v1/health/node/{node}")
 }
 
-/// The path by which `block_endpoints` hides an object.
+/// Returns the API path at which this object is read. If `block_endpoints` covers that path, the object's changes are
+/// hidden too.
 fn path(Object { kind, id, name, node }: &Object) -> String {
     match kind {
         Kind::Node => format!("/v1/catalog/node/{node}"),

@@ -154,7 +154,8 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
 
 /// Distances from the node that `?near=` names. None without the parameter, or if the node has no coordinate.
 pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
-    // Consul: nodes of two datacenters have no distance.
+    // As in Consul, `?near=` has no effect on a read of another datacenter, because network coordinates of different
+    // datacenters cannot be compared.
     let name = match request.params.non_empty("near")? {
         _ if request.backend.is_remote() => return None,
         "_agent" => &request.context.node.name,

@@ -115,7 +115,7 @@ pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorRe
     response::json(&request, &Created { id: id.to_string() })
 }
 
-/// `/v1/query/ID`, and with a name too `/v1/query/ID/execute` and `/v1/query/ID/explain`.
+/// `/v1/query/ID`, `/v1/query/ID/execute` and `/v1/query/ID/explain`. The last two also accept a name instead of an ID.
 pub(super) async fn query_by_id(request: ApiRequest) -> Result<Response, ErrorResponse> {
     for (suffix, is_execution) in [("/execute", true), ("/explain", false)] {
         let Some(id_or_name) = request.tail.strip_suffix(suffix).map(str::to_owned) else { continue };
@@ -168,8 +168,8 @@ fn may_write(token: &Authorizer, name: &str) -> Result<(), Denial> {
     if name.is_empty() { Ok(()) } else { token.require(Resource::Query, name, Access::Write) }
 }
 
-/// As [`invalid`], for the change of an existing query. Consul: the token must also be permitted to write that one,
-/// and a missing one is reported first.
+/// Like [`invalid`], for an update of an existing prepared query. Consul: the token must also be permitted to write the
+/// stored query, and if no query has this ID, that is reported instead of `error`.
 async fn invalid_update(request: &ApiRequest, id: Uuid, fields: &Fields, error: Error) -> Result<Error, ErrorResponse> {
     let stored = request.read(QueryGet { id }, request.read_params()?).await?.answer;
     let error = if stored.is_none() { Error::RejectedByServer(PreparedQueryCommand::missing(&id)) } else { error };
@@ -178,7 +178,8 @@ async fn invalid_update(request: &ApiRequest, id: Uuid, fields: &Fields, error: 
     Ok(request.invalid_contents(error, may).await)
 }
 
-/// The ID of a query that is to be changed to `fields`, or deleted.
+/// Parses the ID in the path of a request that updates or deletes a prepared query. For a malformed ID, a token that
+/// may not write the query in `fields` gets a denial instead of the parse error.
 async fn id_to_change(request: &ApiRequest, fields: &Fields) -> Result<Uuid, Error> {
     match uuid_param::parse(&request.tail, "prepared query") {
         Ok(id) => Ok(id),
@@ -208,7 +209,7 @@ async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
     Ok(response::empty())
 }
 
-/// The query of a body. The inner error says why it is invalid.
+/// Converts a request body to a prepared query. The inner error says why the query is invalid.
 async fn define(request: &ApiRequest, fields: &Fields, id: Uuid) -> Result<Result<PreparedQueryFields, Error>, Error> {
     let query = fields.clone().deserialize().map_err(|reason| Error::DecodeBody(reason.to_string()))?;
     let defined = agent_prepared_query::define(&request.backend, id, query).await;

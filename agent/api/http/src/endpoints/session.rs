@@ -103,8 +103,8 @@ fn session(fields: &Fields, node: &str) -> Result<SessionFields, Error> {
     })
 }
 
-/// `NodeChecks`, and `Checks` if both count. Consul: each is `serfHealth` by default, and an empty one empties the
-/// other.
+/// Returns a session's `NodeChecks`, and its older field `Checks` if that applies too. Consul: both default to
+/// `serfHealth`, and setting either to an empty list also removes the default of the other field.
 fn node_checks(fields: &Fields) -> (Option<Vec<String>>, Option<Vec<String>>) {
     let default = vec![SERF_HEALTH.to_owned()];
     let given = |name| {

@@ -1,4 +1,4 @@
-//! `/v1/status/…`: addresses of the leader and of all Raft peers, voters or not; the snapshot of the start.
+//! `/v1/status/…`: the addresses of the leader and of all Raft peers, voters or not, and the bootstrap snapshot.
 
 use agent_backend::{Consistency, RaftPeers};
 use axum::response::Response;

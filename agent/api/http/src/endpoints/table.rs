@@ -28,11 +28,11 @@ pub(crate) enum Flag {
     FastPath,
     /// Consul: the endpoint rejects `?ns=`, since namespaces are an Enterprise feature. Other endpoints ignore it.
     RejectsNs,
-    /// Consul: answers with status 401 while access control is off.
+    /// The endpoint answers with status 401 while ACLs are disabled, as in Consul.
     AccessControl,
     /// The handler gets requests with any method, and rejects those that it does not know.
     AnyMethod,
-    /// The answer is right whichever datacenter `?dc=` names.
+    /// The endpoint accepts any `?dc=`, because its answer does not depend on the datacenter.
     AnyDc,
     /// The endpoint refuses a `?dc=` that names another datacenter than the agent's.
     OwnDc,
@@ -58,8 +58,8 @@ impl Endpoint {
         path.strip_prefix(self.path).is_some_and(|tail| tail.is_empty() || self.is_prefix())
     }
 
-    /// Whether `?dc=` is obeyed or refused. Consul's client library adds it to all requests, also to those whose path
-    /// names this agent.
+    /// Whether the endpoint pays attention to `?dc=`, by obeying or refusing it. Most endpoints about this agent ignore
+    /// it, because Consul's client library adds it to all requests.
     pub(crate) fn takes_datacenter(&self) -> bool {
         let is_of_agent = self.path.starts_with("/v1/agent/");
         if is_of_agent { self.has(Flag::OwnDc) || self.has(Flag::ForwardsDc) } else { !self.has(Flag::AnyDc) }

@@ -1,4 +1,4 @@
-//! `/v1/txn`: runs several operations on keys, nodes, services and checks together. `txn_definition` parses them.
+//! `/v1/txn`: runs operations on keys, nodes, services and checks atomically. `agent_definitions::txn` parses them.
 
 use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::writes::txn::Txn;
@@ -64,7 +64,8 @@ fn validate_written_key(operation: &TxnOp) -> Result<(), Error> {
 
 async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
     if !transaction.errors.is_empty() {
-        // In Consul a server finds these errors, so the error of an unknown datacenter comes first.
+        // Report an unknown datacenter before the transaction's errors, because in Consul only a server finds those
+        // errors.
         request.backend.check_path()?;
         return respond(request, Err(transaction.errors), None).await;
     }

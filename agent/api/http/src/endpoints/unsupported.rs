@@ -32,7 +32,8 @@ async fn empty_table(request: &ApiRequest, body: &(impl Serialize + Sync)) -> Re
 
 fn require_own_datacenter(request: &ApiRequest) -> Result<(), ErrorResponse> {
     if request.backend.is_remote() {
-        // The read is refused, because another datacenter may run Consul and have such entries.
+        // Refuse the read instead of answering with an empty list, because another datacenter may run Consul and have
+        // service mesh data.
         request.backend.check_path().map_err(|error| ErrorResponse::with_query_meta(error.into()))?;
         return Err(Error::NotImplemented("reads of the service mesh in other datacenters").into());
     }
@@ -185,7 +186,7 @@ pub(super) async fn peerings(request: ApiRequest) -> Result<Response, ErrorRespo
     empty_table(&request, &[(); 0]).await
 }
 
-/// Consul: a peering that does not exist has status 404.
+/// Answers a read of one peering with status 404, as Consul does for a peering that does not exist.
 pub(super) async fn peering(request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method != Method::GET {
         return Err(Error::Peering.into());

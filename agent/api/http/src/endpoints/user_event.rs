@@ -53,8 +53,8 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
     agent_user_events::check_filters(&event)?;
     request.check_servers()?;
     request.require(Resource::Event, &event.name, Access::Write).await.map_err(|error| match error {
-        // Consul answers an unknown token with status 500 here. Unlike that of a missing permission, the text names the
-        // agents that the error passed.
+        // Consul answers an unknown token with status 500 here, and prefixes the text for each agent that forwarded the
+        // error. It does not do so for a missing permission.
         Error::Backend(error @ agent_backend::Error::AclNotFound(_)) => {
             request.as_leader_error(Error::RejectedByServer(error.to_string()))
         }
@@ -70,7 +70,8 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
     response::json(&request, &to_json(&fired, 0))
 }
 
-/// The events with a name, or all, that the token may read, and Consul's index of this list.
+/// Returns the user events that the token may read, only those with `name` if one is given, and the index that Consul
+/// reports for this list.
 fn list_events(events: &Events, name: Option<&str>, token: &ReadFilter<'_>) -> (u64, Vec<UserEvent>) {
     let matching: Vec<&ReceivedEvent> = events
         .iter()
@@ -102,7 +103,8 @@ pub(super) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
             }
             Ok(response)
         };
-        // Indexes are hashes and have no order: only an equal index waits.
+        // The index of an event list is a hash and has no order, so the query blocks only while the index equals
+        // `?index`.
         if index == 0 || now != index {
             return respond();
         }

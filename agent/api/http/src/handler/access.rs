@@ -22,15 +22,15 @@ pub(crate) enum Needs {
     /// The permissions depend on the request. The handler, or the server that has the state, refuses it or leaves out
     /// what the token may not read.
     ByRequest,
-    /// Access to the agent that is asked, by the name of its node.
+    /// The token needs `agent:read` for the node name of the agent that receives the request.
     AgentRead,
     AgentWrite,
     OperatorRead,
     OperatorWrite,
 }
 
-/// The token of a request that another agent relayed, as an extension. Empty: the anonymous token, and not this agent's
-/// `default` token, which is for its own clients.
+/// The token of a request that another agent relayed, stored as a request extension. An empty one means the anonymous
+/// token, and not this agent's `default` token, which is only for its own HTTP clients.
 #[derive(Clone)]
 pub(crate) struct RelayedToken(pub(crate) Secret);
 
@@ -51,14 +51,14 @@ pub fn header_token(headers: &HeaderMap) -> Option<&str> {
 }
 
 impl ApiRequest {
-    /// The secret of the token that counts: the request's, or else the agent's `default` token. Empty: the anonymous
-    /// one.
+    /// The secret of the token that applies: the request's own, or else the agent's `default` token. An empty secret
+    /// stands for the anonymous token.
     pub(crate) fn token(&self) -> Arc<str> {
         self.backend.secret()
     }
 
-    /// The token that the request itself has, for what it registers. Empty: the agent's `default` token counts, also if
-    /// it changes later.
+    /// The token that was sent with the request, which is stored with the services and checks that it registers. If it
+    /// is empty, they use whatever the agent's `default` token is at the time of each sync.
     pub(crate) fn own_token(&self) -> Secret {
         token(&self.params, &self.headers).into()
     }

@@ -1,4 +1,4 @@
-//! The handles and settings that the root gives to the handlers.
+//! The handles and settings that the agent's startup code gives to the HTTP handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,7 +96,7 @@ pub struct AgentInfo {
     /// The persisted UUID.
     pub node_id: String,
     pub bootstrap: bool,
-    /// Set if this process has started from `bootstrap_snapshot`.
+    /// The index of the snapshot, if this process has started from `bootstrap_snapshot`.
     pub bootstrap_snapshot_index: Option<u64>,
     /// Whether gossip is encrypted.
     pub encrypted: bool,
@@ -122,10 +122,11 @@ pub struct Monitoring {
     pub events: Bus,
 }
 
-/// Why the root refused a command. The API knows none of the root's types, and sends the text to the client.
+/// Why the agent refused a command such as leave or reload. The error is boxed because this package does not know the
+/// agent's error types; its text is sent to the client.
 pub type ControlError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Commands to the agent, which the root executes.
+/// Commands that act on the whole agent, such as leave and reload. The code that starts the agent implements them.
 pub trait Control: Send + Sync {
     /// Leaves the gossip pools. The agent shuts down after the response was sent.
     fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), ControlError>>;
@@ -133,7 +134,7 @@ pub trait Control: Send + Sync {
     /// Reloads the configuration.
     fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>>;
 
-    /// Makes one cluster of this `-dev` server's and that of the `-dev` agent at `address`.
+    /// Merges the cluster of this `-dev` server with the cluster of the `-dev` agent at `address`.
     fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>>;
 }
 

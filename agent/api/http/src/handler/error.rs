@@ -48,7 +48,8 @@ pub(crate) enum Error {
     CachedAndConsistent,
     #[error("Invalid value for ?passing")]
     InvalidPassing,
-    /// Parameters exclude each other. Has all parameters of the request, sorted and encoded.
+    /// The request has parameters that exclude each other. The text lists all parameters of the request, sorted and
+    /// encoded.
     #[error("Conflicting flags: {0}")]
     ConflictingFlags(String),
     /// Go's error for an invalid number.
@@ -299,8 +300,9 @@ impl Error {
         matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_))
     }
 
-    /// Whether the error shows a problem, and so belongs in the log. Two do not: the doctor learns by an error that DNS
-    /// is off, and a blocking query whose client has disconnected may end with the error of a shutdown.
+    /// Whether the error indicates a problem, and so belongs in the log. `DnsDisabled` does not, because it is how the
+    /// doctor learns that DNS is off. Nor does `ShuttingDown`, which may also end a blocking query whose client has
+    /// disconnected.
     pub(crate) fn is_logged(&self) -> bool {
         !matches!(self, Self::DnsDisabled | Self::ShuttingDown)
     }

@@ -8,7 +8,8 @@ use shared_go::json as encode;
 pub(crate) enum Layout {
     #[default]
     Compact,
-    /// Indented, as with `-dev`. Has no final newline, since clients compare bodies with `true`.
+    /// Indented, as with `-dev`. There is no final newline, because clients compare a response body with the exact text
+    /// `true`.
     Indented,
     /// With `?pretty`: indented, and with a final newline.
     Pretty,

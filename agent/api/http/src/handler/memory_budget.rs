@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use super::error::Error;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Memory for one byte and for one value of a JSON body, in all its forms from the parser to the command.
+/// The estimated bytes of memory that decoding a JSON body takes for each of its bytes (`BYTE_COST`) and for each of
+/// its values (`VALUE_COST`), over all stages from the parser to the command.
 const BYTE_COST: usize = 8;
 const VALUE_COST: usize = 256;
 
@@ -74,7 +75,8 @@ impl Stage {
     }
 }
 
-/// Estimates the memory that a JSON body takes once it is decoded. Punctuation within strings counts too.
+/// Estimates the memory that a JSON body takes once it is decoded. Values are counted by their punctuation, so
+/// punctuation within strings raises the estimate too.
 pub(crate) fn decoded_bytes(body: &[u8]) -> usize {
     let values = body.iter().filter(|byte| matches!(byte, b',' | b':' | b'[' | b'{')).count();
     body.len() * BYTE_COST + values * VALUE_COST

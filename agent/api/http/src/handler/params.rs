@@ -17,7 +17,8 @@ pub(crate) struct Params {
     unread: Option<Unread>,
 }
 
-/// The parameters that no handler has asked for, as a bit for each of the first 64. Outlives the request.
+/// The query parameters that no handler has read, as a bit for each of the first 64. It is shared so that it can be
+/// inspected after the handler has consumed the request.
 #[derive(Clone, Debug)]
 pub(crate) struct Unread(Arc<AtomicU64>);
 
@@ -93,7 +94,7 @@ impl Params {
         self.get(name).filter(|value| !value.is_empty())
     }
 
-    /// Consul: `?datacenter=` takes precedence over `?dc=`.
+    /// Returns the datacenter that the request names. As in Consul, `?datacenter=` takes precedence over `?dc=`.
     pub(crate) fn datacenter(&self) -> Option<&str> {
         self.non_empty("datacenter").or_else(|| self.non_empty("dc"))
     }

@@ -42,7 +42,7 @@ pub(crate) struct ApiRequest {
     pub(crate) headers: HeaderMap,
     /// The body is in a mutex because it is not `Sync`, and handlers hold references to the request across `.await`.
     pub(crate) body: Mutex<Body>,
-    /// The memory of the body, and of its decoded form.
+    /// The memory reserved for the request body, and the memory reserved for its decoded form.
     pub(crate) reserved: [Reservation; 2],
     /// The other end of the connection, which may be a proxy: see [`Self::client_address`].
     pub(crate) peer: IpAddr,
@@ -105,7 +105,7 @@ impl ReadParams {
 }
 
 impl ApiRequest {
-    /// The address of the client, as a proxy names it or as the connection has it.
+    /// The client's address: the first entry of `X-Forwarded-For`, or else the peer of the connection.
     pub(crate) fn client_address(&self) -> IpAddr {
         let forwarded = self.headers.get("x-forwarded-for").and_then(|value| value.to_str().ok());
         let first = forwarded.and_then(|list| list.split(',').next()?.trim().parse().ok());
@@ -196,7 +196,7 @@ impl ApiRequest {
             }
         }
         let max_age = if must_revalidate { Some(Duration::ZERO) } else { max_age };
-        // A request without any limit takes a result of any age rather than an error.
+        // Without `stale-if-error` and `max-age`, a cached result of any age is served rather than an error.
         let stale_if_error = stale_if_error.or(max_age).unwrap_or(Duration::MAX);
         Ok(CacheControl { max_age: max_age.unwrap_or_default(), stale_if_error })
     }
@@ -225,8 +225,8 @@ impl ApiRequest {
         ErrorResponse::with_query_meta(self.as_leader_error(error))
     }
 
-    /// Consul: an agent that is not the leader forwards the request, and prefixes the leader's error. A request for
-    /// an unknown datacenter reaches no leader.
+    /// Wraps an error as if the leader had returned it, because a Consul agent that is not the leader forwards the
+    /// request and prefixes the leader's error. For an unknown datacenter, returns that error instead.
     pub(crate) fn as_leader_error(&self, error: Error) -> Error {
         if let Err(no_path) = self.backend.check_path() {
             return no_path.into();
@@ -332,7 +332,8 @@ impl ApiRequest {
     }
 }
 
-/// Reserves the `expected` bytes once the body turns out to be large.
+/// Receives a request body of at most `limit` bytes. Once the body turns out to be large, reserves `expected` bytes of
+/// the memory budget for it.
 async fn receive(
     body: Body,
     limit: usize,
@@ -343,7 +344,8 @@ async fn receive(
     let timed_out = |_| Error::ReceiveBody("timed out".to_owned());
     let mut body = Limited::new(body, limit);
     let complete = async {
-        // Most bodies have one part. Further ones are copied, since each may keep a larger buffer alive.
+        // Most bodies arrive as one frame, which is kept without a copy. Several frames are copied into one buffer,
+        // since each frame may keep a larger buffer alive.
         let mut first = Bytes::new();
         let mut all = Vec::new();
         let mut reserved = None;

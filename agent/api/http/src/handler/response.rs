@@ -38,18 +38,18 @@ const QUERY_BACKEND: HeaderName = HeaderName::from_static(query::QUERY_BACKEND);
 const FILTERED_BY_ACLS: HeaderName = HeaderName::from_static(query::FILTERED_BY_ACLS);
 const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static(query::EFFECTIVE_CONSISTENCY);
 
-/// Room for the headers of a read, so that their map does not grow.
+/// The initial capacity of a response's header map, enough for the headers of a read.
 const HEADERS_EXPECTED: usize = 12;
 
-/// Bodies up to this size fit into one packet anyway, and are sent as a stored block of gzip: to set up a compressor
-/// takes longer than the rest of the request. Every client written in Go asks for gzip.
+/// Bodies up to this size are sent as an uncompressed (stored) gzip block. They fit into one packet anyway, and setting
+/// up a compressor takes longer than the rest of the request. This is common, since every Go client asks for gzip.
 const STORED_BYTES_MAX: u16 = 1_024;
 /// The time to compress a byte, as a multiple of the time to render it.
 const GZIP_WEIGHT: usize = 4;
 /// A header of gzip without a name or a time (RFC 1952), and that of a final stored block (RFC 1951).
 const STORED_HEADER: [u8; 11] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
 
-/// The bytes before and after the text in a stored block.
+/// The number of bytes that gzip adds before and after an uncompressed (stored) block.
 const STORED_FRAME_BYTES: [usize; 2] = [STORED_HEADER.len() + 4, 8];
 const SHORT_BYTES_MAX: u64 = 32;
 
@@ -143,7 +143,8 @@ impl QueryMeta {
     }
 }
 
-/// Marks a response that ACLs keep empty, even while there is no row to remove from it.
+/// Marks a response that is empty because the token may not read its rows, even if no row exists that ACLs could have
+/// removed.
 #[derive(Clone, Copy)]
 pub(crate) struct Unreadable;
 
@@ -304,7 +305,8 @@ pub(crate) fn compress(bytes: &[u8]) -> Option<Bytes> {
     encoder.write_all(bytes).and_then(|()| encoder.finish()).ok().map(Bytes::from)
 }
 
-/// Whether the body is one of these short texts, also with a line feed or as [`compress`] stores it.
+/// Whether the response body equals one of these short texts. A trailing line feed, and the uncompressed gzip framing
+/// of [`compress`], are ignored.
 pub(crate) fn is_one_of(response: &mut Response, texts: &[&str]) -> bool {
     let Some(length) = response.body().size_hint().exact().filter(|length| *length <= SHORT_BYTES_MAX) else {
         return false;
@@ -316,7 +318,7 @@ pub(crate) fn is_one_of(response: &mut Response, texts: &[&str]) -> bool {
     if !texts.iter().any(|text| text.len() == text_bytes || is_pretty(text)) {
         return false;
     }
-    // A body with an exact size is in memory.
+    // A body with an exact size is already in memory, so the future completes at once.
     let Some(Ok(bytes)) = into_bytes(std::mem::take(response.body_mut())).now_or_never() else { return false };
     let is_found = texts.iter().any(|text| bytes[head..head + text_bytes].trim_ascii_end() == text.as_bytes());
     *response.body_mut() = Body::from(bytes);

@@ -52,7 +52,8 @@ impl Api {
         response
     }
 
-    /// Whether `block_endpoints` covers a decoded path, with or without the node.
+    /// Whether `block_endpoints` covers a decoded path, either as it is or with the prefix `/v1/node/NAME` for this
+    /// node.
     pub(super) fn is_blocked_for(&self, node: &str, path: &str) -> bool {
         let rest = path.strip_prefix("/v1").unwrap_or(path);
         self.context.is_blocked(path) || self.context.is_blocked(&format!("{NODE_PREFIX}{node}{rest}"))

@@ -12,7 +12,8 @@ use crate::endpoints::table::Endpoint;
 use crate::handler::params::{self, OPTIONS, Params, Unread};
 
 const EVENT_LIST: &str = "/v1/event/list";
-/// The most names that are kept for a query string. One with more counts as naming anything.
+/// The most ACL-protected names that are recorded for one query string. A query string with more is protected as if it
+/// could contain any name.
 const SUBJECTS_MAX: usize = 16;
 
 /// Describes a request that has reached an endpoint. With `ignored`, the query has only the names of the parameters
@@ -90,7 +91,8 @@ fn subjects_in_path(endpoint: &Endpoint, path: &str) -> Vec<Subject> {
     let kinds: &[SubjectKind] = match endpoint.path {
         _ if path == endpoint.path => &[],
         family if family.starts_with("/v1/acl/") => &[Acl],
-        // The IDs of instances, checks and mesh objects are usually made of names.
+        // The IDs of instances, checks and mesh objects usually contain names of services or nodes, so they are
+        // protected like those.
         _ => &[Service, Node],
     };
     kinds.iter().copied().map(Subject::any).collect()
@@ -124,8 +126,8 @@ pub(super) fn subject_in_path(endpoint: &Endpoint, path: &str) -> Option<Subject
     Some(Subject::new(kind, if kind == SubjectKind::Query { tail.split('/').next()? } else { tail }))
 }
 
-/// Returns the kind of name that follows the path of an endpoint. None for the other endpoints, where the rest of the
-/// path may be a secret.
+/// Returns the kind of ACL-protected name, such as a key or a service, that follows this endpoint's path. `None` for
+/// endpoints where the rest of the path is no such name and may be a secret.
 pub(super) fn subject_kind(endpoint: &Endpoint) -> Option<SubjectKind> {
     Some(match endpoint.path.strip_prefix("/v1/")? {
         "kv/" | "kv-history/" | "kv-purge/" | "kv-restore/" => SubjectKind::Key,
@@ -148,8 +150,8 @@ pub(super) fn subject_kind(endpoint: &Endpoint) -> Option<SubjectKind> {
     })
 }
 
-/// The decoded path of a request that has reached no endpoint. A misspelt path of the ACL API may have a secret of any
-/// form, and one that lacks its `?` may have a token.
+/// Returns the decoded path of a request that has reached no endpoint, cut off where a secret may begin. A misspelt
+/// path of the ACL API may contain a secret of any form, and a path that lacks its `?` may contain a token.
 fn unrouted_path(uri: &Uri) -> String {
     let decoded = params::unescape_path(uri.path()).and_then(Result::ok);
     let path = decoded.as_deref().unwrap_or(uri.path());

@@ -45,14 +45,16 @@ pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &
 fn is_harmless(request: &RequestLog<'_>, error: &Error) -> bool {
     match error {
         Error::Backend(error) if error.is_outage() => true,
-        // Nomad waits for a new token to reach a server, and may report a check of a task that it has just stopped.
+        // These errors are normal with Nomad: it polls `/v1/acl/token/self?stale` until a new token has reached a
+        // server, and it may update the check of a task that it has just stopped.
         Error::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound(_)) => {
             request.path == "/v1/acl/token/self" && request.uri.query().is_some_and(|query| query.starts_with("stale"))
         }
         Error::UnknownTtlCheck { id } => id.starts_with("_nomad-check-"),
         // The caller has hung up.
         Error::ReceiveBody(_) => true,
-        // Programs find out by a read whether an object exists, and whether ACLs are on.
+        // A GET with status 404 or 401 is normal: programs use such reads to find out whether an object exists, and
+        // whether ACLs are enabled.
         _ => {
             request.method == Method::GET && matches!(error.status(), StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED)
         }

@@ -193,7 +193,7 @@ fn unsupported_scope(endpoint: &Endpoint, params: &Params) -> Option<Error> {
     })
 }
 
-/// Consul 1.8.7: the families of endpoints whose refusals of a token have the query headers.
+/// Whether the endpoint at this path adds the `X-Consul-…` query headers when it refuses a token, as in Consul 1.8.7.
 fn has_meta(path: &str) -> bool {
     let families = ["acl", "catalog", "coordinate", "health", "query", "session"];
     path.strip_prefix("/v1/").and_then(|path| path.split('/').next()).is_some_and(|family| families.contains(&family))

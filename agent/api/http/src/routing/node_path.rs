@@ -63,7 +63,8 @@ pub(super) async fn respond(caller: Caller, mut request: Request) -> Response {
     api.with_configured_headers(response)
 }
 
-/// Keeps the node in a redirect. Without it, a client that follows would act on any agent.
+/// Puts the prefix `/v1/node/NAME` back into the target of a redirect. Without it, a client that follows the redirect
+/// could act on a different agent.
 fn redirect_below(prefix: &str, method: &Method, response: Response) -> Response {
     let Some(location) = response.headers().get(LOCATION) else { return response };
     match location.to_str().ok().and_then(|to| to.strip_prefix("/v1/")) {

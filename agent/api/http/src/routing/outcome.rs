@@ -22,7 +22,7 @@ const LOOKUPS: [&str; 9] = [
     "/v1/status/peers",
 ];
 
-/// Marks a response whose error is in the log already, and sets a condition if it repeats.
+/// Marks a response whose error has already been logged, and has been checked for whether it sets a condition.
 #[derive(Clone, Copy)]
 pub(super) struct Logged;
 

@@ -38,7 +38,8 @@ pub(super) fn decode_path(api: &Api, request: &Request) -> ControlFlow<Response,
     }
     match redirect_target(&path) {
         Some(_) if api.routes.is_ui(&path) => ControlFlow::Continue(path),
-        // A client that escaped a name must not be sent to another endpoint with its token.
+        // Refuse a path with an escaped `..` segment instead of redirecting to the cleaned path, which would send the
+        // client with its token to another endpoint.
         Some(_) if parent_segments(&path) > parent_segments(request.uri().path()) => {
             ControlFlow::Break(response::error(&Error::PathTraversal.into(), ""))
         }

@@ -53,8 +53,8 @@ fn redacted_url(uri: &Uri, path: &str) -> String {
     params.all("token").filter(|token| !token.is_empty()).fold(url, |url, token| url.replace(token, "<hidden>"))
 }
 
-/// The part of a path that may be the secret of a token: the API of before Consul 1.4 has one there, and people mistake
-/// it for the accessor.
+/// Returns the part of a path that may be a token's secret. The legacy ACL API from before Consul 1.4 takes secrets in
+/// paths, and people also put a secret where an accessor ID belongs.
 pub(super) fn secret_in(path: &str) -> Option<&str> {
     let rest = path.strip_prefix("/v1/acl/")?;
     let rest =

@@ -47,7 +47,7 @@ pub(super) struct Tally<'a> {
     request_bytes: Option<usize>,
     response_bytes: usize,
     kind: Kind,
-    /// False for a request of the console, also a relayed one.
+    /// Whether an application has sent the request. False for a request of the console, even a relayed one.
     is_of_program: bool,
     /// The request is for another datacenter, whose ACLs this agent does not know.
     is_remote: bool,
@@ -62,9 +62,10 @@ pub(super) struct Tally<'a> {
 }
 
 enum Kind {
-    /// A read is sampled at its end, by the size of its response.
+    /// A read request. Whether it joins the sample of requests is decided at its end, by the size of its response.
     Read(Option<Arc<dyn SharedWatch>>),
-    /// A write is sampled at its start, so that its change has to be described only if it is in the sample.
+    /// A write request. Whether it joins the sample of requests is decided at its start, so that only the changes of
+    /// sampled writes have to be described.
     Write(Option<Sample>, Option<Change>),
 }
 
@@ -105,13 +106,14 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// Whether this is a sampled write whose head lacks its subject or its size.
+    /// Whether this is a sampled write whose subject or size cannot be told from the request head, and so must be taken
+    /// from the change that it makes.
     pub(super) fn needs_change(&self) -> bool {
         let is_sampled_write = matches!(self.kind, Kind::Write(Some(_), _));
         is_sampled_write && (self.request_bytes.is_none() || subject_kind(self.endpoint).is_none())
     }
 
-    /// Runs the handler, and keeps its change if that is needed.
+    /// Runs the handler, and records the change that it makes if `needs_change` is true.
     pub(super) fn observe<'b>(&'b mut self, handler: BoxFuture<'b, Response>) -> BoxFuture<'b, Response> {
         let needs_change = self.needs_change();
         match &mut self.kind {
@@ -171,7 +173,7 @@ impl<'a> Tally<'a> {
             return;
         }
         let Some(ending) = self.ending() else { return };
-        // A request without a response is no success.
+        // A request that ended without a response is left out of the sample of successful requests.
         let sample = if self.status.is_some() { sample } else { None };
         if sample.is_some() || ending.miss().is_some() {
             let code = || self.status.map(|status| status.as_str().to_owned()).unwrap_or_default();

@@ -50,7 +50,8 @@ const WRITE_SESSIONS: &str = r#"session "one" { policy = "write" }"#;
 const WRITE_QUERIES: &str = r#"query "my-web" { policy = "write" }"#;
 const KEY: &str = r#"{"Key":"pUqJrVyVRj5jsiYEkM/tFQ=="}"#;
 
-/// Request, body, the least rules that permit it, and the answer without them. In this order: some need earlier ones.
+/// Each case has a request, its body, the least rules that permit it, and the answer without those rules. The order
+/// matters, because some requests depend on earlier ones.
 #[rustfmt::skip]
 const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/acl/auth-method", "{}", r#"acl = "write""#, Refused),
@@ -225,8 +226,8 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/txn", r#"[{"KV":{"Verb":"set","Key":"a","Value":""}}]"#, r#"key "a" { policy = "write" }"#, Refused),
 ];
 
-/// Endpoints with tests of their own: any token may read itself, that of a login may end itself, and the first token
-/// needs none.
+/// The endpoints that are missing from `CASES` because they need no rules, and so have their own tests: bootstrapping
+/// takes no token, a login's token may log itself out, and any token may read itself.
 const WITHOUT_CASE: [&str; 3] = ["/v1/acl/bootstrap", "/v1/acl/logout", "/v1/acl/token/self"];
 
 /// Texts of refusals, whatever their status.

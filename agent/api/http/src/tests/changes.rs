@@ -15,7 +15,8 @@ async fn list(server: &TestServer, after: u64, token: &str) -> RecentChanges {
 async fn a_busy_key_is_one_change_whose_author_needs_acl_read() {
     let mut server = server().await;
     let local = server.api.context.backend.local_server().expect("a server");
-    // A leader begins with this command, which raises the format to one with authors.
+    // Assign the cluster ID as a new leader would. That raises the state's format to one that records the authors of
+    // changes.
     local.write(Command::AssignClusterId(AssignClusterId(uuid::Uuid::max()))).await.expect("written");
     server.context_mut().requests.block_endpoints.push("/v1/kv/a".to_owned());
     let writer = server.create_token(1 << 100, r#"key_prefix "" { policy = "write" }"#).await;

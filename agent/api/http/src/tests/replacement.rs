@@ -7,7 +7,7 @@ use super::test_server::NODE_ID;
 
 const ALL: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { policy = "write" }"#;
 
-/// Each request is refused with `rules`, and works with all permissions.
+/// Asserts that each request is refused for a token with only `rules`, and succeeds for a token with all permissions.
 async fn check(rules: &str, requests: Vec<(&str, Value)>) {
     for (line, body) in requests {
         let server = server().await;

@@ -64,8 +64,9 @@ impl Client {
         }
     }
 
-    /// Moves a half-closed connection from its client's limit to that of the listener: most likely the client has
-    /// closed it, and may open the next one. Returns false if the listener has too many half-closed connections.
+    /// Counts a half-closed connection against the listener's limit instead of its client's, because the client has
+    /// most likely closed it and may want to open another. Returns false if the listener has too many half-closed
+    /// connections.
     pub(super) fn count_as_half_closed(&self, listener: &Listener<impl Service>) -> bool {
         let mut permit = self.permit.lock();
         if let Ok(half_closed) = Arc::clone(&listener.half_closed).try_acquire_owned() {

@@ -16,7 +16,7 @@ use super::response_body::{Pieces, into_bytes};
 
 /// Bodies up to this size are copied behind the head, so that one write suffices.
 const INLINE_BODY_MAX: usize = 16 << 10;
-/// Room for the status line and headers of a read, so that their buffer does not grow.
+/// The initial capacity of a response head, enough for the status line and the headers of a read.
 const HEAD_BYTES_EXPECTED: usize = 400;
 
 /// The headers of most responses, with their names in title case. The lookup is cheaper than [`write_title_case`].
@@ -36,7 +36,7 @@ pub(super) struct EncodedResponse {
     head: Vec<u8>,
     /// The body, unless `head` contains it.
     body: Bytes,
-    /// The body of a response that is too large to keep. Each connection renders it, in chunks.
+    /// The body of a response that is too large to keep in memory. Each connection renders it separately, in chunks.
     pub(super) pieces: Option<Pieces>,
     pub(super) keep_alive: bool,
 }

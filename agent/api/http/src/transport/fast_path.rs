@@ -61,7 +61,8 @@ pub(super) async fn serve(
         drop(response);
         let keep_alive = match outcome {
             Outcome::Served(delivery) => {
-                // From here on this task is the only user of the connection.
+                // Leave the group of coalesced requests, so that from here on this task is the only user of the
+                // connection.
                 drop(coalesced);
                 wire.write_rest(&delivery.response, delivery.written?).await?;
                 delivery.response.keep_alive
@@ -86,7 +87,7 @@ pub(super) async fn serve(
 }
 
 enum Outcome {
-    /// The request's own response, which these followers receive too.
+    /// The request's own response, and the coalesced requests (followers) that receive a copy of it.
     Response(Response, Vec<Arc<Waiter>>),
     /// Another request's task has written its response to this connection.
     Served(Delivery),
@@ -131,7 +132,7 @@ enum Head {
         request: Box<Request>,
         /// Whether the connection stays open after the response.
         keep_alive: bool,
-        /// The place of a blocking query among identical ones. None for other requests.
+        /// The blocking query's membership in a group of identical queries. `None` for other requests.
         coalesced: Option<CoalescedRequest>,
     },
     /// A request that the fast path leaves to hyper.

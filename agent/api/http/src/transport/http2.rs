@@ -47,7 +47,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executo
 struct Requests<S> {
     service: Arc<S>,
     origin: Origin,
-    /// Limits the writes that the connection leaves behind by cancelling their requests.
+    /// Limits the writes of this connection that keep running after the client has cancelled their requests.
     writes: Arc<Semaphore>,
     tasks: Tasks,
 }
@@ -104,7 +104,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Answers every request with 429. The caller limits the time.
+/// Answers every request of an HTTP/2 connection with status 429. The caller must put a time limit on this future.
 pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, tasks: Tasks) -> hyper::Result<()> {
     let refusal =
         move |_| std::future::ready(Response::builder().status(StatusCode::TOO_MANY_REQUESTS).body(Body::from(text)));

@@ -98,7 +98,8 @@ struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    /// Returns where the string of a path that is not indexed begins, and where its text is.
+    /// Finds a `:path` field that is not added to HPACK's dynamic table. Returns the offset of its string, including
+    /// the length prefix, and the range of its text.
     fn find_path(mut self) -> Option<(usize, Range<usize>)> {
         loop {
             let (prefix_bits, is_literal) = match self.frame.get(self.at)?.leading_zeros() {

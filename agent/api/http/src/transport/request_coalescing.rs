@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 
 use super::encoded_response::EncodedResponse;
 
-/// Followers that are written to before other tasks may run.
+/// How many coalesced requests get the response written to their sockets before the writing task yields.
 const BATCH: usize = 64;
 
 /// The groups of identical requests of a listener, by request head.
@@ -49,9 +49,10 @@ struct State {
     waker: Option<Waker>,
     /// The waiter's socket. The task that writes another request's response to it takes it out.
     stream: Option<Arc<TcpStream>>,
-    /// Former followers, which will receive this request's response.
+    /// The followers that were taken out of this request's group when it saw a change, and that will receive its
+    /// response.
     detached: Vec<Arc<Waiter>>,
-    /// A broadcast that this waiter's task shall take part in.
+    /// The writing of a response to many followers, in which this waiter's task is asked to help.
     broadcast: Option<Arc<Broadcast>>,
 }
 
@@ -154,7 +155,7 @@ impl Drop for CoalescedRequest {
             state.stream = None;
             std::mem::take(&mut state.detached)
         };
-        // Without a response for them, the former followers continue on their own.
+        // This request is dropped before it has a response for its former followers, so they continue on their own.
         detached.into_iter().for_each(|waiter| waiter.set_role(Role::Independent));
     }
 }

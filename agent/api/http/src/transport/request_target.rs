@@ -158,7 +158,8 @@ pub(super) struct TargetEscaper<S> {
 }
 
 impl<S> TargetEscaper<S> {
-    /// Wraps a stream from which `read` was read already.
+    /// Wraps a stream from which the bytes in `read` have already been taken. Those bytes are escaped and returned
+    /// first.
     pub(super) fn after(read: Vec<u8>, inner: S) -> Self {
         let mut stream = Self { inner, scanner: Scanner::new(), buffer: Vec::new(), returned: 0, head_timeout: None };
         match stream.scanner.find(&read) {

@@ -116,7 +116,8 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
             }
             continue;
         };
-        // The kernel counts the time in which sent data is not taken. Unix sockets lack the option.
+        // Enforce the write timeout with `TCP_USER_TIMEOUT`, by which the kernel limits how long sent data may stay
+        // unacknowledged. Unix sockets lack this option.
         #[cfg(target_os = "linux")]
         if let Some(limit) = shared.service.limits().http.write_timeout {
             let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(limit));
@@ -201,7 +202,7 @@ async fn serve_fast_path(
     client: &Client,
     listener: &Listener<impl Service>,
 ) -> Option<Vec<u8>> {
-    // Biased: a write that arrives together with the end of its connection is read first.
+    // The select is biased so that a write request that arrives together with the end of its connection is still read.
     let result = tokio::select! {
         biased;
         result = fast_path::serve(wire, client, listener) => result,
@@ -219,8 +220,8 @@ async fn shutdown_timeout(stop: &CancellationToken) {
     tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
 }
 
-/// Returns when the current request may be dropped. Consul: a write is executed even if its client is gone; the
-/// connection then ends at the response.
+/// Returns when the client is gone and its current request may be dropped. It never returns during a write, because
+/// Consul executes a write even if its client is gone.
 async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener<impl Service>) {
     client_gone(stream, client, listener).await;
     if client.has_request(RequestKind::Write) {
@@ -234,7 +235,8 @@ async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener<impl
 /// queries and streams end early: it cannot be distinguished from a client that closed the connection.
 async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener<impl Service>) {
     let _ = sockets::read_closed(stream).await;
-    // The future is boxed: few connections get here, and otherwise all would need its memory.
+    // The future is boxed because few connections need this path, and otherwise every connection would reserve its
+    // memory.
     Box::pin(async {
         let may_wait = client.count_as_half_closed(listener);
         if !may_wait {

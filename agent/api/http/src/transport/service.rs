@@ -10,7 +10,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use tokio_util::sync::CancellationToken;
 
-/// Go: a head may exceed `max_header_bytes` by this much.
+/// As in Go's HTTP server, a request head may exceed `max_header_bytes` by this many bytes.
 const HEAD_SPARE_BYTES: usize = 4096;
 
 /// Answers the requests of a listener. Not a trait object, which would box each future once more.

@@ -132,7 +132,8 @@ impl Drop for UnixSocket {
     }
 }
 
-/// Frees the path, if that loses nothing. Container runtimes create an empty directory for a missing mount.
+/// Removes what is at the socket's path if nothing is lost by that: an unused socket or link, an empty file, or an
+/// empty directory, which container runtimes create for a missing mount.
 fn remove_unused(path: &Path) -> Result<(), BindError> {
     let Ok(file) = std::fs::symlink_metadata(path) else { return Ok(()) };
     let is_socket_or_link = file.file_type().is_socket() || file.is_symlink();

@@ -51,7 +51,8 @@ impl Wire {
     pub(super) async fn write_rest(&mut self, response: &EncodedResponse, written: usize) -> io::Result<()> {
         self.write(response, written).await?;
         let Some(pieces) = &response.pieces else { return Ok(()) };
-        // The future is boxed: few connections get here, and otherwise all would need its memory.
+        // The future is boxed because few connections need this path, and otherwise every connection would reserve its
+        // memory.
         Box::pin(async {
             for piece in pieces.render() {
                 let chunk = EncodedResponse::chunk(&piece?);

@@ -56,7 +56,7 @@ async fn ask(backend: Backend, service: &str) -> Datacenter {
         Err(elapsed) => return Datacenter { error: elapsed.to_string(), ..found },
     }
     found.round_trip_us = clock::now().since(start).as_micros().try_into().ok();
-    // What has not arrived in time stays unknown.
+    // The details are read under a time limit, and those that have not arrived by then are shown as unknown.
     let details = async {
         if !service.is_empty()
             && let Ok(reply) = backend.call(ServiceHealth::of(service), ReadOptions::STALE).await

@@ -26,12 +26,12 @@ const COLUMNS: &[Column] = &[
 /// example.
 const REPEATED_WITHIN: usize = 12;
 
-/// An event with its words.
+/// An event with the text that describes it.
 pub(super) struct Line {
     pub(super) event: Event,
     pub(super) mark: Mark,
     pub(super) text: String,
-    /// Number of reports with the same words.
+    /// How many events with the same text were merged into this line.
     pub(super) times: u32,
 }
 
@@ -49,7 +49,8 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     .reply()
 }
 
-/// The newest events that the reader may see and that have words, in the reader's language.
+/// Returns the newest events that the user may see, described in the user's language. Events without a description are
+/// skipped, and repeated texts are merged.
 pub(super) fn lines(
     request: &PageRequest,
     kind: Option<&'static str>,

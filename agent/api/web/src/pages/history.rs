@@ -63,7 +63,7 @@ pub(super) async fn is_recorded(request: &PageRequest, name: &str) -> bool {
     request.reader.read(query).await.is_ok_and(|history| !history.prefixes.is_empty())
 }
 
-/// The links to the two histories of a folder.
+/// Draws the tabs that switch between a folder's writes and its deleted keys.
 pub(super) fn tabs(links: &Links, prefix: &str, here: Option<Rows>) -> Markup {
     let keys = Selection::Prefix(prefix.to_owned());
     html! {

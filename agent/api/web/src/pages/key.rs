@@ -1,5 +1,5 @@
-//! The pages that show, write, create and delete keys. Each change checks the index that its page showed, so nobody
-//! overwrites the change of somebody else.
+//! The pages that show, write, create and delete keys. Each change is a check-and-set on the index that its page
+//! showed, so that nobody overwrites somebody else's change.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -96,7 +96,8 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     }
 }
 
-/// Offers the draft again, as a change of the value that somebody else wrote.
+/// Shows the form again after somebody else has changed the key: with the user's draft, the current value, and the
+/// current index for the next attempt.
 async fn conflict(request: &PageRequest, key: String, draft: Draft) -> PageResult {
     let current = read(request, &key).await?.unwrap_or_else(|| Arc::new(absent(&key)));
     let text = request
@@ -135,7 +136,7 @@ async fn show(
 ) -> PageResult {
     let lock = lock::load(request, &entry).await?;
     let draw = move |scene: &Scene<'_>| Drawn { content: draw(scene, &key, &entry, &lock, draft), title: key };
-    // The page may refresh when keys change, because a refresh leaves a filled-in form alone.
+    // It is safe to refresh this page when keys change, because a refresh leaves a filled-in form alone.
     View { notice, ..View::new("kv", draw) }.reply()
 }
 
@@ -277,7 +278,8 @@ fn creation(folder: String, name: String, value: String, notice: Option<Notice>)
     View { notice, ..View::new("", draw) }.reply()
 }
 
-/// Asks before a key or a folder is deleted. `key` ends in a slash for a folder.
+/// Shows the confirmation dialog for deleting a key or a folder, or handles its submission. `key` ends in a slash for a
+/// folder.
 pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
     let is_folder = key.ends_with('/');
     let index = if is_folder { 0 } else { read(&request, &key).await?.map_or(0, |entry| entry.modify_index) };

@@ -33,7 +33,7 @@ pub(super) struct Lock {
     /// The session that holds the lock; `None` if that session has just ended.
     session: Option<Arc<Session>>,
     since: Option<WallTime>,
-    /// The last change, if nobody holds the key.
+    /// The last change of the lock; set only if no session holds the key.
     change: Option<LockChange>,
 }
 

@@ -73,7 +73,7 @@ async fn nodes(request: PageRequest) -> PageResult {
     let node = node_record::load(&request).await?;
     match node_changes::find(request.action()) {
         Some(change) => node_changes::page(request, node, change).await,
-        // Consul: the tabs of a node have addresses of their own.
+        // As in Consul's UI, each tab of a node has its own URL. All of them show the node's page.
         None => node::page(&request, node).await,
     }
 }
@@ -87,7 +87,7 @@ async fn sessions(request: PageRequest) -> PageResult {
 }
 
 async fn keys(request: PageRequest) -> PageResult {
-    // Consul: the last segment says what to do, and a folder ends in a slash.
+    // As in Consul's UI, the last segment of the URL names the action, and the URL of a folder ends in a slash.
     let (action, parents) = match request.tail.split_last() {
         Some((last, parents)) => (last.clone(), parents.iter().map(|part| format!("{part}/")).collect::<String>()),
         None => Default::default(),

@@ -127,7 +127,7 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
     Ok(Reply::View(View { notice, ..View::new("members raft catalog replication sessions", draw) }))
 }
 
-/// The last page of an agent that has left.
+/// Returns the page that is shown after this agent has left the cluster, just before it stops.
 fn left(name: String) -> PageResult {
     let draw = move |_: &Scene<'_>| {
         let text = t!("{name} has left the cluster, and its agent stops. Open the pages of another agent.", name);

@@ -1,4 +1,4 @@
-//! The member and the catalog record of a node, and words that several pages have for it.
+//! A node's gossip member and catalog record, and the texts about a node that several pages share.
 
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Markup> {
     Some(marked(Mark::Suspect, &wording::maintenance(&first_line(&check.fields.notes))))
 }
 
-/// Whether the node has an agent that could make the change itself.
+/// Whether the node is a gossip member whose status allows this kind of operation.
 pub(super) fn applies(node: &Node, kind: OperationKind) -> bool {
     node.member.as_ref().is_some_and(|member| kind.applies_to(member.status))
 }

@@ -62,7 +62,8 @@ fn is_important(line: &events::Line) -> bool {
     !matches!(line.event.body, Body::Session(_) | Body::Lock(_)) || line.mark == Mark::Warning
 }
 
-/// When gossip reported the members that need attention, and in which words.
+/// Returns each member that is neither alive nor left, with the time of gossip's last report about it and the name of
+/// the member that suspected or reported it.
 fn changed_members(request: &PageRequest) -> Vec<(String, WallTime, Option<String>)> {
     let is_concern = |name: &str| {
         request.cluster.member(name).is_some_and(|it| !matches!(it.status, MemberStatus::Alive | MemberStatus::Left))
@@ -115,7 +116,7 @@ async fn unregistered(request: &PageRequest) -> Unregistered {
         .collect();
     let members = request.cluster.members.iter().map(|member| (member, since.get(member.name.as_str()).copied()));
     let found = Unregistered::among(members, request.cluster.now, |name| names.contains(name));
-    // Nodes after the last row of the page are counted too.
+    // The list was cut to one page, so also count the matching nodes beyond it.
     let more = if found.count == 0 { 0 } else { (page.matched as usize).saturating_sub(rows.len()) };
     Unregistered { count: found.count + more, ..found }
 }
@@ -223,7 +224,8 @@ fn impact(scene: &Scene<'_>) -> Markup {
     }
 }
 
-/// Mark and words for a crash that has not happened. Only a single point of failure is a warning.
+/// Returns the mark and the text for the result of a hypothetical crash. A lost quorum is a warning only if the crash
+/// of a single server would cause it.
 fn forecast(impact: &Impact) -> (Mark, String) {
     let (mark, words) = consequence(impact);
     match (impact.result, &impact.lost) {

@@ -28,7 +28,7 @@ const COLUMNS: &[Column] = &[
 
 /// The most tags shown for each instance. The page of the instance's node shows all of them.
 const TAGS_MAX: usize = 20;
-/// The period in which the state counts status changes.
+/// The period, in microseconds, over which the store counts a check's status changes to detect flapping.
 const RECENT_US: u64 = 10 * 60 * 1_000_000;
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {

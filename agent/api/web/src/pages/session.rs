@@ -102,7 +102,7 @@ fn effect(session: &Session) -> &'static str {
     }
 }
 
-/// Asks before the session is ended.
+/// Shows the confirmation dialog for ending the session, or handles its submission.
 async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageResult {
     let id = session.fields.id;
     let impact = service_impact::of_session(&request, (&*session).into()).await;

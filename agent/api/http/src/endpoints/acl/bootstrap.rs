@@ -27,7 +27,8 @@ pub(crate) async fn bootstrap(mut request: ApiRequest) -> Result<Response, Error
     let write = Bootstrap::new(fields.unwrap_or_default().str("BootstrapSecret"));
     match request.backend.apply(write.map_err(|error| Error::BadRequest(error.to_string()))?).await? {
         Ok(row) => {
-            // HashiCorp's servers before 1.15 choose the secret themselves.
+            // Reply with the secret that the servers stored: Consul servers before 1.15 ignore `BootstrapSecret` and
+            // choose their own.
             let token = Token::from(&row);
             response::json(&request, &Token { id: token.secret_id.clone(), ..token })
         }

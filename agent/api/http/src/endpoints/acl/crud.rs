@@ -81,7 +81,7 @@ pub(super) async fn read_body<T: DeserializeOwned>(
     parse(&body, target).map_err(|reason| failed(&reason))?.deserialize().map_err(|reason| failed(&reason))
 }
 
-/// Asks for permission, validates the entry with `define`, and writes it.
+/// Requires `acl:write`, then validates the ACL object with `define`, and writes it.
 pub(super) async fn save<W: Write>(
     request: &ApiRequest,
     define: impl FnOnce() -> Result<W, AclError>,
@@ -104,7 +104,7 @@ pub(super) async fn require_read(request: &ApiRequest) -> Result<(), ErrorRespon
     request.require_scope(Scope::Acl, Access::Read).await.map_err(|error| request.server_error(error))
 }
 
-/// Reads after asking for permission.
+/// Performs a read of ACL objects after checking that the token has `acl:read`.
 pub(super) async fn read<C: Call>(
     request: &ApiRequest,
     call: C,

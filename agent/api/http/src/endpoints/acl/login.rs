@@ -73,7 +73,7 @@ static LOGIN: Struct = Struct {
     fields: &[field("AuthMethod", TEXT), field("BearerToken", TEXT), field("Meta", TEXT_MAP)],
 };
 
-/// `/v1/acl/auth-method`, and with a name.
+/// `/v1/acl/auth-method` and `/v1/acl/auth-method/NAME`
 pub(crate) async fn auth_method(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let name = request.tail.clone();
     match request.method {
@@ -102,7 +102,7 @@ pub(crate) async fn auth_methods(request: ApiRequest) -> Result<Response, ErrorR
     response::json_with_meta(&request, QueryMeta::new(&reply), &reply.answer)
 }
 
-/// `/v1/acl/binding-rule`, and with an ID.
+/// `/v1/acl/binding-rule` and `/v1/acl/binding-rule/ID`
 pub(crate) async fn binding_rule(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     const KIND: &str = "binding rule";
     match request.method {

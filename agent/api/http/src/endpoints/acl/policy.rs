@@ -33,7 +33,7 @@ static POLICY: Struct = Struct {
     ],
 };
 
-/// `PUT /v1/acl/policy`, and with an ID.
+/// `PUT /v1/acl/policy` and `PUT /v1/acl/policy/ID`
 pub(crate) async fn put_policy(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let policy: Policy = read_body(&mut request, "Policy", &POLICY).await?;
     if !policy.id.is_empty() && policy.id != request.tail {
@@ -69,7 +69,7 @@ pub(crate) async fn policy_named(request: ApiRequest) -> Result<Response, ErrorR
     if request.tail.is_empty() {
         return Err(Error::BadRequest("Missing policy Name".to_owned()).into());
     }
-    // Consul: the Go client escapes the slash twice.
+    // Consul's Go client escapes a slash in a policy name twice, so `%2F` is still there after the path was decoded.
     let name = request.tail.replace("%2F", "/");
     found(&request, &read(&request, PolicyRead::Name(name), params).await?)
 }

@@ -36,7 +36,7 @@ static ROLE: Struct = Struct {
     ],
 };
 
-/// `PUT /v1/acl/role`, and with an ID.
+/// `PUT /v1/acl/role` and `PUT /v1/acl/role/ID`
 pub(crate) async fn put_role(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let role: Role = read_body(&mut request, "Role", &ROLE).await?;
     if !role.id.is_empty() && role.id != request.tail {

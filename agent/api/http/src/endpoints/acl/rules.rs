@@ -74,7 +74,7 @@ fn decide(authorizer: &Authorizer, question: &Fields) -> Result<Decision, Error>
     let allow = match (Scope::named(&resource), Resource::named(&resource)) {
         (Some(scope), _) => authorizer.allows_scope(scope, wanted?),
         (_, Some(resource)) => authorizer.allows(resource, &segment, wanted?),
-        // Nobody may use the service mesh or peering.
+        // Quorate has no service mesh or peering, so these permissions are always denied.
         _ if matches!(&*resource, "intention" | "mesh" | "peering") => wanted.map(|_| false)?,
         _ => return Err(Error::BadRequest(format!("Invalid ACL resource requested: {resource:?}"))),
     };

@@ -59,7 +59,7 @@ struct Expanded {
     token: Token,
 }
 
-/// `PUT /v1/acl/token`, and with an accessor.
+/// `PUT /v1/acl/token` and `PUT /v1/acl/token/ACCESSOR`
 pub(crate) async fn put_token(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let mut token: Token = read_body(&mut request, "Token", &TOKEN).await?;
     if let Some(Time(text)) =

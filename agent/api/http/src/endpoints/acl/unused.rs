@@ -1,4 +1,4 @@
-//! The state of the replication, and the API of before Consul 1.4, which does not exist here.
+//! `/v1/acl/replication`, and the legacy ACL endpoints from before Consul 1.4, which are not supported.
 
 use axum::response::Response;
 
@@ -6,7 +6,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// The API of before Consul 1.4.
+/// Refuses a request to the legacy ACL API from before Consul 1.4.
 pub(crate) async fn legacy(_: ApiRequest) -> Result<Response, ErrorResponse> {
     Err(Error::NotImplemented("tokens of Consul before 1.4").into())
 }

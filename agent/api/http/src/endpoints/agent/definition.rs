@@ -84,7 +84,7 @@ fn parse_port(fields: &Fields, name: &'static str) -> Result<u16, Error> {
 /// The checks of a service: `Check`, unless it is empty, then `Checks`.
 fn service_checks(fields: &Fields) -> Result<Vec<Check>, Error> {
     let single = fields.object("Check").map(|fields| (to_check(&fields), fields)).filter(|(check, fields)| {
-        // A block with an invalid status or duration is not empty: it must be reported.
+        // A `Check` block with only a status or a negative number does not count as empty, so that validation sees it.
         !check.is_empty() || !fields.text("Status").is_empty() || fields.has_negative()
     });
     let others = fields.objects("Checks").into_iter().map(|fields| (to_check(&fields), fields));
@@ -125,7 +125,7 @@ pub(super) fn standalone_check(fields: &Fields) -> Result<Check, Error> {
     Ok(check)
 }
 
-/// `Some(None)` for an empty text, `None` for an invalid status.
+/// Parses a check status. Returns `Some(None)` for an empty text, and `None` for an invalid status.
 pub(super) fn parse_status(text: &str) -> Option<Option<CheckStatus>> {
     if text.is_empty() { Some(None) } else { CheckStatus::parse(text).map(Some) }
 }

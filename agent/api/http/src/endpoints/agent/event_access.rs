@@ -53,7 +53,8 @@ impl StreamAccess {
         self.next_check
     }
 
-    /// Whether the token may read the event in this frame. Framing events have no data of the cluster.
+    /// Whether the token may read the event in this frame. Frames that only structure the stream hold no cluster data,
+    /// and are always allowed.
     pub(super) fn may_read(&self, frame: &[u8]) -> bool {
         let of_events = [Resource::Event, Resource::Key, Resource::Node, Resource::Service, Resource::Session];
         if of_events.into_iter().all(|resource| self.token.reads_all(resource)) {

@@ -68,7 +68,8 @@ fn service_health(
     Ok((health, json!({"AggregatedStatus": health.as_str(), "Service": service, "Checks": rows})))
 }
 
-/// Consul: this endpoint omits the check's type and returns an empty definition, here with the fields of 1.8.7.
+/// Converts a check to its JSON row. Consul: this endpoint omits the check's type and returns an empty definition, here
+/// with the fields of 1.8.7.
 fn check_row(request: &ApiRequest, check: &CheckFields, service: &ServiceFields) -> Value {
     let of_service = !check.service_id.is_empty();
     let tags = of_service.then_some(&service.tags).filter(|tags| !tags.is_empty());

@@ -157,7 +157,8 @@ impl Machine {
         })
     }
 
-    /// The file system that has `path`. Its type is known only for a mount point.
+    /// Returns the usage of the file system that holds `path`. The file system's type is reported only if `path` is a
+    /// mount point.
     pub(super) fn disk(&mut self, path: &str) -> Value {
         let disk = match rustix::fs::statvfs(path) {
             Ok(disk) => disk,

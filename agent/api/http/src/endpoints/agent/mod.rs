@@ -123,7 +123,8 @@ fn consul_stats(context: &Context, status: &Status) -> Value {
     if let Some(wan) = &context.wan {
         datacenters.extend(wan.members().borrow().iter().filter_map(|member| member.tags.get("dc").cloned()));
     }
-    // A leader without a quorum keeps its role in Raft, and names no leader.
+    // Unlike Consul's, a leader without a quorum keeps its Raft role. It then reports no leader address, so check that
+    // too.
     let is_leader = !status.leader.is_empty() && status.raft.as_ref().is_some_and(|raft| raft.role == Role::Leader);
     texts([
         ("acl", acl.to_owned()),
@@ -135,7 +136,8 @@ fn consul_stats(context: &Context, status: &Status) -> Value {
     ])
 }
 
-/// Consul: indexes are those of answers and archives, which a restore has raised by `offset`.
+/// Returns the Raft section of the agent's statistics. `offset` is the amount by which a snapshot restore has raised
+/// the indexes of the API above those of the Raft log; it is added so that, as in Consul, the two agree.
 fn raft_stats(raft: &RaftState, offset: u64) -> Value {
     let index = |in_log: u64| if in_log == 0 { 0 } else { in_log + offset }.to_string();
     let servers: Vec<_> = raft
@@ -150,7 +152,7 @@ fn raft_stats(raft: &RaftState, offset: u64) -> Value {
     let state = match raft.role {
         Role::Leader if raft.confirmed => "Leader",
         Role::Candidate => "Candidate",
-        // Consul: a leader without a quorum steps down.
+        // A leader that no quorum confirms is shown as a follower, because Consul's leader would have stepped down.
         Role::Leader | Role::Follower | Role::Learner => "Follower",
         Role::Shutdown => "Shutdown",
     };
@@ -257,8 +259,8 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
     } else {
         tracing::info!(target: "agent", lan_addresses = %format_args!("[{address}]"), "(LAN) joining");
         let Context { lan, node, control, .. } = &*request.context;
-        // An operator's kind of join would make another `-dev` server start over. Between two `-dev` servers,
-        // `merge_dev_clusters` decides which one does.
+        // A `-dev` server does not use `join_by_operator`, which would make another `-dev` server start over as a new
+        // member of this cluster. Between two `-dev` servers, `merge_dev_clusters` decides which of them starts over.
         let joining =
             if node.is_dev_server { lan.join(vec![address.clone()]) } else { lan.join_by_operator(address.clone()) };
         let joined = joining.await;
@@ -289,7 +291,8 @@ pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorRe
     };
     let mut response = response::empty();
     if outcome == ForceLeaveOutcome::StillAlive {
-        // Consul returns success too, and may leave the member in status leaving: see compat.md.
+        // A member that is still alive is left unchanged, and the request succeeds with a warning. Consul also reports
+        // success, but may leave the member in status leaving: see compat.md.
         let warning = format!("{name} is alive: nothing was changed, stop it or let it leave");
         tracing::warn!(target: "agent", node = %name, "force-leave ignored: the member is alive");
         if let Ok(value) = HeaderValue::from_str(&warning) {

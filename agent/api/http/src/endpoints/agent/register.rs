@@ -76,7 +76,7 @@ pub(crate) async fn node_maintenance(request: ApiRequest) -> Result<Response, Er
     set_maintenance(&request, None, reason).await
 }
 
-/// The reason to start the maintenance mode, or none to end it.
+/// Returns `?reason` if the request enables maintenance mode, and `None` if it disables the mode.
 fn maintenance_reason(request: &ApiRequest) -> Result<Option<String>, Error> {
     Ok(parse_enable(request)?.then(|| request.params.get("reason").unwrap_or_default().to_owned()))
 }

@@ -37,13 +37,13 @@ pub(crate) async fn services(request: ApiRequest) -> Result<Response, ErrorRespo
     response::json_filtered(&request, &token, &services)
 }
 
-/// With `?hash=`, blocks until the definition has a different hash.
+/// Responds with one service of this agent. With `?hash=`, blocks until the service's definition has a different hash.
 pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let id = request.tail.clone();
     let known_hash = request.params.non_empty("hash");
     let (wait, _) = request.blocking_params()?;
     let until = Instant::now() + request.backend.options().wait(wait);
-    // Consul: an unknown token does not learn what is registered.
+    // As in Consul, refuse an unknown token before the lookup, so that it cannot learn which services are registered.
     request.authorizer().await?;
     let mut changes = request.context.local.changes();
     let (mut row, hash) = loop {
@@ -85,7 +85,7 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
         }
         let (service_name, service_tags) = service.map(|service| (service.name, service.tags)).unwrap_or_default();
         let node = request.context.node.name.clone();
-        // Consul: the definition is not shown.
+        // As in Consul, this list leaves out the checks' definitions.
         let fields = CheckFields { definition: String::new(), ..check };
         let row = convert::check(&Check { node, fields, service_name, service_tags, ..Check::default() });
         checks.insert(row.check_id.clone(), row);

@@ -25,8 +25,8 @@ pub(crate) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
     }
     let body = request.take_fields(BODY_BYTES_MAX, &BODY).await;
     let kind = TokenKind::parse(&request.tail);
-    // A client without its certificate tries to fetch one with the new token, since the caller's token may lack
-    // `node:write`.
+    // A client agent that still lacks its TLS certificate first tries to fetch one with the new token, since the
+    // caller's token may lack `node:write`.
     if let (Ok(body), Some(TokenKind::Agent | TokenKind::Default)) = (&body, kind) {
         request.backend.offer_token(&body.text("Token")).await;
     }

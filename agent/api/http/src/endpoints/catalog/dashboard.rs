@@ -66,7 +66,8 @@ async fn read_dump(
     or_stale(request, read).await
 }
 
-/// Consul: a dashboard keeps working without a leader. A request for a consistency gets that or an error.
+/// Runs `read`, and repeats it as a stale read if there is no leader, so that dashboards keep working as with Consul. A
+/// request with `?consistent` or `?max_stale` gets the error instead.
 async fn or_stale<'a, T>(
     request: &ApiRequest,
     read: impl Fn(ReadParams) -> BoxFuture<'a, Result<T, ErrorResponse>>,
@@ -104,7 +105,8 @@ struct ServiceSummary<'a> {
     connected_with_gateway: bool,
     gateway_config: Map<String, serde_json::Value>,
     transparent_proxy: bool,
-    /// The checks that were counted, by node and ID. The check of a node counts once for all instances on it.
+    /// The checks that were already counted, by node and check ID, so that a node's check counts only once for all
+    /// instances on that node.
     #[serde(skip)]
     counted: BTreeSet<(&'a str, &'a str)>,
 }
@@ -164,7 +166,8 @@ struct StatusCounts {
     critical: usize,
 }
 
-/// Consul: a node or an instance has the worst status of its own checks.
+/// Counts nodes, service instances and checks by status. Consul: a node or an instance has the worst status of its own
+/// checks.
 fn count_by_status(nodes: &[NodeHealth]) -> BTreeMap<&'static str, Vec<StatusCounts>> {
     let worst = |checks: &[Arc<Check>], is_of_node: bool| {
         let own = checks.iter().filter(|check| check.fields.service_id.is_empty() == is_of_node);

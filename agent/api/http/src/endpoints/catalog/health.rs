@@ -71,7 +71,8 @@ pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     let render = |answer, renderer: &RowRenderer| render_tagged(answer, &tags, renderer);
     let read = CatalogRead { view: "health", call, schema: Some(&INSTANCE), render: &render };
     let response = request.read_cacheable_rows(params, read).await?;
-    // Consul 1.8.7 validates this parameter last, and 1.21 before it reads.
+    // An invalid `?passing` is reported only after the read, as in Consul 1.8.7. Consul 1.21 reports it before the
+    // read.
     passing_only?;
     Ok(response)
 }

@@ -140,7 +140,7 @@ fn services_of<'a>(
 pub(super) async fn node_services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let (meta, found, renderer) = read_node(&request).await?;
     let list = match found {
-        // Consul: an empty list is null, unless a filter was applied.
+        // As in Consul, a node without services has `null` instead of an empty list, unless a filter was applied.
         Some(found) => NodeServices {
             node: Some(Node::from(&*found.node)),
             services: (renderer.has_filter() || !found.services.is_empty())

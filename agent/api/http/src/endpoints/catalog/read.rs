@@ -29,7 +29,7 @@ pub(super) struct CatalogRead<'a, C: Call> {
     /// Distinguishes the endpoints that render the same call differently. Part of the cache key.
     pub(super) view: &'static str,
     pub(super) call: C,
-    /// The rows that `?filter` applies to; none if the endpoint has no filter.
+    /// The schema of the rows that `?filter` applies to; `None` if the endpoint has no filter.
     pub(super) schema: Option<&'static Schema>,
     pub(super) render: &'a Render<'a, C::Reply>,
 }
@@ -42,7 +42,7 @@ pub(super) struct RowRenderer {
     filter: Option<Filter>,
     near: Option<Distances>,
     layout: Layout,
-    /// The last response to the same request.
+    /// The last response to the same request, from which the bytes of unchanged rows are copied.
     last: Encoded,
 }
 
@@ -73,7 +73,8 @@ impl RowRenderer {
         self.json(&rows)
     }
 
-    /// Like [`Self::rows`], but converts only the rows that the last response did not have.
+    /// Like [`Self::rows`], but copies the bytes of unchanged rows from the last response, and converts and encodes
+    /// only the other rows.
     pub(super) fn shared_rows<T: SharedRow, R: Serialize>(
         &self,
         rows: Vec<T>,
@@ -101,7 +102,7 @@ impl RowRenderer {
 
 /// Parameters that change the rendered rows and are not part of the query.
 const RENDER_PARAMS: &[&str] = &["filter", "passing", "tag"];
-/// Room for the usual key of a rendering.
+/// The initial capacity of a cache key for a rendered response, enough for the usual key.
 const KEY_BYTES_EXPECTED: usize = 256;
 
 impl ApiRequest {
@@ -116,8 +117,9 @@ impl ApiRequest {
         let filter = match filter.transpose() {
             Ok(filter) => filter,
             Err(error) => {
-                // In Consul a server reports an invalid filter, so errors of reaching the server come first. That
-                // server checks the token after the filter, except for the instances of a service.
+                // In Consul only a server finds an invalid filter, so make the read anyway and report its errors first.
+                // A refused token is the exception: the server checks the token after the filter, unless the read is
+                // for the instances of a service.
                 let is_of_service = [ServiceNodes::METHOD, ServiceHealth::METHOD].contains(&C::METHOD);
                 let read = self.read_catalog(call.clone(), ReadParams { index: 0, ..params }).boxed().await;
                 return Err(match read {
@@ -149,8 +151,8 @@ impl ApiRequest {
         let key = self.rendering_key(view, &call, is_gzip);
         let render = |answer, last: Option<&Encoded>| compressed_if(is_gzip, render(answer, &renderer.after(last))?);
         let replies = &self.context.discovery.replies;
-        // A blocking query sends no tags: it mostly ends with a new answer, and would keep the old renderings in memory
-        // while it waits.
+        // A blocking query is not made conditional on the ETags of cached responses: it mostly ends with a new answer,
+        // and would keep the old responses in memory while it waits.
         let known = if params.index == 0 { replies.known(&key) } else { Renderings::default() };
         let reply = self.read_lazy(&call, &mut params, &known.etags()).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
@@ -196,7 +198,8 @@ impl ApiRequest {
             && !self.params.has("merge-central-config")
     }
 
-    /// Answers a blocking query from a view. None if no view can answer; `params` then have the rest of the wait.
+    /// Answers a blocking query from a view, the client's streamed copy of a service's instances. Returns `None` if no
+    /// view can answer; `params` then hold the remaining wait.
     async fn read_streamed_rows<C: Call>(
         &self,
         params: &mut ReadParams,

@@ -43,7 +43,8 @@ pub(crate) async fn deregister(mut request: ApiRequest) -> Result<Response, Erro
     write(&request, Command::Deregister(what)).await
 }
 
-/// Reads the body, whose datacenter overrides `?dc=`. Consul: the error for the field `Namespace` has an explanation.
+/// Reads the body, whose `Datacenter` overrides `?dc=`. As in Consul, the error for the unknown field `Namespace` adds
+/// that namespaces are an Enterprise feature.
 async fn read_body(request: &mut ApiRequest, target: &'static Struct) -> Result<Fields, Error> {
     let fields = request.take_fields(BODY_BYTES_MAX, target).await.map_err(|error| match error {
         Error::DecodeBody(reason) if reason.ends_with("unknown field \"Namespace\"") => {

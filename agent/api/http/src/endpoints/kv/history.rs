@@ -78,7 +78,8 @@ fn write(request: &ApiRequest, command: HistoryCommand) -> BoxFuture<'_, Result<
     .boxed()
 }
 
-/// Refuses keys that `block_endpoints` hides below `/v1/kv/`, and unknown parameters: a `?dry-run` must not restore.
+/// Refuses a request for keys that `block_endpoints` hides below `/v1/kv/`. Also refuses unknown parameters, because a
+/// user who adds one such as `?dry-run` does not expect the request to change keys.
 fn admit(request: &ApiRequest, params: &[&str]) -> Result<(), Error> {
     let path = format!("/v1/kv/{}", request.tail);
     let is_tree = request.params.get("recurse").is_some_and(|value| value != "false");

@@ -18,7 +18,8 @@ use crate::transport::response_body::{EstimatedBytes, Pieces};
 
 /// The approximate size of a key's JSON without its name and value.
 const KV_PAIR_BYTES: usize = 128;
-/// A piece ends with the item that takes it beyond this size.
+/// The target size of one piece of a response that is rendered piece by piece. A piece ends with the item that takes it
+/// beyond this size.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Estimates the JSON of a key.

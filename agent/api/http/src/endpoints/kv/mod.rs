@@ -24,7 +24,7 @@ use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
 use crate::handler::uuid_param;
 
-/// The work of rendering and freeing the name of a key.
+/// The estimated cost of rendering and freeing the name of one key, expressed in bytes of JSON.
 const KEY_NAME_WEIGHT: usize = 64;
 
 pub(crate) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -46,7 +46,7 @@ pub(super) fn validate_key(key: &str) -> Result<(), Error> {
     if key.trim() != key {
         return Err(Error::InvalidKey("leading or trailing spaces"));
     }
-    // A proxy on the way may decode the key once more.
+    // Check the key after a second decoding too, because a proxy in front of the agent may decode the path once more.
     let decoded = unescape_path(key).and_then(Result::ok);
     if decoded.is_some_and(|key| parent_segments(&key) > 0) {
         return Err(Error::InvalidKey("an escaped \"..\" segment"));

@@ -73,7 +73,8 @@ async fn read_health(request: &ApiRequest) -> Result<OperatorHealth, Error> {
     Ok(request.backend.read_health(is_stale, &request.context.lan).await?)
 }
 
-/// Consul: status 429 if a server is unhealthy, with the same body.
+/// Reports the health of the servers. As in Consul, the status is 429 if a server is unhealthy, and the body has the
+/// same form.
 pub(crate) async fn health(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let health = read_health(&request).await?;
     if health.healthy {
@@ -82,7 +83,8 @@ pub(crate) async fn health(request: ApiRequest) -> Result<Response, ErrorRespons
     Ok(response::text(StatusCode::TOO_MANY_REQUESTS, request.layout().encode(&health)?))
 }
 
-/// The health in the form of Consul 1.9, always with status 200.
+/// Reports autopilot's state in the format that Consul 1.9 introduced. Unlike `health`, it has status 200 even if a
+/// server is unhealthy.
 pub(crate) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let OperatorHealth { healthy, failure_tolerance, servers } = read_health(&request).await?;
     let mut by_id = Map::new();
@@ -108,7 +110,7 @@ pub(crate) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse
     response::json(&request, &state)
 }
 
-/// Null unless the catalog has the server's node and the token may read it.
+/// Returns the metadata of a server's node, or null if the catalog lacks the node or the token may not read it.
 async fn node_meta(request: &ApiRequest, server: &ServerHealth) -> Value {
     let reply =
         request.backend.without_retries().call(CatalogNode { node: server.name.clone() }, ReadOptions::STALE).await;

@@ -1,4 +1,4 @@
-//! `/v1/operator/conditions`: what is wrong with the agents of the datacenter, and the same as gauges. Quorate's own.
+//! `/v1/operator/conditions` (Quorate's own): the problems that the datacenter's agents report, also as gauges.
 
 use agent_telemetry::Series;
 use axum::response::Response;

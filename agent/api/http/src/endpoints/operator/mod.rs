@@ -22,7 +22,7 @@ pub(super) async fn raft_configuration(request: ApiRequest) -> Result<Response, 
     response::json(&request, &request.backend.raft_configuration(params.to_options().consistency).await?)
 }
 
-/// `?global` adds the other datacenters.
+/// Reports the size of the catalog. `?global` adds the other datacenters.
 pub(super) async fn usage(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let reply = request.read(Usage, params).await?;

@@ -1,4 +1,4 @@
-//! `/v1/operator/top`: the heaviest writers and readers of the datacenter, and this agent's as gauges. Quorate's own.
+//! `/v1/operator/top` (Quorate's own): the datacenter's heaviest writers and readers. Gauges show those of this agent.
 
 use agent_backend::traffic::{self, ROWS_MAX, Selection};
 use agent_telemetry::Series;
@@ -13,7 +13,7 @@ use crate::handler::error::ErrorResponse;
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// The number of writers in the metrics, and that of readers.
+/// How many of the heaviest writers, and how many of the heaviest readers, are exported as gauges.
 const GAUGE_ROWS: usize = 5;
 
 pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -21,8 +21,8 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     let members = request.context.lan.members().borrow().clone();
     let is_other = |member: &MemberState| member.name != node.name && member.status != MemberStatus::Left;
     let mut servers = Vec::new();
-    // A client has its own list of callers, which replaces the requests that the servers have counted for its address.
-    // It does not if another client shares that address, whose requests would then be hidden.
+    // On a client agent, its own list of callers replaces the requests that the servers have counted for its address.
+    // That is not done if another client agent shares the address, because its requests would be hidden.
     let mut replaces_forwarded = !node.is_server;
     let own_address = members.iter().find(|member| member.name == node.name).map(|member| &member.address);
     for member in members.iter().filter(|member| is_other(member)) {
@@ -51,7 +51,7 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     response::json(&request, &top)
 }
 
-/// Returns no gauges for a token without `operator:read`.
+/// Returns the gauges of this agent's heaviest writers and readers. A token without `operator:read` gets none.
 pub(crate) async fn gauges(request: &ApiRequest) -> Vec<(Series, f64)> {
     let top = request.backend.own_top(&selection(request, GAUGE_ROWS), None).await.unwrap_or_default();
     let mut gauges: Vec<(Series, f64)> = Vec::new();

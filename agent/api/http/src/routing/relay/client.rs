@@ -86,7 +86,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
     let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(IN_PROGRESS_MAX))?;
     let hold = caller.api.context.backend.options().rpc_hold_timeout;
     let (connection, head) = match open(pool, server.address, get, hold).await {
-        // After a lost connection, a new one shows whether the server's process has ended.
+        // Retry once after a lost connection: the new connection shows whether the server's process has ended.
         Err(failure) if failure.is_lost_connection() => open(pool, server.address, get, hold).await?,
         opened => opened?,
     };
@@ -112,7 +112,8 @@ async fn open(
     Ok((connection, head))
 }
 
-/// Streams an open body. A failure cuts the HTTP response, as the death of the server would cut its own.
+/// Streams the rest of a relayed response body from the server. A failure aborts the HTTP response, just as the
+/// server's death would abort a direct response.
 fn parts(
     connection: Connection,
     first: Part,

@@ -28,7 +28,8 @@ pub(super) enum RelayRequest {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Get {
-    /// The server that is meant. Another one may have its address by now.
+    /// The node name of the server that should answer. It is sent along because another server may have that address by
+    /// now.
     pub(super) node: String,
     pub(super) datacenter: String,
     /// The decoded path, without the prefix that names the node.

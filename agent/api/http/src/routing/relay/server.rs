@@ -33,9 +33,9 @@ use crate::handler::response;
 use crate::routing::api::Api;
 use crate::transport::service::Origin;
 
-/// A part takes no further frame of the body beyond this size.
+/// The target size of one part of a relayed body. Once a part is larger, no further frame is added to it.
 const PART_BYTES: usize = 256 << 10;
-/// A body that nobody reads is dropped after this time, or at most twice as long.
+/// An open response body that nobody reads is dropped after at least this time, and at most twice this time.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
 static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
@@ -107,7 +107,8 @@ impl Server {
         Ok(self.api.respond_at(endpoint, origin, request, None).boxed().await)
     }
 
-    /// Waits for one frame, and adds those that are ready. Keeps the body unless it has ended.
+    /// Reads the next part of a response body: waits up to `wait` for one frame, and adds the frames that are ready.
+    /// Stores the body for the next read unless it has ended.
     async fn read(&self, mut body: OpenBody, wait: Duration) -> Result<Part, Refusal> {
         let mut bytes = Vec::new();
         let mut ready = timeout(wait, body.frames.next()).await.ok();

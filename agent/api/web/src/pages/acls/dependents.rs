@@ -47,7 +47,8 @@ async fn dependents(request: &PageRequest, kind: Kind, item: &Item) -> Result<De
     let reader = &request.reader;
     let id = item.id.to_string();
     let rules = match reader.read_current(RuleList(String::new())).await {
-        // A secondary datacenter without token replication has no logins.
+        // A secondary datacenter without token replication refuses this read, because it supports no logins and so has
+        // no binding rules.
         Err(Failure::Backend(error)) if matches!(error.origin(), agent_backend::Error::Refused(_)) => Vec::new(),
         rules => rules?,
     };

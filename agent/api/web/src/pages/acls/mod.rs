@@ -174,7 +174,8 @@ async fn read(request: &PageRequest, kind: Kind, id: Option<Uuid>) -> Result<Vec
     })
 }
 
-/// Waits until this server has a change of access control. Tokens, policies and roles share one index.
+/// Waits until this server has applied the latest ACL change. Waiting for the policies is enough, because tokens,
+/// policies and roles share one index.
 async fn settle(request: &PageRequest) {
     request.reader.settle(PolicyList).await;
 }
@@ -368,7 +369,7 @@ fn rules(rules: &str) -> String {
     rules.lines().map(text).collect::<Vec<_>>().join("\n")
 }
 
-/// Asks before something is deleted.
+/// Shows the confirmation dialog for deleting a token, policy or role, or handles its submission.
 async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
     let guard = Guard::read(&request, kind, &item, Confirmation::Yes).await;
     let mut notice = None;

@@ -1,5 +1,4 @@
-//! The series that Prometheus sees before their first value, as in Consul.
-//! It would miss their first increase otherwise.
+//! The series that are exported before they have a value, as in Consul, so that Prometheus sees their first increase.
 
 use agent_telemetry::{Series, Snapshot, Summary};
 

@@ -14,7 +14,8 @@ use super::process;
 use crate::endpoints::operator::conditions;
 use crate::handler::context::Context;
 
-/// A new leader has no health report yet. The gauges are omitted if there is none within this time.
+/// How long to wait for autopilot's health report, which a new leader does not have yet. Without a report in time, the
+/// autopilot gauges are omitted.
 const HEALTH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Records a sample of the queue lengths at each request. Consul records them periodically.
@@ -53,7 +54,8 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
         gauges.push((Series::named("consul.raft.last_index"), raft.last_log as f64));
         gauges.push((Series::named("quorate.raft.commit_index"), raft.commit as f64));
         gauges.push((Series::named("quorate.raft.term"), raft.term as f64));
-        // A leader without a quorum keeps its role, where Consul's steps down.
+        // A leader without a quorum keeps its Raft role here, while Consul's steps down, so `isLeader` also requires a
+        // quorum.
         let has_quorum = context.backend.local_server().is_some_and(|server| server.contact().0);
         let is_leader = raft.role == Role::Leader && has_quorum;
         gauges.push((Series::named("consul.server.isLeader"), f64::from(u8::from(is_leader))));

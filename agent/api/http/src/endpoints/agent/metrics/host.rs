@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::endpoints::agent::host::Machine;
 
-/// The last words of the gauges, with their fields in `/v1/agent/host`.
+/// The memory gauges: the last part of each gauge's name, and the field of `/v1/agent/host` that supplies its value.
 const MEMORY: [(&str, &str); 5] = [
     ("total", "total"),
     ("available", "available"),
@@ -24,7 +24,8 @@ const DISK: [(&str, &str); 5] = [
     ("inodes_percent", "inodesUsedPercent"),
 ];
 
-/// The columns of a CPU in `/proc/stat`, without the times of guests, which the first two include.
+/// The time counters of one CPU in `/proc/stat`. The guest columns are left out, because the user and nice columns
+/// include them.
 type Ticks = [u64; 8];
 
 /// Records the gauges in each interval, until `end`.

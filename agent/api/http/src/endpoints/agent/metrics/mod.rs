@@ -33,14 +33,15 @@ use crate::handler::error::ErrorResponse;
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Consul: how often gauges are sent.
+/// The interval at which gauges are sent to the metrics servers, as in Consul.
 const PUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// Consul: the interval that a report covers.
+/// The interval that each report of the metrics stream covers, as in Consul.
 const STREAM_INTERVAL: Duration = Duration::from_secs(10);
-/// Consul samples the queues of the gossip pools every 30 seconds.
+/// How many pushes of gauges pass between two samples of the gossip queues, which Consul samples every 30 seconds.
 const PUSHES_PER_QUEUE_SAMPLE: u64 = 30;
 
-/// Sends the gauges that are not recorded when they change to the servers for metrics.
+/// Periodically reads the gauges that are not recorded when they change, and sends them to the configured metrics
+/// servers, until `end`.
 pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
     let push = async {
         for count in 0.. {
@@ -107,7 +108,8 @@ async fn snapshot(context: &Context, with_process: bool, callers_gauges: Vec<(Se
     snapshot
 }
 
-/// Whether `Accept` names one of Prometheus' formats. Plain text without a version is what other clients accept too.
+/// Whether `Accept` names one of Prometheus' formats. `text/plain` counts only with a `version`, because other clients
+/// accept plain text too.
 fn accepts_prometheus(headers: &HeaderMap) -> bool {
     let mut kinds =
         headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(','));

@@ -27,7 +27,7 @@ pub(super) fn add(snapshot: &mut Snapshot) {
     let memory = memory();
     gauge("process_resident_memory_bytes", memory.as_ref().map(|memory| memory.resident as f64));
     gauge("process_virtual_memory_bytes", memory.map(|memory| memory.virtual_size as f64));
-    // Go: the maximum value if there is no limit.
+    // Like the Go client of Prometheus, report the largest possible value if there is no limit.
     let limit = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
     gauge("process_virtual_memory_max_bytes", Some(limit as f64));
     gauge("process_open_fds", std::fs::read_dir("/proc/self/fd").ok().map(|all| all.count() as f64));

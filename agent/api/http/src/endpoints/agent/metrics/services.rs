@@ -59,7 +59,8 @@ impl ServiceCounts<'_> {
     }
 }
 
-/// Returns no series unless this agent leads with a quorum.
+/// Returns the gauges of each service's instances by status, as far as the request's token may read them. Returns none
+/// unless this agent is the leader and has a quorum.
 pub(super) async fn read_gauges(request: &ApiRequest) -> Result<Vec<(Series, f64)>, Error> {
     let backend = &request.context.backend;
     if !backend.is_leader() {
@@ -84,7 +85,7 @@ fn count<'a>(nodes: &'a [NodeHealth], token: &Authorizer) -> Vec<ServiceCounts<'
     let mut services = HashMap::new();
     let reads_all = token.reads_all(Resource::Service);
     for node in nodes.iter().filter(|it| token.allows(Resource::Node, &it.node.fields.name, Access::Read)) {
-        // The key is the ID of the service, and empty for the node.
+        // The worst status of the node's failing checks, by service ID. Checks of the node itself have the empty ID.
         let mut failing: HashMap<_, Status> = HashMap::new();
         for check in node.checks.iter().map(|check| &check.fields).filter(|it| it.status != CheckStatus::Passing) {
             let status = failing.entry(fold_name(&check.service_id)).or_default();

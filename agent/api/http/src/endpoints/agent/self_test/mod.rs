@@ -36,7 +36,7 @@ pub(crate) async fn paths(request: ApiRequest) -> Result<Response, ErrorResponse
             probe.node.clear();
         }
     }
-    // Only the addresses of servers are public.
+    // Drop the probes of nodes that the token may not read. Probes of servers stay, because their addresses are public.
     test.probes.retain(|probe| !probe.node.is_empty() || matches!(probe.path, Path::Rpc | Path::CatalogSync));
     if !request.context.is_blocked("/v1/agent/monitor") {
         test.log = request.context.monitoring.logs.recent().into_iter().map(log_line).collect();
@@ -60,7 +60,8 @@ pub(crate) async fn dns(request: ApiRequest) -> Result<Response, ErrorResponse> 
     response::json(&request, &join_all(queries).await)
 }
 
-/// A test runs in a task of its own, so that a client that disconnects cannot start the next one sooner.
+/// Returns a receiver for the result of the current self-test, and starts a self-test if there is none. It runs in its
+/// own task, so that a client cannot get around `REUSE_TIME` by disconnecting.
 fn join_or_start(context: &Arc<Context>) -> watch::Receiver<Option<SelfTest>> {
     let mut latest = context.monitoring.self_test.lock();
     if let Some(run) = latest.as_ref().filter(|run| run.has_changed().is_ok()) {

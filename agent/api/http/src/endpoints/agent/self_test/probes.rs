@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use crate::handler::context::Context;
 
 const PROBE_TIME_MAX: Duration = Duration::from_millis(2_500);
-/// The most servers, and the most clients, of each pool.
+/// The most servers, and the most clients, that a self-test probes in each gossip pool.
 const SAMPLE_MAX: usize = 32;
 
 pub(super) async fn run(context: &Context) -> SelfTest {
@@ -101,7 +101,7 @@ impl Sample {
     }
 }
 
-/// A member that leaves during the test is no sign of a broken path.
+/// Whether a member is leaving or has left. A failed probe of such a member does not indicate a network problem.
 fn has_left(context: &Context, name: &str) -> bool {
     let is_gone = |member: &MemberState| matches!(member.status, MemberStatus::Leaving | MemberStatus::Left);
     let mut pools = context.wan.iter().chain([&context.lan]);
@@ -138,7 +138,8 @@ async fn catalog_sync(context: &Context) -> Probe {
     let error = if is_token_unknown {
         Some(format!("agent token: {}", Error::UNKNOWN_TOKEN))
     } else {
-        // The servers of a new cluster sync before their tokens are created, and try again within 30 seconds.
+        // An unknown agent token in the last sync is not reported: the servers of a new cluster sync before their
+        // tokens are created, and try again within 30 seconds.
         status.failure.filter(|failure| !failure.is_unknown_agent_token()).map(|failure| failure.to_string())
     };
     let milliseconds = status.succeeded_at.map(|at| millis(clock::now().since(at)));
