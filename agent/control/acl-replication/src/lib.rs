@@ -331,8 +331,9 @@ impl Replicator<'_> {
         }
     }
 
-    /// Refuses a primary that was started empty, whose lists would delete everything here. The anonymous token is
-    /// created once with a cluster, and keeps that time in snapshots and copies.
+    /// Checks that the primary is still the cluster from which the ACLs were copied, because the lists of a primary
+    /// that was started empty would delete everything here. A cluster is recognised by the creation time of its
+    /// anonymous token, which snapshots and replication preserve.
     async fn check_origin(&self, primary: &Backend) -> Result<(), Failure> {
         let theirs = primary.call(TokenRead::Accessor(ANONYMOUS_TOKEN), ReadOptions::default()).await?.answer;
         let mut theirs = theirs.ok_or(Failure::Uninitialized)?.token.fields.clone();

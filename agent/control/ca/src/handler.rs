@@ -15,7 +15,7 @@ use shared_acl::{Access, Authorizer, Resource};
 use shared_api::ca::{Authority, Configuration, IssuedCert};
 use shared_time::Moment;
 
-/// Consul: how long a request waits for `CSRMaxPerSecond`.
+/// The longest time that a signing request waits for the rate limit `CSRMaxPerSecond`, as in Consul.
 const RATE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 struct Ca {
@@ -92,7 +92,7 @@ impl Ca {
         let old = stored.map(|stored| Authority::clone(stored)).or_else(|| agent_archive::restored_authority(&store));
         let authority = match (old.clone().map(Authority::sanitized), config) {
             // Keep the existing CA, provided that this server can sign with it. A restored CA of another provider stays
-            // among the unused records, for a return to Consul.
+            // among the snapshot records that Quorate keeps unused, so that a return to Consul still has it.
             (Some(old), None) => Signer::new(&old).map(|_| old),
             (old, config) => {
                 let config = Configuration {

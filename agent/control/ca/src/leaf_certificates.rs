@@ -19,9 +19,9 @@ use shared_time::WallTime;
 /// The most cached certificates. Beyond this number the least recently used is dropped, and signed again when it is
 /// next requested.
 const LEAVES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not 0");
-/// Consul: its cache keeps a certificate for three days after the last request.
+/// How long a certificate stays cached after its last request: three days, as in Consul.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(72 * 3_600);
-/// The pause after a renewal has failed, in microseconds, and the most that is added at random.
+/// The pause after a failed renewal, in microseconds. A random jitter of up to the same amount is added.
 const RETRY_MICROS: i64 = 2_000_000;
 
 pub struct LeafCertificates {
@@ -55,7 +55,7 @@ impl Default for LeafCertificates {
 }
 
 impl LeafCertificates {
-    /// The roots, from one cache entry for all tokens.
+    /// Returns the CA roots from the agent cache. All tokens share one entry, because the roots need no permission.
     pub async fn roots(&self, backend: &Backend, options: ReadOptions) -> Result<Cached<Roots>, Error> {
         let anybody = backend.with_sent_token("");
         let Cached { reply, age, .. } = self.roots.call(&anybody, &RootList, options).await?;

@@ -18,7 +18,7 @@ use shared_time::WallTime;
 pub use self::handler::install;
 pub use self::leaf_certificates::LeafCertificates;
 
-/// The refusal of a request for the service mesh, by the setting of `connect.enabled`.
+/// The error for a request that needs the service mesh. Its text depends on `connect.enabled`.
 #[derive(Clone, Copy, Debug, Default, thiserror::Error)]
 pub enum NoMesh {
     /// Connect is disabled. The text is Consul's, because clients match it.
@@ -33,7 +33,7 @@ pub fn roots(backend: &Backend, options: ReadOptions) -> BoxFuture<'_, Result<Re
     Box::pin(async move { Ok(read_or_create(backend, RootList, options).await?.map(Roots::public)) })
 }
 
-/// The roots in the state that this server has started with, which it may not serve yet.
+/// Returns the CA roots from this server's local state, even if the server may not answer reads from that state yet.
 pub fn stored_roots(backend: &Backend) -> Option<Roots> {
     let store = backend.local_server()?.store();
     let own = store.authority().1.map(|authority| authority.public_roots());
@@ -63,7 +63,7 @@ async fn read_or_create<T, C: Call<Reply = Option<T>>>(
     reply.try_map(|found| found.ok_or_else(|| Error::Refused("a snapshot was restored: repeat the request".to_owned())))
 }
 
-/// Changes the configuration, and rotates the root if it names another one.
+/// Changes the CA's configuration, and rotates the root certificate if the new configuration calls for a different one.
 pub fn configure(backend: &Backend, config: Configuration) -> BoxFuture<'_, Result<(), Error>> {
     Box::pin(async move {
         // Validate here as well as on the leader: Consul's servers would ignore an unknown option, and would publish a

@@ -1,4 +1,4 @@
-//! Encodes a list of the store's rows, and copies the bytes of those that have not changed from its last encoding.
+//! Encodes a list of the store's rows. The bytes of unchanged rows are copied from the list's previous encoding.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use agent_store::query::InstanceHealth;
 use bytes::Bytes;
 
-/// The memory for a row beside its bytes, roughly.
+/// The approximate memory that a row takes in addition to its encoded bytes.
 const ROW_BYTES: usize = 100;
 
 /// A row of shared records. The store replaces a record that changes, so the same addresses mean the same content.
@@ -75,7 +75,8 @@ impl Encoded {
         Self { weight: self.bytes.len(), kept: None, ..self }
     }
 
-    /// Encodes the list that follows this one. `encode` leaves a row out by returning no bytes.
+    /// Encodes a new version of this list, and copies the bytes of unchanged rows from this version. `encode` leaves a
+    /// row out by returning no bytes.
     pub fn next<T: SharedRow, E>(
         &self,
         rows: Vec<T>,
@@ -110,7 +111,8 @@ impl Encoded {
         Ok(Self { bytes: bytes.clone(), count, kept: Some(Arc::new(Kept { rows, places, bytes })), weight })
     }
 
-    /// Sends other bytes, such as compressed ones, and keeps the rows for the next list.
+    /// Replaces the body, for example by its compressed form, and keeps the encoded rows for reuse in the next version
+    /// of the list.
     #[must_use]
     pub fn replaced(self, bytes: Bytes) -> Self {
         Self { weight: bytes.len() + if self.kept.is_some() { self.weight } else { 0 }, bytes, ..self }

@@ -32,7 +32,8 @@ const EVICTIONS: &str = "quorate.cache.replies.evicted";
 /// copy rows from the last one.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The longest wait for a rendering; far above that of 10,000 clients which reconnect at once.
+/// The longest time that a request waits for its reply to be rendered. It is far above the wait when 10,000 clients
+/// reconnect at once.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The cache of rendered replies. A key must name the call and everything else that its rendering depends on, except
@@ -76,8 +77,8 @@ impl Renderings {
         self.0.first().map(|rendering| &rendering.body)
     }
 
-    /// Adds a rendering, and drops those of older states. Those of newer states stay: `new` may be from a slow request,
-    /// or from a server that trails.
+    /// Adds a rendering, and drops the renderings of lower indexes. Those of higher indexes stay, because `new` may
+    /// come from a slow request or from a server that lags.
     fn with(&self, new: &Rendering) -> Self {
         let mut kept = vec![new.clone()];
         let mut bytes = new.body.weight();
@@ -99,7 +100,7 @@ impl Renderings {
 
 impl Default for ReplyCache {
     fn default() -> Self {
-        // One thread stays free for other work.
+        // Allow one rendering fewer than there are cores, so that one thread stays free for other work.
         let permits = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
         let entries = WeightedCache::shared(Limits {
             entries: KEYS_MAX,

@@ -101,7 +101,8 @@ async fn adopt(backend: &Backend) -> Result<(), Error> {
     Ok(())
 }
 
-/// Adds the built-in entries that only servers of this version can read.
+/// Adds the built-in read-only policy and activates the ACLs of a restored archive. This is a separate step because it
+/// is refused while servers of an older version remain.
 async fn complete(backend: &Backend) -> Result<(), Error> {
     add(backend, AclBuiltin::ReadOnlyPolicy).await?;
     adopt(backend).await

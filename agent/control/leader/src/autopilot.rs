@@ -24,7 +24,7 @@ use super::voters::{Change, RemovalReason, VoterPlanner};
 /// The pause after a failed change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Consul: how often the servers' health is assessed.
+/// How often the servers' health is assessed, as in Consul.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
@@ -49,7 +49,7 @@ struct Leadership {
 }
 
 impl Autopilot {
-    /// Consul: a new leader fires a user event with its name, and clients log it.
+    /// Fires a user event with the new leader's name, as Consul does. Clients log that event.
     pub(super) async fn announce_leader(&self, name: &str) {
         if let Err(error) = self.lan.fire(NEW_LEADER.to_owned(), name.as_bytes().to_vec()).await {
             tracing::warn!(target: "agent.server", error = %error, "failed to announce the new leader to the pool");
@@ -207,7 +207,7 @@ impl Autopilot {
         Ok(())
     }
 
-    /// Consul: a removed server counts as left, in both pools.
+    /// Forces a server that was removed from Raft to the status left, in the LAN and the WAN pool, as Consul does.
     async fn force_leave(&self, name: String, datacenter: &str) {
         if let Err(error) = self.lan.force_leave(name.clone(), false).await {
             tracing::warn!(target: "agent.server.autopilot", %name, ?error, "failed to force the removed server out of the pool");

@@ -55,7 +55,8 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
         let node = nodes.get(name).copied();
         steps.extend(representatives(namesakes, node).filter_map(|member| step(context, member, node)));
     }
-    // Nodes that were registered from outside have no serfHealth check, and stay.
+    // Only nodes with a `serfHealth` check are reaped. Nodes that were registered through the catalog API have none,
+    // and stay.
     let is_gone = |name: &String| {
         !present.contains_key(name) && (context.knows_all_members || context.seen_members.contains(name))
     };
@@ -67,10 +68,11 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
     steps
 }
 
-/// Chooses the members that determine a node, since gossip distinguishes `HOST` from `host` and the catalog does not.
+/// Chooses, among members whose names differ only in case, those that determine the catalog's node. Gossip
+/// distinguishes `HOST` from `host`, and the catalog does not.
 ///
-/// The first is the member that the node belongs to. If that member has stopped, a running one follows, for which the
-/// store frees the name once the node is critical or gone.
+/// The first is the member that the node belongs to. If that member has stopped, a running namesake follows, which the
+/// store lets take the name once the node is critical or gone.
 fn representatives<'a>(
     namesakes: &[&'a MemberState],
     node: Option<&NodeHealth>,
@@ -126,7 +128,8 @@ fn register_alive(context: &PlanContext, member: &MemberState, node: Option<&Nod
     if is_same_node && has_service && is_passing {
         return None;
     }
-    // The agent registers its other addresses and its metadata itself.
+    // Start from the stored fields, because the node's tagged addresses and metadata are registered by its own agent
+    // and must be kept.
     let mut fields = node
         .map(|node| node.node.fields.clone())
         .unwrap_or_else(|| NodeFields { datacenter: context.datacenter.clone(), ..NodeFields::default() });
@@ -178,7 +181,7 @@ fn serf_health(node: &NodeHealth) -> Option<&CheckFields> {
     node.checks.iter().map(|check| &check.fields).find(|check| check.id == SERF_HEALTH)
 }
 
-/// Consul: the `consul` service of a server. Clients have none.
+/// Returns the service `consul` that Consul registers for each server. `None` for a client agent.
 fn server_service(member: &MemberState) -> Option<ServiceFields> {
     let ConsulServer { tags, .. } = ConsulServer::from_member(member)?;
     let [min, max, current] = [0, 1, 2].map(|at: usize| member.versions[at].to_string());

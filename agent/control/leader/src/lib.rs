@@ -37,7 +37,7 @@ use self::server_grace::ServerGrace;
 pub use self::acl::AccessControl;
 pub use self::autopilot::Autopilot;
 
-/// Consul: how often members and catalog are compared if no member changes.
+/// How often the leader compares members and catalog while no member changes, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long a leader keeps its duties without answers from a majority. The duties start from scratch with each
@@ -197,7 +197,7 @@ impl Duties {
                 }
             };
             // Remember the present members, so that the next pass deregisters those that gossip has forgotten by then.
-            // After a failed pass, keep the earlier members too, since they may still need that.
+            // After a failed pass, keep the earlier members too, since they may still have to be deregistered.
             if pause == RECONCILE_INTERVAL {
                 context.seen_members.clear();
             }

@@ -10,7 +10,7 @@ use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, MemberStatus};
 use shared_time::Moment;
 
-/// Consul: its shortest suspicion.
+/// How long the failure of a server's node is delayed. It equals Consul's shortest suspicion timeout.
 const GRACE_PERIOD: Duration = Duration::from_secs(4);
 
 /// The end of the grace period of each failed server.

@@ -18,8 +18,9 @@ use super::health::{AutopilotConfig, HealthHistory, LeaderView, server_of};
 /// Consul checks every ten seconds and removes the servers that are dead by then. Since it notices deaths and elections
 /// late, a killed server has 5 to 27 seconds there. Quorate notices both at once, and so needs an explicit delay.
 const DEAD_TIME_BEFORE_REMOVAL: Duration = Duration::from_secs(30);
-/// A server that has left by gossip and still answers Raft keeps its place for this long. The rumour may be about its
-/// predecessor, as when new servers join the clients of the old ones, and is refuted then.
+/// How long a server that gossip reports as left keeps its place in Raft while it still answers there. The report may
+/// be about an earlier server of that name, as when new servers join the clients of the old ones, and the server then
+/// refutes it.
 const REFUTATION_TIME_MAX: Duration = Duration::from_secs(5);
 /// A server that something else removed and that goes on running is not added again for this long. Consul compares once
 /// a minute, and then adds servers that are still there.
@@ -74,7 +75,8 @@ pub enum RemovalReason {
 pub struct VoterPlanner {
     /// Since when each server has been dead, by server ID.
     dead_since: BTreeMap<String, Moment>,
-    /// When servers were removed by something else than this planner: they are leaving, or an operator removed them.
+    /// The time of each removal that this planner did not make, by server ID. Such a server is leaving, or an operator
+    /// has removed it.
     removed_by_others: BTreeMap<String, Moment>,
     /// When Raft last refused to add each server.
     postponed: BTreeMap<String, Moment>,
@@ -82,7 +84,7 @@ pub struct VoterPlanner {
     peers: Vec<RaftPeer>,
     /// The server whose removal was planned last.
     removing: Option<String>,
-    /// Members with the ID of another server, by address, and since when.
+    /// The members that have the node ID of another server, by address, each with the time at which it was first seen.
     duplicates: BTreeMap<String, Moment>,
     /// The last warning about each subject, so that the same warning is not logged twice in a row.
     warned: BTreeMap<String, String>,
@@ -98,8 +100,8 @@ pub struct Plan {
 }
 
 impl VoterPlanner {
-    /// Creates a planner that starts from the Raft configuration of before the election. A leaving leader has its
-    /// successor remove it before the first plan, and must not be mistaken for a new server then.
+    /// Creates a planner that starts from the Raft configuration as it was before the election. A leader that leaves
+    /// has its successor remove it before the first plan, and must not then be mistaken for a new server.
     pub fn new(inherited_peers: Vec<RaftPeer>) -> Self {
         Self { peers: inherited_peers, ..Self::default() }
     }
@@ -142,7 +144,8 @@ impl VoterPlanner {
         plan
     }
 
-    /// Lets all other changes precede the next attempt to add this server. Returns true the first time.
+    /// Postpones the next attempt to add this server until all other changes are made. Returns true if the server was
+    /// not postponed already.
     pub fn postpone(&mut self, now: Moment, id: &str) -> bool {
         self.postponed.insert(id.to_owned(), now).is_none()
     }
@@ -188,7 +191,8 @@ impl VoterPlanner {
         None
     }
 
-    /// Forgets the warnings about servers that are gone. The empty subject stands for the cluster.
+    /// Forgets the warnings about servers that are gone. Warnings about the whole cluster have an empty subject, and
+    /// are kept.
     fn forget_warnings(&mut self, leader: &LeaderView<'_>, servers: &[Server<'_>]) {
         let is_peer = |subject: &str| leader.peers.iter().any(|peer| peer.id == subject);
         let is_member = |subject: &str| servers.iter().any(|server| server.id == subject || server.address == subject);

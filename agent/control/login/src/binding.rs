@@ -6,7 +6,7 @@ use shared_api::login::{AuthMethod, BindingRule};
 
 use super::{Claims, Kind, LoginError, MethodError, Validator, aws_iam, jwt, kubernetes};
 
-/// The grant of a binding rule, by its name.
+/// What a binding rule grants to a login's token: an identity, role or policy, each given by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binding {
     Service(String),
@@ -71,7 +71,7 @@ impl Validator {
         }
     }
 
-    /// The beginning of the name of a login's token, by `TokenNameFormat`.
+    /// Returns the start of the name for a login's token, by filling in the auth method's `TokenNameFormat`.
     pub(super) fn token_name(&self, method: &AuthMethod, claims: &Claims) -> Result<String, MethodError> {
         let value = |name: &str| match name {
             "auth_method_type" => Some(method.kind.clone()),

@@ -45,7 +45,7 @@ pub enum FetchError {
 }
 
 impl FetchError {
-    /// Names the request, where a login makes several.
+    /// Adds the name of the failed request to the error, for logins that make several requests.
     pub(super) fn of(self, request: impl Into<String>) -> Self {
         Self::Of(request.into(), Box::new(self))
     }
@@ -102,7 +102,8 @@ impl Provider {
         Ok(Self { client, waiting: Semaphore::new(WAITING_MAX) })
     }
 
-    /// Counts a login that waits for the provider, until the result is dropped.
+    /// Counts a login as waiting for the identity provider until the returned permit is dropped. Fails if too many are
+    /// waiting.
     pub(super) fn begin_waiting(&self) -> Result<SemaphorePermit<'_>, FetchError> {
         self.waiting.try_acquire().map_err(|_| {
             metrics::counter!("quorate.acl.login_over_limit").increment(1);

@@ -201,7 +201,8 @@ impl Logins {
         AclTokenRow::take(written?.1).map_err(AttemptError::Permanent)
     }
 
-    /// Consul: a role or policy that does not exist grants nothing.
+    /// Adds what a binding rule grants to the draft of a login's token. As in Consul, a role or policy that does not
+    /// exist is skipped.
     fn grant(server: &LocalServer, store: &Store, binding: Binding, draft: &mut AclTokenDraft) {
         let grants = &mut draft.grants;
         match binding {

@@ -161,7 +161,8 @@ impl Jwt {
         let ends = time("exp")?;
         let latest_start = issued.into_iter().chain(begins).reduce(f64::max);
         let discovered = self.keys.discovered_issuer();
-        // OpenID Connect requires `exp`, and derives no time from another.
+        // With OIDC discovery a token must have `exp`, because OpenID Connect does not derive an expiry from other
+        // claims.
         refuse_if(discovered.is_some() && ends.is_none(), "token has no expiration time (exp), which OIDC requires")?;
         let ends = ends.or(latest_start.map(|start| start + self.expiration_leeway)).ok_or(LoginError::NoTime)?;
         let begins = latest_start.unwrap_or(if discovered.is_some() { 0.0 } else { ends - self.not_before_leeway });

@@ -60,7 +60,7 @@ impl KeySet {
         }
     }
 
-    /// Returns after a fetch that began after this call.
+    /// Fetches the keys again, or shares the result of a concurrent fetch that began after this call.
     pub(super) async fn refresh(&self) -> Result<(), FetchError> {
         let asked = clock::now();
         let _waiting = self.provider.begin_waiting()?;

@@ -57,7 +57,7 @@ enum Kind {
     Kubernetes(Kubernetes),
 }
 
-/// The verified claims of a bearer token, as selectors and names see it.
+/// The verified claims of a bearer token, in the form that the selectors and bind names of binding rules refer to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims(Value);
 

@@ -12,7 +12,8 @@ use agent_store::query::Session;
 use shared_time::Moment;
 use uuid::Uuid;
 
-/// Consul: the TTL is the shortest lifetime, and this many times the TTL the longest.
+/// A session is destroyed after this multiple of its TTL. As in Consul, the TTL is only the shortest lifetime that is
+/// promised.
 const TTL_FACTOR: u32 = 2;
 
 /// The most sessions that one command ends.
@@ -110,7 +111,7 @@ impl SessionDeadlines {
         }
     }
 
-    /// Puts sessions back that could not be ended.
+    /// Queues expired sessions again that could not be destroyed, so that they expire anew at `at`.
     pub(crate) fn retry(&mut self, at: Moment, ids: &[Uuid]) {
         for id in ids.iter().filter(|id| self.expiring.contains(id)) {
             self.queue.insert((at, *id));

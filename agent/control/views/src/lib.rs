@@ -25,7 +25,7 @@ use self::subscriber::Subscriber;
 const VIEWS_MAX: usize = 4_096;
 /// A view expires after one whole period without a reader.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
-/// After no server has taken a subscription, its queries go to the servers for this long.
+/// After no server has accepted a view's subscription, the view's queries go directly to the servers for this long.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 type States = watch::Sender<Option<Arc<ViewState>>>;
@@ -44,7 +44,8 @@ struct Shared {
 }
 
 struct Entry {
-    /// The states of the view. The channel is closed during [`FAILURE_PAUSE`].
+    /// The channel on which the view's states arrive. After a subscription has failed, it stays closed for
+    /// [`FAILURE_PAUSE`].
     states: watch::Receiver<Option<Arc<ViewState>>>,
     /// Whether the view was read in the current [`IDLE_PERIOD`].
     was_read: bool,

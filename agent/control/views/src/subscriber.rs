@@ -20,8 +20,8 @@ use crate::connection::Connection;
 use crate::{Shared, States};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The random lifetime of a subscription. It then moves to the first server of the rotation, so that a restarted server
-/// gets its share again.
+/// The range from which a subscription's lifetime is drawn. After that time it moves to the first server of the
+/// rotation, so that a restarted server gets its share of subscriptions again.
 const LIFETIME_MS: Range<u64> = 600_000..1_200_000;
 /// The pause between two subscriptions. It is random, since all clients of a server lose that server together.
 const PAUSE_MS: Range<u64> = 20..200;

@@ -62,19 +62,20 @@ impl AgentCache {
         let index = states.borrow().reply.index;
         if index <= options.min_index {
             is_hit = false;
-            // The index goes back when servers with an older state take over.
+            // A lower index counts as a change too, because the index goes back when servers with an older state take
+            // over.
             let changed = states.wait_for(|state| !(index..=options.min_index).contains(&state.reply.index));
             let limit = if index < options.min_index { backend.older_state_wait() } else { None };
             let wait = backend.options().wait(options.wait).min(limit.unwrap_or(Duration::MAX));
             let until = clock::now() + wait;
             let has_ended = timeout(wait, changed).await.is_ok_and(|it| it.is_err());
             if has_ended {
-                // A wait of 0 would stand for the default.
+                // Wait at least 1 ms, because a wait of 0 would select the default wait.
                 let wait = until.since(clock::now()).max(Duration::from_millis(1));
                 let rest = ReadOptions { min_index: options.min_index, wait, ..ReadOptions::STALE };
                 return Ok(Cached::new(backend.call(call.clone(), rest).await?.map(Arc::new), None));
             }
-            // The token may have been deleted meanwhile.
+            // Resolve the token again, because it may have been deleted during the wait.
             local_authorizer(backend).await?;
         }
         count_read(is_hit);
@@ -125,8 +126,8 @@ async fn refresh<C: Call<Reply: Sync>>(
         _ => None,
     };
     let wait = token_ttl.unwrap_or_default();
-    // The next server may have another history, in which the same index stands for another reply. So a blocking
-    // query is not retried, and a read that does not block follows each failure.
+    // A failed blocking query is not retried on the next server, which may have another history in which the same index
+    // stands for another reply. Instead, a read that does not block follows each failure.
     let without_retries = backend.without_retries().for_waiter(Waiter::Cache);
     let mut bucket = TokenBucket::new(backend.call_limits().cache_refresh, clock::now());
     loop {
@@ -140,7 +141,8 @@ async fn refresh<C: Call<Reply: Sync>>(
             };
             follow(view, &publish).await;
         }
-        // The view has ended, perhaps because the token was deleted. So the next read must not block.
+        // If a view fed this entry, that view has ended, perhaps because the token was deleted. Mark the entry as
+        // failing, so that the next read does not block.
         if states.borrow().is_streamed {
             states.send_modify(State::mark_failing);
         }
@@ -158,7 +160,8 @@ async fn refresh<C: Call<Reply: Sync>>(
                 RETRY_PAUSE
             }
             Err(error) if !slot.survives(&error) => return slot.clear(),
-            // Without a blocking query the entry could only poll. Its readers ask the servers instead.
+            // The servers refuse further blocking queries, so the entry could only be kept current by polling. Drop it;
+            // its readers ask the servers instead.
             Err(error) if was_current && is_limit_on_waiting(&error) => {
                 count_fetch_error();
                 return slot.clear();
@@ -178,7 +181,8 @@ fn is_limit_on_waiting(error: &Error) -> bool {
     error.is_too_many_requests() && !matches!(error, Error::RateExceeded)
 }
 
-/// Publishes each state of a view until that ends. Consul: `cache.entry_fetch_rate` does not apply.
+/// Publishes each state of a view until the view ends. As in Consul, `cache.entry_fetch_rate` does not apply to
+/// streamed updates.
 async fn follow(View(mut states): View, publish: &(dyn Fn(Option<&ViewState>) + Sync)) {
     states.mark_changed();
     while states.changed().await.is_ok() {

@@ -24,7 +24,8 @@ pub use self::revalidation::CacheControl;
 /// The most entries of the agent cache, each of which may hold a blocking query on a server. Beyond it, the least
 /// recently used one is dropped.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not 0");
-/// An entry that was read within this time is in use, and [`AgentCache::admits`] no other one in its place.
+/// A cache entry that was read within this time counts as in use, and [`AgentCache::admits`] does not let a new entry
+/// evict it.
 const IN_USE_TIME: Duration = Duration::from_secs(60);
 /// An entry that nobody has read for this long is dropped, which ends its refresh.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
@@ -49,7 +50,7 @@ impl<T> Cached<T> {
 #[derive(Clone)]
 pub struct AgentCache(SharedCache<Key, Entry>);
 
-/// The digest of request, secret and datacenter.
+/// The key of a cache entry: a digest of the request, the token's secret and the datacenter.
 type Key = [u8; 32];
 
 struct Entry {

@@ -54,7 +54,7 @@ impl AgentCache {
             _ => return fetching.await,
         };
         let age = clock::now().since(last.fetched_at);
-        // Only a reply tells that a token of the remote datacenter still exists.
+        // A token that only the remote datacenter knows must be confirmed by a fresh reply once the ACL TTL has passed.
         let is_token_due = slot.authorizer.is_none() && backend.acl_settings().is_some_and(|acl| age >= acl.ttl);
         if age < control.max_age && !is_token_due {
             return Ok(counted(last.value, Some(age)));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use roxmltree::{Document, Node};
 
-/// The words in which IAM's API differs for roles and users.
+/// The names that differ between IAM's API for roles and its API for users: XML element, action and parameter.
 #[derive(Clone, Copy)]
 pub(super) struct EntityKind {
     element: &'static str,
@@ -16,7 +16,7 @@ pub(super) struct EntityKind {
 const ROLE: EntityKind = EntityKind { element: "Role", action: "GetRole", name_parameter: "RoleName" };
 const USER: EntityKind = EntityKind { element: "User", action: "GetUser", name_parameter: "UserName" };
 
-/// Who has signed a request.
+/// The AWS identity that has signed a request, as STS reports it.
 pub(super) struct Caller {
     pub(super) kind: EntityKind,
     /// The ARN of the role or user, without its path and session name.
