@@ -92,7 +92,8 @@ fn claims(rule: &Value) -> Vec<Value> {
     }
 }
 
-/// The distinct tokens that logins by this rule get: their secrets, by their grants.
+/// Logs in with each set of claims for this binding rule. Returns the secret of one token for each distinct set of
+/// grants.
 fn log_in(address: &str, issuer: &Issuer, rule: &Value) -> BTreeMap<String, String> {
     let mut tokens = BTreeMap::new();
     for claims in claims(rule) {
@@ -119,7 +120,7 @@ fn granted(address: &str, secret: &str) -> Vec<Permission> {
     verdicts.filter(|(_, verdict)| verdict["Allow"] == true).map(|(permission, _)| permission).collect()
 }
 
-/// The first cells of the rows of logins.
+/// Asks the console's `who-may` about a permission, and returns the first cell of each row that lists a login.
 fn listed_logins(address: &str, (resource, name, access): Permission) -> Vec<String> {
     let settings = Settings { address: address.into(), token: Some(ROOT.into()), ..Settings::default() };
     let argument = format!("{resource}:{access} {name}");

@@ -63,7 +63,7 @@ fn dns_at_a_client_follows_deregistrations_and_the_policy_of_its_token() {
     }
     let tokens = format!(r#"-hcl=acl {{ tokens {{ agent = "root" dns = "{SECRET}" }} }}"#);
     let client = client(other.path(), &server, &[ACL, &tokens]);
-    // The client answers the second query from its cache, after the server has confirmed the tag.
+    // Query twice, because the client answers the second query from its cache after the server has confirmed the ETag.
     let twice = || [(); 2].map(|()| count_records(&client, "web.service.consul SRV"));
     eventually("the instances on a1 and a2", twice, |counts| *counts == [Some(2); 2]);
     put("/v1/catalog/deregister", json!({ "Node": "a2" }));

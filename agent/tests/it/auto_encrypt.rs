@@ -12,7 +12,8 @@ use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, http_request, scratch, within};
 use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, succeeds, write};
 
-/// A CA configuration whose certificates expire after 12 seconds: their 72 seconds begin a minute in the past.
+/// A CA configuration whose certificates expire 12 seconds after they are issued: their TTL is 72 seconds, and their
+/// validity begins a minute in the past.
 const SHORT_LIVES: &str = r#"connect { enabled = true ca_config { leaf_cert_ttl = "72s" SkipValidate = true } }"#;
 /// The time limit for a renewal. Clients renew within half a minute after a rotation.
 const RENEWAL_MAX: Duration = Duration::from_secs(60);
@@ -246,7 +247,8 @@ fn a_client_without_a_valid_certificate_takes_its_token_only_from_an_operator() 
     let refusal = || client.get("/v1/agent/self?token=unknown").body;
     within(RENEWAL_MAX, "the expiry", refusal, |body| body.contains("no valid certificate"));
     server.start_again();
-    // The new token gets the certificate, but may not write the agent.
+    // Setting the new token is refused, since it lacks `agent:write`, but the client still uses it to get a
+    // certificate.
     let is_resolved = || {
         assert_eq!(set_agent_token(&client, secret(&new), secret(&new)), 403);
         client.get(&format!("/v1/agent/members?token={}", secret(&new))).status

@@ -9,7 +9,8 @@ use serde_json::json;
 use crate::support::{Agent, eventually, own_address, scratch};
 use crate::tls::{run, succeeds};
 
-/// A folder with the files `old.snap` and `new.snap` of the stopped server `one`, whose key has these two values.
+/// A directory with the data of the stopped server `one` and two of its snapshots, `old.snap` and `new.snap`, in which
+/// the test's key has different values.
 struct Backups {
     dir: tempfile::TempDir,
     address: String,
@@ -35,7 +36,8 @@ impl Backups {
         self.dir.path().join(name)
     }
 
-    /// Starts the server `name` in the directory `name`. A word of `flags` that is no flag is its snapshot.
+    /// Starts the server `name` in the directory `name`. A word of `flags` without a leading dash is passed as
+    /// `-bootstrap-snapshot`.
     fn launch(&self, name: &str, flags: &str) -> Agent {
         let to_flag = |word: &str| {
             if word.starts_with('-') {
@@ -215,7 +217,7 @@ fn unpack_and_its_undo_can_be_repeated_and_lose_no_write() {
 fn an_interrupted_unpack_is_finished_or_undone() {
     for (finish, flags) in [("new.snap", "new.snap"), ("-undo", "")] {
         let backups = Backups::new();
-        // A file in the place of a folder stops the command after its first changes.
+        // Put a file where `snapshot unpack` needs a directory, so that the command fails after its first changes.
         fs::write(backups.path("one/raft/set-aside"), "").unwrap();
         backups.refuses("snapshot unpack -data-dir one new.snap", "unpack the snapshot");
         backups.refuses_start("one", flags, "was interrupted");

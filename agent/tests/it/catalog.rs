@@ -174,7 +174,8 @@ fn all_who_wait_for_a_service_are_told_of_its_change_alike() {
     let waiters: Vec<_> = (0..50)
         .map(|at| {
             let agent = Arc::clone(&agent);
-            // Two identical queries, and one whose result does not change.
+            // Half of the blocking queries are identical and see the change. The others have a filter, so that their
+            // result does not change.
             let narrowed = if at % 2 == 0 { "" } else { "&filter=Service.ID==db1" };
             let path = format!("/v1/health/service/db?index={index}&wait=60s{narrowed}");
             thread::spawn(move || (at % 2, agent.get(&path)))
@@ -209,7 +210,7 @@ fn all_who_wait_for_a_service_are_told_of_its_change_alike() {
 fn one_connection_asks_plain_questions_and_others_in_turn() {
     let dir = scratch();
     let agent = Agent::server(dir.path());
-    // Pipelined, and split at arbitrary positions.
+    // Send pipelined requests, once in a single write and once in pieces of 7 bytes.
     for (key, size) in [("one", 1000), ("two", 7)] {
         let sent = format!(
             "GET /v1/status/leader HTTP/1.1\r\nHost: a\r\n\r\n\

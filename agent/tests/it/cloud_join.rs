@@ -68,8 +68,8 @@ fn servers_find_each_other_in_kubernetes() {
     elects(of("k8s"));
 }
 
-/// Runs a test in a network namespace with three addresses on a link that carries multicast. For the providers that
-/// leave loopback addresses out.
+/// Runs a test in a network namespace with three addresses on a link that carries multicast. This is for the discovery
+/// providers that ignore loopback addresses.
 fn on_own_link(test: fn([String; 3])) {
     let lan = Lan::new(1);
     lan.hosts[0].within(|| {

@@ -298,7 +298,7 @@ fn an_election_is_heard_at_every_agent_as_each_server_saw_it() {
     let asked = [&client, &cluster.servers[bystander]];
     let open = |agent: &Agent| Stream::open(&agent.http(), "/v1/agent/events?kind=raft&kind=election", None);
     let mut streams: Vec<_> = asked.iter().map(|agent| open(agent).expect("a stream").1).collect();
-    // The state of each server, in the snapshot of the stream or after it.
+    // Wait until each stream has reported the Raft state of every server, in its initial snapshot or later.
     for stream in &mut streams {
         let mut heard = std::collections::BTreeSet::new();
         stream.until(|_, data| {
@@ -312,7 +312,8 @@ fn an_election_is_heard_at_every_agent_as_each_server_saw_it() {
     cluster.servers[leader].ended();
     let old = format!("n{leader}");
     let is_won = |data: &serde_json::Value| data["Result"] == "won" && data["Candidate"] != old.as_str();
-    // If the client's server died, the election is in the snapshot of its next server.
+    // If the killed leader was the client's server, the client reports the election as `past`, from the initial
+    // snapshot of its next server's stream.
     streams[0].until(|_, data| (data["Type"] == "ended" || data["Type"] == "past") && is_won(data));
     let mut won = None;
     let mut granted = None;

@@ -34,7 +34,7 @@ struct Beside<'a> {
 impl Beside<'_> {
     fn said(&self, program: &PathBuf, line: &[&str], stdin: &str, part: Part) -> Said {
         if line.contains(&"delete") && line.contains(&"-modify-index={index}") {
-            // Register it again for the second program; the first one removed it.
+            // Write the key again, because the first of the two programs has deleted it.
             self.real.order("/v1/kv/cas", "again");
         }
         let index = self.real.http("/v1/kv/cas");
@@ -54,7 +54,8 @@ impl Beside<'_> {
         let out = later.expect("a pattern").replace_all(&out, "$1").into_owned();
         // Remove the partition that Consul 1.11 added, which the reference version lacks.
         let out = out.replace("Partition  Segment", "Segment").replace("default    <", "<").replace("ap=default,", "");
-        // Later releases print the reason of a failed read.
+        // Remove the reason from the error of a failed read, which later releases print and the reference version does
+        // not.
         let later =
             regex_lite::Regex::new(r"^(Error querying Consul agent: Unexpected response code: \d+) \((?s:.*)\)");
         let err = later.expect("a pattern").replace(&err, "$1").into_owned();
@@ -151,7 +152,8 @@ fn pool(beside: &Beside) {
     assert!(ours.out.contains("\tserver = true\n"), "{}", ours.out);
 }
 
-/// Each command runs twice, first with Consul and then with our program, when its effect already exists.
+/// Compares the commands for services and maintenance. Each runs first with Consul and then with our program, which
+/// finds the command's effect already there.
 fn services(beside: &Beside) {
     let dir = scratch();
     let filed = dir.path().join("filed.hcl");

@@ -45,7 +45,8 @@ fn a_client_reports_with_names_by_rpc_and_without_them_by_gossip() {
         assert_eq!((of_nothing.conditions, of_nothing.reporting, of_nothing.filtered), (Vec::new(), 0, true));
     }
 
-    // Without a descriptor the client cannot call the server, while its sockets for gossip and DNS stay open.
+    // With a limit of 3 file descriptors the client cannot connect to the server, while its open sockets for gossip and
+    // DNS keep working.
     let limit = client.limit_descriptors(Some(3));
     let is_cut_off = |list: &Conditions| of_client(list, Kind::ServerUnreachable).is_some_and(|it| it.0 == "server");
     let by_gossip = eventually("a report by gossip", while_denied, is_cut_off);

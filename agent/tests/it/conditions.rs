@@ -32,7 +32,7 @@ fn matches(condition: &Condition, (kind, subject, evidence): &Expected<'_>) -> b
     condition.kind == *kind && named == Some(*subject) && condition.evidence.contains(evidence)
 }
 
-/// Calls `provoke` again and again, until the agent has all of these.
+/// Calls `provoke` repeatedly until the agent reports all `expected` conditions. Returns the agent's conditions.
 #[track_caller]
 fn expect(asked: &Agent, expected: &[Expected<'_>], mut provoke: impl FnMut()) -> Vec<Condition> {
     let ask = || {

@@ -84,7 +84,7 @@ async fn answers_over_tls_and_https_are_those_over_tcp() {
         assert_eq!((answer.status().as_u16(), &answer.headers()["cache-control"]), (200, &"no-store".parse().unwrap()));
         assert_eq!(lines(&answer.bytes().await.unwrap()), expected, "{asked:?} over HTTPS");
     }
-    // The query in the address, as RFC 8484 has it: www.example.com A.
+    // Also send a query as a GET parameter, with the example of RFC 8484: www.example.com A.
     let get = async |path: &str| {
         let request = http.get(format!("https://{over_https}{path}")).header("accept", "application/dns-message");
         request.send().await.unwrap().status().as_u16()
@@ -126,7 +126,8 @@ async fn silent_and_foreign_clients_are_closed_and_counted() {
             thread.join().unwrap();
         }
         eventually("failed handshakes", || handle.counters().tls_failed(), |failed| *failed == 3);
-        // A silent HTTP/2 client has not begun a message, which changes the number of incomplete ones.
+        // DNS over HTTPS counts one more incomplete message than DNS over TLS, because it also counts the client that
+        // stays silent after the TLS handshake.
         let expected = if name == "dot" { 1 } else { 2 };
         eventually("broken messages", || handle.counters().tcp_incomplete(), |cut| *cut == expected);
     }

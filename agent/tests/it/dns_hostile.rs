@@ -204,7 +204,7 @@ async fn lengths_that_lie_end_their_connection_and_no_other() {
     stream.read_to_end(&mut answer).unwrap();
     assert_eq!(&answer[..2], [0, 12], "a header that refuses");
     assert_eq!(answer[5] & 0x0f, 1, "not FORMERR");
-    // The maximum length, and length 0.
+    // Send only a length prefix, with the largest length and with length 0.
     for bytes in [[0xff, 0xff], [0, 0]] {
         let mut stream = connect();
         stream.write_all(&bytes).unwrap();

@@ -93,7 +93,8 @@ fn command(dir: &Path, address: &str, line: &str) -> String {
     succeeds(dir, line, &[("CONSUL_HTTP_ADDR", address), ("CONSUL_HTTP_TOKEN", ROOT)])
 }
 
-/// A restore in the primary takes back what a policy, a role and a token were granted after the snapshot.
+/// Checks that a snapshot restore in the primary datacenter also revokes, in the secondary, the permissions that a
+/// policy, a role and a token gained after the snapshot.
 fn follow_a_restore(dir: &Path, primary: &str, secondary: &str) {
     let policy = as_root(primary, "PUT /v1/acl/policy", &json!({"Name": "later"}));
     let role = as_root(primary, "PUT /v1/acl/role", &json!({"Name": "later"}));
@@ -211,7 +212,7 @@ fn each_command_obeys_or_refuses_another_datacenter() {
             format!("{path} -http-addr {} -token {ROOT} -datacenter far {}", server.http(), least_arguments(path));
         let output = run(dir.path(), &line, &[]);
         let error = String::from_utf8_lossy(&output.stderr);
-        // Reads of keys print only the status.
+        // Commands that read keys print only the HTTP status, without the cause.
         let causes = ["No path to datacenter", "not forwarded to datacenter", "response code: 500\n"];
         let has_cause = causes.iter().any(|cause| error.contains(cause));
         if output.status.success() || !has_cause {

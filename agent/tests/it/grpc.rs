@@ -115,7 +115,7 @@ async fn the_tls_port_has_its_own_address_certificates_and_rules() {
     let dir = scratch();
     make_certificates(dir.path());
     let at = dir.path().display();
-    // The certificate has no RSA key, so this suite leaves none for TLS 1.2.
+    // The test's certificate has no RSA key, so allowing only this RSA suite leaves no usable cipher suite for TLS 1.2.
     let rsa_only = r#"tls_cipher_suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256""#;
     let cases =
         [("ca_file", "", true), ("ca_path", r#"tls_min_version = "TLSv1_3""#, false), ("ca_file", rsa_only, false)];

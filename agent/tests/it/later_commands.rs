@@ -28,7 +28,8 @@ impl Shell {
         std::fs::write(self.dir.path().join(name), text).expect("written");
     }
 
-    /// Returns both outputs, which must contain `expected`.
+    /// Runs a command, asserts its exit code and that its output contains `expected`, and returns standard output and
+    /// standard error together.
     #[track_caller]
     fn check(&self, line: &str, code: i32, expected: &str) -> String {
         let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));

@@ -140,7 +140,7 @@ fn readers_that_pause_keep_no_other_from_a_large_response() {
         stream
     };
     let _paused: Vec<_> = (0..8).map(pause).collect();
-    // The second header passes the request from the fast path to hyper.
+    // Test both HTTP implementations: `TE: trailers` makes the request go to hyper instead of the fast path.
     for header in ["", "TE: trailers\r\n"] {
         let answer = http_request_with(&agent.http(), "GET /v1/kv/tree/?recurse", header, "", Duration::from_secs(120));
         assert!(answer.is_ok_and(|answer| answer.status == 200 && answer.body == whole), "{header:?}");

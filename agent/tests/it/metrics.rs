@@ -50,7 +50,7 @@ fn missing(text: &str) -> Vec<&'static str> {
         let words: Vec<_> = series.split(' ').collect();
         let value = words.get(2).is_none_or(|value| has(&format!("{} {value}", words[0])));
         let name = words[0].split('{').next().unwrap_or_default();
-        // A series is declared before it has a value.
+        // A series that is only declared, with a count of 0, counts as missing.
         let is_empty = has(&format!("{name}_count 0")) || words[1..] == ["counter"] && has(&format!("{name} 0"));
         value && !is_empty && has(&format!("# TYPE {name} {}", words[1]))
     };

@@ -28,7 +28,7 @@ fn a_killed_agent_has_failed_and_comes_back() {
     pool.all_see(&[]);
     pool.at(3).stop(Signal::KILL);
     pool.all_see(&[(3, "failed")]);
-    // Consul: the name stays reserved until the member has been dead for a while.
+    // As in Consul, a member's name stays reserved for its old address until the member has been dead for a while.
     pool.at(3).start_again_at(own_address());
     pool.join(3, 0);
     let there = pool.at(3).address.clone();

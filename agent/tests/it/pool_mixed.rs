@@ -98,7 +98,8 @@ impl Mixed {
         self.all_see(&[("c1", "failed"), ("n4", "left"), ("n5", "failed"), ("s2", "failed")]);
         self.ours.at(4).start_again();
         self.ours.join(4, 1);
-        // A new member does not learn of members that are gone.
+        // Check only that `n5` is alive again, because a newly joined member does not learn of the members that are
+        // gone.
         let back = |seen: &Members| seen.get("n5").is_some_and(|(status, _)| *status == "alive");
         for name in ["n1", "n2", "n3", "n5", "s1"] {
             within(SOON, &format!("{name} sees n5 again"), || self.seen_by(name), back);

@@ -224,7 +224,8 @@ fn check_server_ahead(restarts: usize) {
         fs::remove_dir_all(data(&cluster, *at)).expect("removed");
         copy(&backup.path().join("data"), &data(&cluster, *at));
     }
-    // Each start begins a later term. The first of these terms may have been those of the lost writes.
+    // Each restart begins a later Raft term. The first of these terms may repeat terms in which the lost writes were
+    // made.
     for round in 0..restarts {
         [0, 1].into_iter().for_each(|at| cluster.servers[at].start_again());
         write(&cluster.servers[0], &format!("round-{round}"), 1);

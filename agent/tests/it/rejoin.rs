@@ -167,7 +167,8 @@ fn client_at(address: String, dir: &Path, more: &[&str]) -> Agent {
 
 #[test]
 fn a_client_gets_its_only_server_back_after_that_has_left() {
-    // A server with a data directory knows its members; one without is found by `retry_join`.
+    // After its restart, a server with a data directory rejoins the members that it remembers. A `-dev` server
+    // remembers none, so the client must find it by `retry_join`.
     for (flags, has_retry_join) in [(&["-server", "-bootstrap"][..], false), (&["-dev"], true)] {
         let dirs = [scratch(), scratch()];
         let [server_data, client_data] = dirs.each_ref().map(|it| format!("-data-dir={}/data", it.path().display()));

@@ -51,7 +51,7 @@ impl Cluster {
         self.dirs[0].path().join("data/raft")
     }
 
-    /// Returns the newest snapshot of `n0`, its bytes, and the offset of the value.
+    /// Returns the path and bytes of the newest Raft snapshot of `n0`, and the offset of the test's value in it.
     fn stored_value(&self) -> Option<(PathBuf, Vec<u8>, usize)> {
         let paths = self.raft_dir().join("snapshots").read_dir().ok()?.flatten().map(|entry| entry.path());
         let path = paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max()?;
@@ -60,7 +60,7 @@ impl Cluster {
         Some((path, bytes, offset))
     }
 
-    /// Restarts `n0` with another value.
+    /// Changes the test's value in the snapshot of `n0`, and restarts that server.
     fn plant(&mut self) {
         eventually("a snapshot with the value", || self.stored_value().is_some(), |exists| *exists);
         self.servers[0].stop(Signal::KILL);

@@ -83,7 +83,8 @@ impl Leaks {
         }
     }
 
-    /// A file with a secret must be closed to other users, by its own mode or by that of a directory above it.
+    /// Searches for secrets in the files that other users can read. A file is skipped if its own mode, or that of a
+    /// directory above it, keeps other users out.
     fn search_open_files(&mut self, path: &Path) {
         let metadata = std::fs::metadata(path).expect("a file");
         if metadata.permissions().mode() & 0o077 == 0 {
@@ -169,13 +170,15 @@ fn follow(agent: &Agent, path: &str) -> JoinHandle<String> {
     })
 }
 
-/// The method and path of each request that ends and leaves the agent running.
+/// Returns the request line and path for each method of each endpoint, except streams, which never end, and
+/// `/v1/agent/leave`, which stops the agent.
 fn request_lines() -> impl Iterator<Item = (String, &'static str)> {
     let endpoints = agent_http::endpoints().filter(|(path, _)| !STREAMS.contains(path) && *path != "/v1/agent/leave");
     endpoints.flat_map(|(path, methods)| methods.iter().map(move |method| (format!("{method} {path}"), path)))
 }
 
-/// The endings of the requests of a program that asks for hidden names, or gets the separators of its URL wrong.
+/// Returns URL endings for this path as a careless program would send them: with names that the observer may not read,
+/// or with a token behind the wrong separator.
 fn careless_endings(path: &str) -> Vec<String> {
     let query = format!("?tag={NAME}&name={NAME}&filter=Node%3D%3D{NAME}");
     let in_query = [query, format!("?tag=v1?token={ROOT}"), format!("?dc=fra?token={ROOT}"), format!("?token={ROOT}")];
@@ -186,7 +189,8 @@ fn careless_endings(path: &str) -> Vec<String> {
     };
     let name = if path.ends_with('/') { hidden } else { "" };
     let mut endings: Vec<String> = in_query.iter().map(|query| format!("{name}{query}")).collect();
-    // A write would make the secret part of a stored name, which is the caller's data.
+    // Skip these paths, where a write would make the misplaced token part of a stored key or event name, which is the
+    // caller's own data.
     let stores_name = ["/v1/kv/", "/v1/event/fire/"].contains(&path);
     if path.ends_with('/') && !stores_name {
         endings.extend([format!("{open}&token={ROOT}"), format!("{open}?tag=v1?token={ROOT}")]);

@@ -273,7 +273,8 @@ fn requests_that_get_nothing_are_kept_until_they_succeed() {
     assert_eq!(get("/v1/event/list?name=deploy&"), 200);
     // A caller without a token is not told that ACLs have hidden rows.
     assert_eq!(server.get("/v1/internal/ui/services").body, "[]");
-    // Neither request belongs in `Misses`: the first has a usual answer, and the log has the second.
+    // Neither of the next two requests belongs in `Misses`: an empty list of critical checks is normal, and the refused
+    // request is in the log.
     assert_eq!(server.get(&format!("/v1/health/state/critical?{ROOT}")).body, "[]");
     assert_eq!(get("/v1/acl/tokens?"), 403);
 
@@ -325,7 +326,8 @@ fn a_blocking_query_whose_caller_hangs_up_is_a_miss() {
     let dir = scratch();
     let server = single_server::server(dir.path(), &[]);
     let request = b"GET /v1/kv/a?index=9999 HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    // The agent waits five seconds for a caller that has closed only its own direction.
+    // The client closes the connection at once. The agent cannot tell that from a half-close, and so waits five seconds
+    // before it counts the query as abandoned.
     TcpStream::connect(server.http()).and_then(|mut stream| stream.write_all(request)).expect("a request is sent");
     let is_abandoned = |miss: &Miss| miss.outcome == Outcome::Abandoned && miss.target == "/v1/kv/a";
     eventually("the miss", || self_test(&server).misses, |misses| misses.iter().any(is_abandoned));

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use crate::support::single_server::{self, ROOT, SECRET};
 use crate::support::{Agent, eventually, leader_among, scratch};
 
-/// The instances that are passing, warning, critical and in maintenance. Empty without series.
+/// Returns a service's numbers of instances that are passing, warning, critical and in maintenance, separated by
+/// spaces. Empty if the metrics have no series for the service.
 fn counts(agent: &Agent, token: &str, service: &str) -> String {
     let answer = agent.get(&format!("/v1/agent/metrics?format=prometheus&{token}"));
     assert_eq!(answer.status, 200, "{answer:?}");

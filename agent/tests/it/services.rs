@@ -116,7 +116,7 @@ fn registrations_and_reports_survive_a_kill() {
     assert_eq!(services["a/b ü"]["Meta"]["k"], "v");
     let up = check_of(&agent, "up");
     assert_eq!((&up["Status"], &up["Output"]), (&json!("passing"), &json!("well")));
-    // Without a report the status is critical: the last one may be old.
+    // A TTL check that never got a status update is restored as critical, because its last status may be outdated.
     assert_eq!(check_of(&agent, "other")["Status"], "critical");
     assert_eq!(check_of(&agent, "of the node")["Type"], "ttl");
     assert_eq!(check_of(&agent, "_service_maintenance:a/b ü")["Notes"], "why");

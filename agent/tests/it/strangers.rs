@@ -15,7 +15,8 @@ use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, own_address, run_alone, scratch};
 use crate::tls::succeeds;
 
-/// Starts an agent. It has a data directory unless it has `-dev`, or if `-data-dir` asks for one.
+/// Starts an agent with `flags` and a new data directory. A `-dev` agent gets one only if `flags` contain a bare
+/// `-data-dir`.
 fn start(flags: &str) -> (Agent, TempDir) {
     let dir = scratch();
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -67,7 +68,7 @@ fn dev_agents_that_join_the_first_form_one_cluster() {
 
 #[test]
 fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
-    // The response to a join has to outlast a restart of the HTTP server.
+    // Take the whole machine, because the response to a join must get out while the agent restarts its HTTP server.
     run_alone();
     for flags in ["-dev", "-dev -data-dir"] {
         let [(a, _a), (b, _b), (c, _c), (d, _d)] =
@@ -126,7 +127,8 @@ fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty()
         }
         wiped.stop(Signal::KILL);
         wiped.start_again();
-        // A leader with `bootstrap` adds no other server that has it.
+        // Restart the other server without `-bootstrap`, because a leader with that flag adds no second server that has
+        // it.
         let data = format!("-data-dir={}", other_dir.path().join("data").display());
         let _other = Agent::launch_at(other.address.clone(), None, other_dir.path(), &["-node=b", "-server", &data]);
         if is_used {
@@ -228,7 +230,7 @@ fn servers_and_clients_shut_strangers_out_and_both_sides_keep_their_keys() {
     cluster.dirs.iter().for_each(|dir| assert_eq!(cluster_id(dir), cluster_id(&client_dir)));
     for target in [server, &client] {
         for (name, flags) in [("laptop", "-dev"), ("other", "-server -bootstrap"), ("n1", "-dev")] {
-            // A new server that is told to join at its start becomes a member.
+            // The `-dev` servers also try to join at their start, and must still end up with a cluster of their own.
             let join = if flags == "-dev" { format!(" -join={}", target.address) } else { String::new() };
             let (stranger, _dir) = start(&format!("-node={name} {flags}{join}"));
             wait_for_id(&stranger);

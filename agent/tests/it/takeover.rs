@@ -15,7 +15,7 @@ use crate::tls::{STRICT, make_certificates, run, settings, succeeds};
 const TOKEN: &str = "11111111-2222-3333-4444-555555555555";
 const FIRST_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAA==";
 const ROTATED_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQ==";
-/// Hosts by number. The servers come after the clients.
+/// The numbers of the hosts: the Consul client, the Quorate client, and the first of the servers.
 const THEIR_CLIENT: usize = 0;
 const OUR_CLIENT: usize = 1;
 const SERVER: usize = 2;
@@ -122,7 +122,7 @@ impl Datacenter {
         self.register(new);
     }
 
-    /// Checks the first answer of each agent for all locks, and writes through it.
+    /// Checks through each agent that its first answer shows all locks as held, and that a write succeeds.
     #[track_caller]
     fn check_state(&self) {
         for host in 0..self.addresses.len() {

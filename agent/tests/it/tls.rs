@@ -45,7 +45,7 @@ pub(crate) fn settings(directory: &Path, kind: &str, more: &str) -> String {
 const OUTGOING: &str = "verify_outgoing = true\nverify_server_hostname = true\n";
 pub(crate) const STRICT: &str = "verify_incoming = true\nverify_outgoing = true\nverify_server_hostname = true\n";
 
-/// Ends the writer also when the test fails.
+/// Stops the writer thread when dropped, so that it also ends when the test fails.
 pub(crate) struct EndsWriter<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for EndsWriter<'_> {
@@ -123,7 +123,8 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
     let failed = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(&client.http(), &ends, &written));
         let guard = EndsWriter(&ends);
-        // First each agent takes TLS connections, then each uses them, then each demands them.
+        // Switch to TLS in three stages: each agent first accepts TLS connections, then uses TLS for outgoing ones, and
+        // finally requires it for incoming ones.
         for more in ["", OUTGOING, STRICT] {
             std::fs::write(&config, settings(dir.path(), "server", more)).expect("written");
             for agent in servers.iter().chain([&client]) {
@@ -226,7 +227,7 @@ fn commands_use_https_and_a_reload_takes_new_certificates_over() {
     let members = succeeds(dir.path(), &format!("members {shown}"), &trusted);
     assert!(members.contains("one"), "{members}");
 
-    // A new certificate with another name, in the same files.
+    // Replace the certificate in its files by a new one with an additional name.
     succeeds(dir.path(), "tls cert create -server -additional-dnsname=new.example", &[]);
     let copy = |from: &str, to: &str| {
         std::fs::copy(dir.path().join(from), dir.path().join(to)).expect("copied");
@@ -238,7 +239,7 @@ fn commands_use_https_and_a_reload_takes_new_certificates_over() {
     succeeds(dir.path(), &format!("reload {shown}"), &trusted);
     succeeds(dir.path(), &format!("members {shown}"), &renamed);
 
-    // A key that does not match: the error says so, and the certificates stay.
+    // A reload with a key that does not match the certificate must fail with that reason and keep the old certificates.
     copy("dc1-cli-consul-0-key.pem", "dc1-server-consul-0-key.pem");
     let failed = run(dir.path(), &format!("reload {shown}"), &renamed);
     let text = String::from_utf8_lossy(&failed.stderr).into_owned();
@@ -315,7 +316,8 @@ fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
     lock("closed/k");
     lock("open/k");
     stream.until(|_, data| data["Key"] == "open/k");
-    // The client's buffer shows what the server has sent to it.
+    // Replay the client's event buffer with the management token, to see which events the server has sent to the
+    // client.
     let mut all = open(MASTER, seen.last().map(|(id, ..)| id.as_str()));
     let sent = all.until(|_, data| data["Key"] == "open/k");
     assert!(sent.iter().all(|(.., data)| data["Key"] != "closed/k"), "{sent:?}");

@@ -187,7 +187,8 @@ pub(crate) fn certificate(bytes: &[u8]) {
     }
 }
 
-/// A bearer token, or its claims under a valid signature. Only a token that the issuer has signed is accepted.
+/// Fuzzes a login. The input is used as a bearer token, which must be refused, and as the claims of a correctly signed
+/// token.
 pub(crate) fn bearer(bytes: &[u8]) {
     static METHOD: LazyLock<(Issuer, Validator)> = LazyLock::new(|| {
         let issuer = Issuer::new("key");
@@ -206,7 +207,7 @@ pub(crate) fn bearer(bytes: &[u8]) {
     }
 }
 
-/// A request for a certificate, in DER.
+/// Fuzzes the parsing and signing of a certificate signing request in DER.
 pub(crate) fn signing_request(bytes: &[u8]) {
     static SIGNER: LazyLock<Signer> = LazyLock::new(|| {
         let config = ca::initial_configuration("consul", Default::default());
@@ -221,7 +222,7 @@ pub(crate) fn signing_request(bytes: &[u8]) {
     }
 }
 
-/// The state in a snapshot archive. Each record that is read must be written back as it was.
+/// Fuzzes the state in a snapshot archive. Each record that is read must be written back as it was.
 pub(crate) fn archive(bytes: &[u8]) {
     let Ok(mut reader) = StateReader::new(bytes) else { return };
     while let Ok(Some(record)) = reader.next_record() {
@@ -232,7 +233,7 @@ pub(crate) fn archive(bytes: &[u8]) {
     }
 }
 
-/// Any msgpack value in an unknown field is skipped or refused.
+/// Fuzzes the msgpack value of an unknown field, which must be skipped or refused.
 pub(crate) fn unknown_field(bytes: &[u8]) {
     for of in [kind::PING, kind::ACK, kind::SUSPECT, kind::ALIVE, kind::ERROR, kind::PUSH_PULL] {
         let mut message = vec![of, 0x81, 0xa1, b'?'];
@@ -262,7 +263,8 @@ static DNS: LazyLock<(tokio::runtime::Runtime, agent_dns::Handle)> = LazyLock::n
     (runtime, handle)
 });
 
-/// A query over TLS or HTTPS, as hickory-server passes it on. Each gets at most one response, which hickory can read.
+/// Fuzzes a DNS query over TLS or HTTPS, as hickory-server passes it on. Each query must get at most one response,
+/// which hickory must be able to read.
 pub(crate) fn query(bytes: &[u8]) {
     let client = SocketAddr::from(([127, 0, 0, 1], 5353));
     let Ok(request) = Request::from_bytes(bytes.to_vec(), client, Protocol::Tcp) else { return };
@@ -277,7 +279,8 @@ pub(crate) fn query(bytes: &[u8]) {
     assert!(!matches!(sent.next().now_or_never(), Some(Some(_))), "two responses");
 }
 
-/// A keyring of three keys decrypts what one of them encrypted, and refuses the rest.
+/// Fuzzes gossip encryption with a keyring of three keys. Decrypting arbitrary bytes must not panic, and a packet that
+/// the keyring has encrypted must decrypt to the input.
 pub(crate) fn sealed(bytes: &[u8]) {
     let keys = [16, 24, 32].map(|size| Key::new(&vec![7; size]).expect("a key's size"));
     for verify in [true, false] {

@@ -31,14 +31,15 @@ enum State {
     Unseen,
 }
 
-/// Numbers of unread writes used so far: plain ones, and `?cas` writes to a missing key.
+/// How many writes whose value was never read the search has used to explain failed conditions: unconditional writes,
+/// and `?cas` writes to a missing key.
 type UsedWrites = (u32, u32);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
-    /// All operations before this position are in the order.
+    /// All operations before this position have been placed in the linearization.
     low: usize,
-    /// Bits of the operations after `low` that are in the order.
+    /// A bit for each operation after `low`, set if it has been placed in the linearization.
     beyond: Vec<u64>,
     state: State,
     drawn: UsedWrites,
@@ -54,7 +55,7 @@ struct Search {
     unseen_over: BTreeMap<u64, u64>,
     /// The start times of the `?cas` writes to a missing key whose value was never read.
     unseen_over_nothing: Vec<u64>,
-    /// First beginning of a deletion of each value with an unknown outcome.
+    /// For each value, the earliest start of a deletion of that value whose outcome is unknown.
     deleting: BTreeMap<u64, u64>,
 }
 
@@ -114,7 +115,7 @@ impl Search {
         self.sure.push(Operation { outcome, ended: by, ..operation.clone() });
     }
 
-    /// Searches from each of these initial states.
+    /// Searches for a linearization, starting from each of the given initial states of the key.
     fn from(&self, first: &[State]) -> Verdict {
         let start = |state: &State| Node { low: 0, beyond: Vec::new(), state: *state, drawn: (0, 0) };
         let mut open: Vec<Node> = first.iter().map(start).collect();
@@ -162,7 +163,7 @@ impl Search {
             let operation = &self.sure[place];
             match apply(node.state, operation) {
                 Some(state) => next.push(self.with(node, place, state, node.drawn)),
-                // An unread write may have changed the key before.
+                // The failed condition may be explained by an earlier write whose value nobody read.
                 None if fails_a_condition(operation) => {
                     if let Some(drawn) = self.draw(node, limit) {
                         next.push(self.with(node, place, State::Unseen, drawn));
@@ -272,13 +273,14 @@ pub(super) fn findings(history: &History) -> Vec<Finding> {
 
 /// Reduces a contradictory history to a minimal contradictory one.
 fn smallest_window(history: &[Operation]) -> Vec<Operation> {
-    // Find the earliest end at which the history is contradictory; operations without a response by then are unknown.
+    // Find the shortest prefix of the history that is contradictory. Operations that have no response by the end of
+    // that prefix count as having an unknown outcome.
     let mut ends: Vec<u64> = history.iter().map(|operation| operation.ended).filter(|end| *end != u64::MAX).collect();
     ends.sort_unstable();
     let is_late = |end: &u64| check(&until(history, *end)) == Verdict::Anomaly;
     let first = ends.partition_point(|end| !is_late(end)).min(ends.len().saturating_sub(1));
     let mut window = until(history, ends[first]);
-    // Drop the operations that ended before the latest possible start, with any initial state.
+    // Then drop as many early operations as possible, while the rest stays contradictory for every initial state.
     let mut earlier: Vec<u64> = window.iter().map(|operation| operation.ended).collect();
     earlier.sort_unstable();
     for end in earlier.into_iter().rev() {
@@ -350,7 +352,8 @@ fn contradicts_itself(operations: &[Operation]) -> bool {
     Search::new(operations).from(&states.collect::<Vec<_>>()) == Verdict::Anomaly
 }
 
-/// Whether others read the value that this operation wrote; without it they would be contradictory anyway.
+/// Whether any of `others` reads or expects the value that this operation wrote. Such a write must stay in the report,
+/// since without it they would look contradictory for the wrong reason.
 fn is_needed(operation: &Operation, others: &[Operation]) -> bool {
     let (Action::Write(value) | Action::Cas { value, .. }) = operation.action else { return false };
     let sees = |other: &Operation| {

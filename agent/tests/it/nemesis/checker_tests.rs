@@ -129,7 +129,7 @@ fn a_long_history_with_many_unknown_writes_is_decided() {
         lines.push(format!("{} {} r {}", at + 15, at + 16, n + 1));
     }
     let text = lines.join(";");
-    // Each read may precede the effect of the next write.
+    // The history is linearizable, because each read may be ordered before the next write.
     good(&text);
     bad(&format!("{text}; 9000 9001 r 17"));
 }

@@ -17,7 +17,8 @@ use super::progress::{Progress, Request, Slowness};
 use super::request::{Answer, RequestError, ask};
 
 pub(super) const CLIENTS: usize = 8;
-/// Keys that all clients use at the same time. They change after [`EPOCH`], which keeps histories short.
+/// The number of keys that all clients use at the same time. The keys are replaced after each [`EPOCH`], which keeps
+/// their histories short.
 const KEYS: u64 = 4;
 const EPOCH: Duration = Duration::from_secs(2);
 /// Pause of a client between its requests under a light load.
@@ -95,7 +96,7 @@ impl Workload {
         drop(self.gate.lock());
     }
 
-    /// Counts until the clients stop, with a pause before each number.
+    /// Yields 0, 1, 2 and so on for a client's loop, with a pause before each number, until the workload is stopped.
     pub(super) fn turns(&self) -> impl Iterator<Item = u64> {
         (0..).inspect(|_| self.rest()).take_while(|_| !self.stop.load(Ordering::Relaxed))
     }

@@ -18,7 +18,8 @@ const HEALTH: &str = "/v1/health/service/web";
 const SERVICES: &str = "/v1/catalog/services";
 /// The query strings of a default and a consistent read.
 const BOTH_MODES: &[&str] = &["", "?consistent"];
-/// The first read after a write gets new rows from a server, and the second only their tag.
+/// How often each read is made. The first read after a write gets new rows from a server, and the second only a
+/// confirmation of their ETag.
 const REPEATS: usize = 2;
 
 #[test]
@@ -76,7 +77,8 @@ impl<'a> Run<'a> {
 
     /// Changes the instances, then a policy, then deletes a token, and reads in each of `modes` after each change.
     fn round(&mut self, when: &str, modes: &[&str]) {
-        // This token sees the rows of the first reader, so the client still has their rendering after its deletion.
+        // This token sees the same rows as the first reader, so the client agent still has a cached response for them
+        // after the token is deleted, and must not serve it to that token.
         let doomed = self.create_token(self.readers[0].policy.clone(), self.readers[0].nodes.clone());
         self.register_next_version();
         for reader in self.readers.iter().chain([&doomed]) {

@@ -110,7 +110,8 @@ impl Agent {
     pub(super) fn signal(&self, signal: Signal) {
         let process = self.lock();
         let pid = process.child.as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
-        // The error is ignored. A process that has exited but was not waited for accepts signals too.
+        // The error is ignored. The PID cannot have been reused, because a process that has exited but was not waited
+        // for still accepts signals.
         let _ = pid.map(|pid| kill_process(pid, signal));
     }
 
@@ -236,7 +237,8 @@ impl Cluster {
         self.agents.last().expect("it is there")
     }
 
-    /// Returns the host of strangers. The agents have it among their addresses to join, like that of a former server.
+    /// Returns the host on which servers of other clusters (strangers) run. The agents have its address in their list
+    /// of addresses to join, as they might that of a former server.
     pub(super) fn spare_host(&self) -> &Arc<Host> {
         &self.lan.hosts[self.agents.len()]
     }

@@ -69,7 +69,7 @@ pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut Histo
     // once.
     let mut unasked = Vec::new();
     let transfer = || {
-        // A server with a failed disk may stop only now.
+        // Keep restarting stopped agents, because a server whose disk had failed may stop only now.
         unasked.extend(cluster.tend());
         cluster.agents[0].ask("POST /v1/operator/raft/transfer-leader", "", ANSWER_WITHIN)
     };

@@ -34,7 +34,7 @@ pub(super) enum Scope {
     One(Target),
     Followers,
     All,
-    /// Each disk or link has a random share of the fault.
+    /// All disks or links are affected, each by a random fraction of the fault's strength.
     Uneven,
 }
 
@@ -146,7 +146,8 @@ fn scope(rng: &mut SmallRng) -> Scope {
     *scopes.choose(rng).expect("some")
 }
 
-/// Returns every kind of short fault; frequent ones for the leader and for followers.
+/// Returns every kind of short fault. The most important kinds appear several times, such as for the leader and for a
+/// follower.
 fn all_faults(rng: &mut SmallRng) -> Vec<Fault> {
     use Target::{Any, Follower, Leader};
     let one = |rng: &mut SmallRng| *[Leader, Any].choose(rng).expect("two");

@@ -104,7 +104,7 @@ impl<'a> Nemesis<'a> {
             Fault::Pause(_) => server.signal(Signal::STOP),
             Fault::Jump { seconds, .. } => server.page.wall_clock_is_ahead_by(i64::from(seconds) * 1_000_000),
             Fault::FullDisk(_) => {
-                // A full disk stops no running agent, but may prevent a start.
+                // Excuse a server that is still starting: a full disk stops no running agent, but may prevent a start.
                 if !server.has_started() {
                     server.excuse();
                 }
@@ -301,7 +301,8 @@ impl<'a> Nemesis<'a> {
                 ring.push(target);
                 let are_neighbours = |a: usize, b: usize| a + 1 == b || (a == 0 && b + 1 == count);
                 let pairs = (0..count).flat_map(|a| (a + 1..count).map(move |b| (a, b)));
-                // A ring of three is complete, so the first two are separated; both reach the third.
+                // In a ring of three all servers are neighbours, so the first two are separated instead; both still
+                // reach the third.
                 let apart = pairs.filter(|(a, b)| if count == 3 { *b == 1 } else { !are_neighbours(*a, *b) });
                 apart.flat_map(|(a, b)| part(&[ring[a]], &[ring[b]])).collect()
             }

@@ -98,7 +98,7 @@ impl<'a> Locker<'a> {
     }
 }
 
-/// Returns the contradictions between all readings.
+/// Returns the contradictions among all observed states of the locks, such as two holders with one `LockIndex`.
 pub(super) fn anomalies(mut seen: Vec<SeenLock>) -> Vec<String> {
     seen.sort();
     seen.dedup();

@@ -35,7 +35,7 @@ pub(super) struct Plan {
     pub(super) trials: Vec<&'static str>,
     /// Repetitions of all short faults.
     pub(super) repetitions: usize,
-    /// With stale reads, a server is isolated for some time.
+    /// The consistency mode of the clients' reads. With stale reads, the run also isolates a follower for some time.
     pub(super) reads: Reads,
     /// The load is light during the rounds too.
     pub(super) is_light: bool,

@@ -34,7 +34,7 @@ pub(super) fn run(workload: &Workload, agent: SocketAddr) -> Vec<Swap> {
         let Some(answer) = workload.succeed(agent, "PUT /v1/txn", &operations.to_string()) else { continue };
         let ended = workload.micros();
         let results = answer.json()["Results"].as_array().cloned().unwrap_or_default();
-        // The result of a `set` has no value.
+        // Only the transaction's reads yield a value here, because the result of a `set` has none.
         let found = results.iter().filter_map(|result| read(&result["KV"])).collect();
         let index = results.last().and_then(|result| result["KV"]["ModifyIndex"].as_u64()).unwrap_or(0);
         swaps.push(Swap { found, value, index, began, ended });
@@ -60,7 +60,8 @@ fn broken_link(earlier: &Swap, later: &Swap) -> Option<&'static str> {
         [a, b] if a == b => a,
         _ => return Some("not atomic"),
     };
-    // Transactions without a response may lie between the two.
+    // Transactions without a response may lie between these two acknowledged ones, so finding another value is an
+    // anomaly only if the indexes contradict it.
     match (value == earlier.value, index > earlier.index) {
         (true, true) => Some("applied twice"),
         (false, false) => Some("lost"),

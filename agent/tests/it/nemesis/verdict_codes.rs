@@ -19,7 +19,8 @@ pub(super) struct Codes {
 }
 
 impl Codes {
-    /// Waits for the spare voters of a cluster that has all its servers, and then asks for the status.
+    /// Runs `console wait --can-lose` for as many voters as the complete cluster can spare, then `console status`, and
+    /// records both exit codes.
     pub(super) fn ask(setup: &ConsoleSetup, servers: usize, timeout: Duration, run_began: Instant) -> Self {
         let options = Options { can_lose: Some(servers / 2), timeout: Some(timeout), ..Options::default() };
         setup.host.within(|| {

@@ -20,7 +20,7 @@ const STEP: Duration = Duration::from_millis(50);
 pub(super) struct Truth {
     /// Acknowledged writes, with the leader that took each.
     pub(super) writes: Vec<(Duration, usize)>,
-    /// For each server, when it had a newer write than before.
+    /// For each server, the times at which a stale read showed a newer write than before.
     pub(super) replicated: Vec<Vec<Duration>>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Claim {
 pub(super) struct Judgement {
     pub(super) checked: usize,
     pub(super) unknown: usize,
-    /// Leaders that were named between two writes, too briefly for a writer to reach them.
+    /// How many claims named a leader that led too briefly, between two writes, for a writer to confirm it.
     pub(super) unverified: usize,
     pub(super) wrong: Vec<Claim>,
     pub(super) longest_delay: Duration,
@@ -69,14 +69,16 @@ impl Truth {
         self.replicated.iter().all(|times| times.iter().any(|at| span.contains(at)))
     }
 
-    /// How long ago each part of the claim was last true, at the worst; `None` if one was not within the bound.
+    /// Returns how late a console's claim is: the longest time since any of its parts (writes, leader, spare voters)
+    /// was last true. `None` if a part was not true within `LATE_MAX`.
     fn delay(&self, claim: &Claim) -> Option<Duration> {
         let last_true = |holds: &dyn Fn(Duration) -> bool| {
             let steps = |limit: Duration| (0..).map(|step| STEP * step).take_while(move |span| *span <= limit);
             let past = steps(LATE_MAX.min(claim.at)).find(|delay| holds(claim.at - *delay));
             if steps(EARLY_MAX).any(|ahead| holds(claim.at + ahead)) { Some(Duration::ZERO) } else { past }
         };
-        // An election can be shorter than the pause between two writes.
+        // A change of leader counts as a failure of writes, because an election can be shorter than the pause between
+        // two writes.
         let has_failed = |at| self.leader(at).is_none() || self.leader(at) != self.leader(at + STEP);
         let writes = last_true(&|at| match claim.has_writes {
             Some(true) => self.leader(at).is_some(),
@@ -84,7 +86,7 @@ impl Truth {
             None => true,
         })?;
         let leader = last_true(&|at| claim.leader.is_none() || claim.leader == self.leader(at))?;
-        // Servers return one after the other, so the count passes through every number between two samples.
+        // Servers return one after the other, so accept every number of spare voters between two consecutive samples.
         let is_within = |at, (least, most)| {
             let now = self.spare(at);
             let next = self.spare(at + STEP);

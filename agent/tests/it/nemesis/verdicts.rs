@@ -25,10 +25,11 @@ const WRITE_PAUSE: Duration = Duration::from_millis(80);
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// Time without a fault, in which the writers see the state that the consoles see.
 const REST: Duration = Duration::from_secs(2);
-/// The writers have read the last write before a fault after this time.
+/// How long to wait after injecting a fault, so that the writers have read the last write that preceded it.
 const LAST_READ: Duration = Duration::from_millis(300);
 
-/// A fault, and the server that leads when it begins. The consoles use server 0; the minority is 0 and its next ones.
+/// A fault: its name, the server that must lead when it begins, and the function that injects it, given the minority
+/// and the majority. The consoles use server 0; the minority is server 0 and the servers right after it.
 type Fault = (&'static str, usize, fn(&Cluster, &[usize], &[usize]));
 
 const FAULTS: [Fault; 7] = [
@@ -224,7 +225,8 @@ impl Run<'_> {
         })
     }
 
-    /// Writes at a server while it leads. Returns when writes succeeded, and when the server had a newer one.
+    /// Keeps writing at a server whenever it leads. Returns the times at which writes succeeded, and the times at which
+    /// a stale read at the server showed a newer write.
     fn write(&self, server: &Agent) -> (Vec<Duration>, Vec<Duration>) {
         let mut writes = Vec::new();
         let mut replicated = Vec::new();

@@ -37,7 +37,7 @@ impl Versions {
         }
     }
 
-    /// As `see`, and checks that the process does not go back.
+    /// Like `see`, and also checks that the key's index at this server process never decreases.
     pub(super) fn see_in(&mut self, life: &mut ProcessIndexes, key: &str, value: u64, index: u64, by: &str) {
         self.see(key, value, index, by);
         self.follow(life, key, index, by);

@@ -20,7 +20,7 @@ pub(crate) fn run_alone() {
     });
 }
 
-/// Waits for a test that runs alone, and keeps the next one waiting until the thread of this test ends.
+/// Waits until no test runs alone, and then keeps such tests waiting until the thread of this test ends.
 pub(crate) fn share_machine() {
     // Only a test's own thread, which is named after the test, takes the lock. That covers the threads that the test
     // starts.

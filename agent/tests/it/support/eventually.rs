@@ -16,7 +16,7 @@ pub(crate) fn eventually<T: Debug>(what: &str, ask: impl FnMut() -> T, good: imp
     within(LIMIT, what, ask, good)
 }
 
-/// As `eventually`, with a limit for what takes long by design.
+/// Like `eventually`, with a given time limit, for steps that take long by design.
 #[track_caller]
 #[expect(clippy::disallowed_methods, reason = "a test has to stop waiting")]
 pub(crate) fn within<T: Debug>(

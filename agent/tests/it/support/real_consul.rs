@@ -89,7 +89,8 @@ impl RealConsul {
     }
 }
 
-/// Moves the parameters of a path to the request, which escapes both.
+/// Splits the query string off `path` and adds its parameters to the request, so that path and parameters are escaped
+/// separately.
 fn with_query<'a>(path: &str, request: impl FnOnce(&str) -> shared_client::Request<'a>) -> shared_client::Request<'a> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     query.split('&').filter(|pair| !pair.is_empty()).fold(request(path), |request, pair| {

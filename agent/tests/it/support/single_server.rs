@@ -7,7 +7,7 @@ use super::{Agent, eventually};
 
 pub(crate) const ROOT: &str = "token=root";
 pub(crate) const ACL: &str = r#"-hcl=acl { enabled = true default_policy = "deny" token_ttl = "1s" }"#;
-/// The IDs for a token that a test creates.
+/// The accessor ID and the secret ID for a token that a test creates.
 pub(crate) const ACCESSOR: &str = "0b9a3c1e-44d2-4f6b-8a57-2f0e6d1c9b33";
 pub(crate) const SECRET: &str = "5e1f0a52-7a8c-4e0e-9d3c-0c8a1f1b7c11";
 

@@ -38,7 +38,8 @@ pub(super) struct Resets {
     pub(super) to_receiver: Vec<u8>,
 }
 
-/// Returns the resets that replace an IPv4 packet without options; none unless it is TCP, and no reset itself.
+/// Returns the TCP resets to deliver to both ends in place of an IPv4 packet without options. Returns `None` if the
+/// packet is not TCP, or is a reset itself.
 pub(super) fn resets(packet: &[u8]) -> Option<Resets> {
     let flags = tcp_flags(packet).filter(|flags| flags & RST == 0)?;
     let (ip, tcp) = packet.split_at(IP_HEADER_BYTES);

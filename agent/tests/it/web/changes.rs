@@ -58,7 +58,7 @@ fn keys_are_created_changed_and_deleted() {
     browser.fill("#confirm", "x");
     browser.click("main button");
     browser.wait_for("Nothing was changed");
-    // The refusal stays when the page becomes current again.
+    // The message about the refusal must stay when a live update refreshes the page.
     let check = json!({ "Name": "disk", "TTL": "600s", "Status": "critical" });
     assert_eq!(agent.put("/v1/agent/check/register", &check.to_string()).status, 200);
     eventually("the check", || agent.get("/v1/health/state/critical").body, |body| body.contains("disk"));

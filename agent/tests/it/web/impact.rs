@@ -1,4 +1,4 @@
-//! The forms name what a change breaks, and then ask for words.
+//! The forms name what a change would break, and then require the user to type a confirmation.
 
 use serde_json::json;
 
@@ -10,7 +10,8 @@ fn ask(agent: &Agent, line: &str, body: &str) -> Answer {
     send(agent, line, &format!("X-Consul-Token: {MASTER}\r\nCookie: quorate-token={MASTER}\r\n"), body)
 }
 
-/// Opens a form that must name an effect. It must refuse a plain yes, and accept the words.
+/// Opens a form, which must mention `effect`. The form must refuse a plain `yes` as its confirmation, and accept
+/// `words`.
 #[track_caller]
 fn check(agent: &Agent, page: &str, fields: &str, effect: &str, words: &str) {
     let form = ask(agent, &format!("GET /ui/dc1/{page}"), "");

@@ -1,4 +1,4 @@
-//! Every page shows the cluster, stays current, and shows text of anybody as text.
+//! Every page shows the cluster, stays current, and escapes text that users supply.
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -44,10 +44,11 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
     );
     browsers[others[0]].wait_for(&format!("srv-{}", others[0] + 1));
     eventually("another leader", || browsers[others[0]].text(), |text| text.contains("failed") && text.contains("★"));
-    // The last two servers are no quorum without each other.
+    // Kill a second server, which leaves the last one without a quorum.
     cluster.servers[others[1]].signal(Signal::KILL);
     let _ = cluster.servers[others[1]].ended();
-    // The last server cannot rule out a leader among the other two, unless autopilot has removed the first.
+    // Several verdicts are right: the last server cannot rule out a leader among the other two, unless autopilot has
+    // removed the server that was killed first.
     let verdict = || browsers[others[0]].run("return document.querySelector('.verdict strong').innerText").to_string();
     eventually("no leader", verdict, |it| ["LEADER ?", "NO LEADER", "NO QUORUM"].iter().any(|word| it.contains(word)));
 
@@ -144,7 +145,7 @@ fn tabs_of_one_browser_share_a_stream_and_stay_current() {
         browser.switch_to(tab);
         browser.wait_for("late");
     }
-    // A hidden tab catches up when it is shown, so all of them do without a request from here.
+    // Every tab has shown the new service without a reload, because a hidden tab catches up when it is shown again.
     let streams = server.get("/v1/agent/metrics").json()["Gauges"].to_string();
     assert!(!streams.contains("null"), "{streams}");
 }

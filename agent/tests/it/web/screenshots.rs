@@ -31,7 +31,8 @@ fn pages_fit_the_screen_in_both_colour_schemes() {
             for (name, path) in [("overview", ""), ("services", "dc1/services"), ("node", "dc1/nodes/web-1")] {
                 browser.open(&page(server, path));
                 browser.wait_for("QUORUM OK");
-                // Until the leader's first report, a follower does not know how far the servers are.
+                // Wait until no value is `?`: before the leader's first report, a follower does not know the servers'
+                // replication progress.
                 eventually("known values", || browser.text(), |text| !text.contains("\t?"));
                 let wide = browser.run("return document.documentElement.scrollWidth");
                 assert!(wide.as_u64() <= Some(u64::from(*width)), "{name} is {wide} wide on a screen of {width}");
