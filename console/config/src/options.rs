@@ -314,7 +314,7 @@ pub const FLAGS: &[Flag] = &[
     .only(&["restart", "backup", ""]),
     switch(
         "trust-command",
-        "restart: where a restart cannot be seen, take the end of the command for it",
+        "restart: if a restart cannot be observed, trust that the command has done it",
         sets!(trust_command),
     )
     .only(&["restart", ""]),
@@ -416,7 +416,7 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(WITH_FILES),
-    switch("prune", "also delete what has no file, in the kinds and folders that DIR claims", sets!(prune))
+    switch("prune", "also delete objects without a file, in the kinds and folders of DIR", sets!(prune))
         .only(&["plan", "apply"]),
     flag("plan", "ID", "apply: stop unless the plan is still the one that console plan printed", |options, value| {
         options.plan = Some(value.to_owned());

@@ -142,7 +142,7 @@ pub(super) const KEYS: &[Key] = &[
     works("client_addr", Addresses, "127.0.0.1", "Addresses to serve HTTP and DNS on."),
     ignored("cloud", Block, "HashiCorp Cloud is not supported"),
     ignored("config_entries", Block, NO_MESH),
-    works("connect.ca_config", Block, "", "First configuration of the CA; connect ca set-config changes it."),
+    works("connect.ca_config", Block, "", "Initial configuration of the CA; connect ca set-config changes it."),
     works("connect.ca_provider", Text, "consul", "Provider of the CA. Only consul, the built-in one, signs."),
     ignored("connect.enable_mesh_gateway_wan_federation", Bool, NO_MESH),
     works("connect.enabled", Bool, "(true)", "Lets this server create the CA when it is first needed, and sign with it."),
