@@ -141,8 +141,8 @@ impl Filter {
         Ok(Self { root: compile_expression(expression, schema, patterns)?, schema })
     }
 
-    /// Makes `matches` false for a key that a map lacks, whereas it is true in Consul's filters. This is for
-    /// expressions that grant permissions.
+    /// Makes the operator `matches` false for a key that a map lacks, whereas it is true in Consul's filters. This is
+    /// for expressions that grant permissions.
     #[must_use]
     pub fn strict(mut self) -> Self {
         self.root.make_strict();
