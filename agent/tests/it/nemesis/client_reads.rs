@@ -19,7 +19,7 @@ const SERVICES: &str = "/v1/catalog/services";
 /// The query strings of a default and a consistent read.
 const BOTH_MODES: &[&str] = &["", "?consistent"];
 /// How often each read is made. The first read after a write gets new rows from a server, and the second only a
-/// confirmation of their ETag.
+/// confirmation of their `ETag`.
 const REPEATS: usize = 2;
 
 #[test]

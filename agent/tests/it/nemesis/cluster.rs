@@ -110,8 +110,7 @@ impl Agent {
     pub(super) fn signal(&self, signal: Signal) {
         let process = self.lock();
         let pid = process.child.as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
-        // The error is ignored. The PID cannot have been reused, because a process that has exited but was not waited
-        // for still accepts signals.
+        // The error is ignored, because the process may have exited already.
         let _ = pid.map(|pid| kill_process(pid, signal));
     }
 
