@@ -17,8 +17,8 @@ const NODES_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct AccessPath {
-    /// The HTTP client for this connection. If a load balancer stands in front of Quorate agents, all its requests name
-    /// one node, so that one agent answers them.
+    /// The HTTP client for this connection. Behind a load balancer in front of Quorate agents, the client puts the same
+    /// node name into every request, so that only that node's agent answers.
     pub client: Client,
     pub route: Route,
     /// The identity under which the address is shown if no single agent of the displayed datacenter answers there: with

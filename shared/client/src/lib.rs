@@ -67,7 +67,7 @@ pub struct Client {
     base: String,
     /// The base URL in messages. Consul: the path of a Unix socket stands for the host.
     shown: String,
-    /// The base URL of requests. Has the host name of `tls_server_name`, if that is set.
+    /// The base URL of requests. With TLS, its host is `tls_server_name`, if that is set and is not an IP address.
     target: String,
     /// The path under which a proxy serves the API, or empty.
     prefix: String,

@@ -1,5 +1,5 @@
-//! Groups of named tasks that end together. Every task of the agent is started here, ends when its token is cancelled,
-//! and is awaited on shutdown.
+//! Groups of named tasks that end together. The agent's own async tasks are started here, end when their token is
+//! cancelled, and are awaited on shutdown. Threads, `spawn_blocking` work and openraft's tasks belong to no group.
 //!
 //! The program exits at a panic. In tests and simulations, which unwind, a panic fails the task's group instead.
 

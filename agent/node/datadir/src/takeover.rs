@@ -54,8 +54,9 @@ pub struct BootstrapSnapshot {
     pub implied_expect: Option<u32>,
 }
 
-/// Decides where the server's state comes from, without changing anything. A directory with Consul's data is refused
-/// unless there is a current snapshot.
+/// Decides where the server's state comes from, without changing anything. A server's directory with Consul's data is
+/// refused unless `bootstrap_snapshot` names a snapshot that is not behind that data. A leftover WAL of Consul beside
+/// Quorate's own state needs no snapshot.
 pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error> {
     let raft = RaftDir::of(data_dir);
     if !config.server {

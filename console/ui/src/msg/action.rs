@@ -78,7 +78,7 @@ pub enum Action {
     Json,
     /// Marks the selected row for the next operation, or removes its mark.
     Mark,
-    /// Opens the dialog of an operation that changes the cluster.
+    /// Opens the dialog of an operation, such as a join or an export of keys.
     OpenDialog(OperationKind),
     Dialog(DialogKey),
     /// Injects a fault into a demo node, or removes it.

@@ -29,7 +29,7 @@ use crate::{actions, text_width};
 const REMARK_US: u64 = 15_000_000;
 const ENDED_US: u64 = 30_000_000;
 
-/// A member that refutes this many suspicions within this time is reported as slow.
+/// A member that refutes at least this many suspicions within `FLAPPING_US` is reported as slow.
 const FLAPS: usize = 3;
 const FLAPPING_US: u64 = 600_000_000;
 

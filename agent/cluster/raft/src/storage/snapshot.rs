@@ -127,7 +127,8 @@ pub(crate) struct Snapshots {
     /// readers are async tasks and must not wait that long.
     writing: Mutex<()>,
     newest: Mutex<Option<SnapshotFile>>,
-    /// Index of the last entry in the older of the two kept snapshots, as Consul counts; 0 while there are not two.
+    /// Index of the last entry in the older of the two kept snapshots, counted from 1 as in Consul, where openraft
+    /// counts from 0. The index is 0 while fewer than two snapshots exist.
     older: AtomicU64,
     /// Names of damaged snapshots, which are deleted with the next valid one.
     damaged: Vec<String>,

@@ -15,7 +15,7 @@ use super::WHAT;
 use super::tally::Tally;
 use crate::survey::AgentApi;
 
-/// Keys are counted by this many of their folders.
+/// Keys are grouped for counting by this many leading folders: `a/b/c/d` counts under `a/b/`.
 const FOLDER_DEPTH: usize = 2;
 const VALUES_MAX: usize = 500;
 /// The most bytes that are read of the list of key names, and of all sampled values together.
