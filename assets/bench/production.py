@@ -7,6 +7,7 @@ import math
 import os
 import random
 import socket
+import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -42,20 +43,24 @@ CACHE_FILL_LIMIT_S = 180
 CACHE_FILL_CONNECTIONS = 8
 REPLICATION_LIMIT_S = 60
 VALUE = b"v" * 256
+CHANGES_PER_S = 20
 
 HEALTH = "health of 100 instances"
+CHANGING_HEALTH = f"health of 100 instances, {CHANGES_PER_S} changes a second"
 CACHED_HEALTH = "health of 100 instances, ?cached"
 DNS = "DNS, SRV of 10 instances"
 LIST = "list of 500 services"
 KEY = "a key"
 STALE_KEY = "a key, ?stale"
-READS = (HEALTH, CACHED_HEALTH, DNS, LIST, KEY, STALE_KEY)
+HEALTH_READS = (HEALTH, CHANGING_HEALTH, CACHED_HEALTH)
+READS = (*HEALTH_READS, DNS, LIST, KEY, STALE_KEY)
 WRITES = "writes"
 AUDITED_WRITES = "writes with the audit log"
 
 RATE = "requests/s"
 P99 = "p99, ms"
 CPU = "CPU per request, µs"
+CHANGE_RATE = "changes/s"
 CACHE_FILL = "pairs requested before the load, %"
 
 
@@ -126,13 +131,19 @@ def node_of(service: int, instance: int) -> int:
     return (service * GROUPS + instance) % NODES
 
 
-def instance_operations(service: int, instance: int) -> Sequence[object]:
+def check_operation(service: int, instance: int, output: str = "") -> object:
     name = service_name(service)
     node = node_name(node_of(service, instance))
     check = {"Node": node, "CheckID": f"service:{name}", "Name": "ok", "ServiceID": name, "Status": "passing"}
+    return {"Check": {"Verb": "set", "Check": check | {"Output": output}}}
+
+
+def instance_operations(service: int, instance: int) -> Sequence[object]:
+    name = service_name(service)
+    node = node_name(node_of(service, instance))
     return [
         {"Service": {"Verb": "set", "Node": node, "Service": {"ID": name, "Service": name, "Port": 8080}}},
-        {"Check": {"Verb": "set", "Check": check}},
+        check_operation(service, instance),
     ]
 
 
@@ -158,7 +169,7 @@ class Bench:
 
     def reads(self) -> Samples:
         """The services grow from case to case, so that the catalog has the same 500 names in all of them."""
-        if is_chosen(self.run, KEY, STALE_KEY, HEALTH, CACHED_HEALTH):
+        if is_chosen(self.run, KEY, STALE_KEY, *HEALTH_READS):
             rack_tokens = self.create_tokens("node_prefix", "rack")
         if is_chosen(self.run, KEY, STALE_KEY):
             yield from self.keys(rack_tokens)
@@ -167,7 +178,7 @@ class Bench:
         if is_chosen(self.run, DNS):
             yield from self.dns()
         # The cached health comes last, because the client goes on refreshing its cache after the load.
-        if is_chosen(self.run, HEALTH, CACHED_HEALTH):
+        if is_chosen(self.run, *HEALTH_READS):
             yield from self.health(rack_tokens)
 
     def keys(self, tokens: Sequence[Token]) -> Samples:
@@ -209,7 +220,8 @@ class Bench:
             return [node_name(node) for node in nodes if token.sees(node)]
 
         self.grow_services(100)
-        for title, query in (HEALTH, "passing"), (CACHED_HEALTH, "passing&cached"):
+        for title in HEALTH_READS:
+            query = "passing&cached" if title == CACHED_HEALTH else "passing"
             read = Read(
                 title,
                 self.names,
@@ -231,7 +243,33 @@ class Bench:
                 yield case, CACHE_FILL, 100 * self.fill_cache(requests) / len(requests)
             # The first name is asked for with each token, which would show an answer that two tokens share.
             checked = [*pairs[:TOKENS], pairs[-1]]
-            yield from self.measure(case, self.random_reads, partial(self.check_rows, read, checked))
+            samples = self.measure(case, self.random_reads, partial(self.check_rows, read, checked))
+            if read.title == CHANGING_HEALTH:
+                samples = self.beside_changes(case, samples, sorted({name for name, _ in pairs}))
+            yield from samples
+
+    def beside_changes(self, case: str, samples: Samples, services: Sequence[int]) -> Samples:
+        """Takes the samples while a writer changes the output of checks, and adds the rate that the writer reached."""
+        is_done = threading.Event()
+
+        def write() -> float:
+            http = Http(self.cluster.leader.address)
+            start = now()
+            count = 0
+            while True:
+                change = check_operation(random.choice(services), 0, output=str(time.time_ns()))
+                http.send("PUT", "/v1/txn", json.dumps([change]))
+                count += 1
+                if is_done.wait(max(0, start + count / CHANGES_PER_S - now())):
+                    return count / (now() - start)
+
+        with ThreadPoolExecutor(1) as pool:
+            writer = pool.submit(write)
+            try:
+                yield from samples
+            finally:
+                is_done.set()
+        yield case, CHANGE_RATE, writer.result()
 
     def random_reads(self, seconds: int) -> Load:
         # With a fixed seed, the load would repeat the requests of its warm-up.

@@ -129,6 +129,10 @@ def production_tables(medians: Medians) -> str:
         if (percent := medians.get(key, 100)) < 100:
             filled = f"had cached only {int(percent)} % of the pairs of name and token"
             parts.append(f"{name} {filled} after {production.CACHE_FILL_LIMIT_S} s, so its `?cached` load has misses.")
+        for case in production.one(production.CHANGING_HEALTH), production.many(production.CHANGING_HEALTH):
+            rate = medians.get((name, "production", case, production.CHANGE_RATE), production.CHANGES_PER_S)
+            if round(rate) < production.CHANGES_PER_S:
+                parts.append(f"In `{case}`, {name} took only {figure(rate)} changes a second.")
     return "\n\n".join(parts)
 
 
