@@ -17,13 +17,13 @@ pub fn save(backend: &Backend, consistency: Consistency) -> BoxFuture<'_, Result
         // Any server forwards the opening, but chunks come only from the server that writes the archive. Reading one
         // now reports that server as unreachable before the caller has announced a success.
         reply.answer.first = reply.answer.next().await?;
-        Ok(reply.map(SnapshotReader::Quorate))
+        Ok(reply.map(|reader| SnapshotReader::Quorate(Box::new(reader))))
     })
 }
 
 /// Reads the archive of a server's state.
 pub enum SnapshotReader {
-    Quorate(ChunkReader),
+    Quorate(Box<ChunkReader>),
     /// The archive comes from a Consul server.
     Consul(ArchiveStream),
 }
