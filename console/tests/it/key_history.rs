@@ -109,6 +109,12 @@ fn deleted_tree_and_its_restore_fit_every_size() {
 }
 
 #[test]
+fn restore_that_ends_before_the_next_frame_is_followed_by_a_new_read() {
+    let effects = refresh_derived(&mut restored().model);
+    assert!(effects.iter().any(|effect| matches!(effect, Effect::Query { .. })), "{effects:?}");
+}
+
+#[test]
 fn version_is_restored_alone_and_never_compared_with_a_purged_one() {
     let mut scenario = versions();
     scenario.press("j");

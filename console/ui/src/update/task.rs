@@ -82,6 +82,11 @@ pub(crate) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
         resume(model, |rollout| rollout.quorum_checked(result));
         return true;
     }
+    let has_written_keys = matches!(state, Some(TaskState::Applying | TaskState::Running(Job::RestoreSnapshot { .. })));
+    if has_written_keys {
+        // An open history or backup reads the cluster again, even if no frame was drawn while the job ran.
+        model.cluster.private.keys.reading = None;
+    }
     let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
     outcome.into_iter().for_each(|(mark, text)| step(model, mark, text));
     match state {
