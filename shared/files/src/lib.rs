@@ -26,7 +26,7 @@ pub enum Access {
     Mode(u32),
 }
 
-/// What to do if a file with this name exists already.
+/// The behaviour if a file with this name exists already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfExists {
     Fail,

@@ -6,7 +6,7 @@ use shared_api::login::{AuthMethod, BindingRule};
 
 use super::{Claims, Kind, LoginError, MethodError, Validator, aws_iam, jwt, kubernetes};
 
-/// What a binding rule grants to a login's token: an identity, role or policy, each given by its name.
+/// An identity, role or policy that a binding rule grants to a login's token, given by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binding {
     Service(String),

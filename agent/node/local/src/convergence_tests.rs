@@ -93,7 +93,7 @@ enum Step {
     },
 }
 
-/// What becomes of a catalog write whose response never arrives.
+/// The outcome of a catalog write whose response never arrives.
 #[derive(Clone, Copy, Debug)]
 enum Unanswered {
     NotApplied,

@@ -296,7 +296,7 @@ impl Relay {
 }
 
 /// Waits until `server` has left the pool or, if `server` is `None`, until the pool has any server. Returns false when
-/// gossip has ended.
+/// gossip has shut down.
 async fn server_changed(
     members: &mut watch::Receiver<Arc<Vec<MemberState>>>,
     server: Option<SocketAddr>,

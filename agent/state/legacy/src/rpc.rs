@@ -24,7 +24,7 @@ const EVENTS_WITH_TOKENS: u8 = 2;
 /// over HTTP has half as many.
 const STRUCTURE_BYTES_MAX: usize = 1 << 20;
 
-/// What is known about the sender of a request, which decides the form of the response that it understands.
+/// The facts about the sender of a request that decide which form of the response it understands.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Caller {
     service: u8,

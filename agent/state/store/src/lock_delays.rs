@@ -1,5 +1,5 @@
-//! Lock-delays: the time for which a key cannot be locked after the session of its last holder has ended. They are
-//! measured in the time of the log entries, so that they stay exact when the leader changes.
+//! Lock-delays: the time for which a key cannot be locked after the session of its last holder was invalidated.
+//! They are measured in the time of the log entries, so that they stay exact when the leader changes.
 
 use std::sync::Arc;
 

@@ -230,7 +230,7 @@ impl History {
         }
     }
 
-    /// What is needed to rebuild the model at message number `seq`: the last copy of the model before that message, and
+    /// Returns the input for rebuilding the model at message `seq`: the last copy of the model before that message, and
     /// the messages from that copy up to and including `seq`.
     pub fn up_to(&self, seq: u64) -> Option<(&Model, impl Iterator<Item = &Msg>)> {
         let (from, model) = self.models.iter().rev().find(|(from, _)| *from <= seq)?;

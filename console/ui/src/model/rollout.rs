@@ -14,8 +14,8 @@ use crate::subjects::raft::actions::transfer::version_without_transfer;
 
 /// How long another server must seem down before it stops the restart. Until then it may only be late with a report.
 const BYSTANDER_DOWN_US: u64 = 3_000_000;
-/// If no new process of a server is seen within this time after its restart command has ended, the server counts as not
-/// restarted, and the rolling restart stops.
+/// If no new process of a server is seen within this time after its restart command has exited, the server counts as
+/// not restarted, and the rolling restart stops.
 const UNCHANGED_US: u64 = 30_000_000;
 
 /// The values of `--exec`, `--timeout` and `--trust-command`.
@@ -245,7 +245,7 @@ impl Rollout {
         self.begin_next(model)
     }
 
-    /// Decides what to do while the restart command has ended but the server still has its old process: wait, since
+    /// Decides what to do while the restart command has exited but the server still has its old process: wait, since
     /// that process may stop at any moment, or give up after a time. `None` if there is no new process to wait for.
     fn await_new_process(&mut self, model: &Model, is_late: bool) -> Option<Move> {
         if self.process.is_none() || self.has_restarted {

@@ -104,7 +104,7 @@ pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime,
 
 /// Updates an agent's report about its leader from an event of its stream. Returns whether the event had such a report.
 ///
-/// Of a server, only its own Raft state counts: a state that it relays may be old, since a relay can fail without
+/// Only a server's own Raft state counts: a state that it relays may be old, since a relay can fail without
 /// notice. A client has no state of its own, so it reports the state of the server that it heard from last.
 fn note_leader_report(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
     let Some(from) = model.cluster.agent_mut(agent) else { return false };

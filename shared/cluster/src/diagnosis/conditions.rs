@@ -92,8 +92,8 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
         partners.entry(node).or_default().insert(peer);
         partners.entry(peer).or_default().insert(node);
     }
-    // Of the two ends of a failing path, the one whose paths to all servers fail is at fault. If that does not decide,
-    // it is the end with more failing paths.
+    // A failing path is blamed on the end whose paths to all servers fail. If that does not decide, the end with more
+    // failing paths is blamed.
     let weight = |end: &str| {
         let has_choice = pool.live_servers.len() > usize::from(kind != Kind::ServerUnreachable);
         partners.get(end).map(|others| (has_choice && others.is_superset(&pool.live_servers), others.len()))

@@ -20,7 +20,7 @@ pub(crate) struct History<F> {
     pub(crate) stamp_at: F,
 }
 
-/// What one message of a leader claims about that leader's vote, commit index and log.
+/// The vote, commit index and log that a leader claims to have in one of its messages.
 pub(crate) struct Claims<I, S> {
     pub(crate) vote: Vote,
     pub(crate) committed: Option<LogId>,

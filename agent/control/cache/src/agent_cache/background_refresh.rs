@@ -141,7 +141,7 @@ async fn refresh<C: Call<Reply: Sync>>(
             };
             follow(view, &publish).await;
         }
-        // If a view fed this entry, that view has ended, perhaps because the token was deleted. Mark the entry as
+        // If a view fed this entry, that view was closed, perhaps because the token was deleted. Mark the entry as
         // failing, so that the next read does not block.
         if states.borrow().is_streamed {
             states.send_modify(State::mark_failing);

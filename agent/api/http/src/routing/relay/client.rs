@@ -86,7 +86,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
     let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(IN_PROGRESS_MAX))?;
     let hold = caller.api.context.backend.options().rpc_hold_timeout;
     let (connection, head) = match open(pool, server.address, get, hold).await {
-        // Retry once after a lost connection: the new connection shows whether the server's process has ended.
+        // Retry once after a lost connection: the new connection shows whether the server's process has exited.
         Err(failure) if failure.is_lost_connection() => open(pool, server.address, get, hold).await?,
         opened => opened?,
     };

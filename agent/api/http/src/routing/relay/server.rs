@@ -108,7 +108,7 @@ impl Server {
     }
 
     /// Reads the next part of a response body: waits up to `wait` for one frame, and adds the frames that are ready.
-    /// Stores the body for the next read unless it has ended.
+    /// Stores the body for the next read unless it was read completely.
     async fn read(&self, mut body: OpenBody, wait: Duration) -> Result<Part, Refusal> {
         let mut bytes = Vec::new();
         let mut ready = timeout(wait, body.frames.next()).await.ok();
