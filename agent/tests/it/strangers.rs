@@ -4,15 +4,16 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use shared_events::consul_server::{PROVISIONAL_TAG, STRANGER_MESSAGE};
+use shared_events::consul_server::{CLUSTER_TAG, PROVISIONAL_TAG, STRANGER_MESSAGE};
 use tempfile::TempDir;
+use uuid::Uuid;
 
 use crate::cluster::Cluster;
 use crate::identity::copy;
 use crate::recovery::{has, id, kill, write};
 use crate::support::pool::seen_by;
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, own_address, run_alone, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, run_alone, scratch};
 use crate::tls::succeeds;
 
 /// Starts an agent with `flags` and a new data directory. A `-dev` agent gets one only if `flags` contain a bare
@@ -34,9 +35,20 @@ fn cluster_id(dir: &TempDir) -> String {
     eventually("the cluster ID", || fs::read_to_string(dir.path().join("data/cluster-id")), Result::is_ok).unwrap()
 }
 
+/// The tags that the server announces in the LAN pool. Consul's API leaves out those that Quorate adds.
+#[track_caller]
+fn own_tags(server: &Agent) -> Value {
+    let (_, mut stream) = Stream::open(&server.http(), "/v1/agent/events?kind=member", None).expect("a stream");
+    let mut members = stream.until(|event, _| event == "snapshot-end").into_iter().map(|(.., member)| member);
+    let own = members.find(|member| member["Pool"] == "lan" && member["Address"] == server.address);
+    own.map(|member| member["Tags"].clone()).unwrap_or_default()
+}
+
+/// Waits until the server announces its cluster ID in gossip. Its log and its data directory may have the ID earlier.
 #[track_caller]
 pub(crate) fn wait_for_id(server: &Agent) {
-    eventually("the cluster ID", || server.log(), |log| log.contains("this agent belongs to a cluster"));
+    let has_id = |tags: &Value| tags[CLUSTER_TAG].as_str().is_some_and(|id| id.parse::<Uuid>().is_ok());
+    eventually("the cluster ID", || own_tags(server), has_id);
 }
 
 fn join_status(at: &Agent, to: &Agent) -> u16 {
@@ -120,10 +132,11 @@ fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty()
         other.stop(Signal::KILL);
         let (mut wiped, wiped_dir) = start(&format!("-node=a -server -bootstrap {retry_join}"));
         wait_for_id(&wiped);
+        assert_eq!(own_tags(&wiped)[PROVISIONAL_TAG], "1");
         if is_used {
             write(&wiped, "new", 1);
             eventually("the end of the mark", || wiped_dir.path().join("data/provisional").exists(), |exists| !exists);
-            assert!(!wiped.get("/v1/agent/members").body.contains(PROVISIONAL_TAG));
+            eventually("the end of the tag", || own_tags(&wiped), |tags| tags.get(PROVISIONAL_TAG).is_none());
         }
         wiped.stop(Signal::KILL);
         wiped.start_again();
