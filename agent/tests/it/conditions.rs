@@ -186,12 +186,17 @@ fn a_refused_join_is_a_condition_at_both_ends() {
         put(server, "/v1/kv/own", &json!(1));
         wait_for_id(server);
     }
-    assert_eq!(first.put(&format!("/v1/agent/join/{}", stranger.address), "").status, 500);
+    let refusal = first.put(&format!("/v1/agent/join/{}", stranger.address), "");
+    assert!(refusal.status == 500 && refusal.body.contains("Member 'stranger' is a server"), "{refusal:?}");
     expect(&keyed, &[(Kind::GossipKey, "", "Failed to join")], || {});
     expect(&foreign, &[(Kind::WrongDatacenter, "", "wrong datacenter 'dc1'")], || {});
     let of_key = (Kind::GossipKey, keyed.address.as_str(), "encryption is not configured");
     let curable = [(Kind::WrongDatacenter, "foreign", "'other'"), (Kind::Stranger, "stranger", "its cluster ID is")];
     expect(&first, &[of_key, curable[0], curable[1]], || {});
+    // The stranger is pinged every 5 s, and a ping waits 3 s, so at least one stays unanswered.
+    stranger.signal(Signal::STOP);
+    let has_stranger = |found: &Vec<Condition>| found.iter().any(|it| matches(it, &curable[1]));
+    throughout(Duration::from_secs(9), "the stranger's condition", || conditions(&first), has_stranger);
     stranger.stop(Signal::KILL);
     foreign.stop(Signal::KILL);
     std::fs::remove_dir_all(dirs[2].path().join("data")).expect("removed");

@@ -20,6 +20,9 @@ use super::Gossip;
 pub(super) const STRANGERS_MAX: usize = 32;
 const INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIME_MAX: Duration = Duration::from_secs(3);
+/// A stranger counts as stopped after this many unanswered pings in a row. A single one may be due to a short fault of
+/// the network, and nothing would bring the condition back.
+const UNANSWERED_PINGS_MAX: u32 = 3;
 /// How long a stranger's condition is held. It outlasts the pause between two reviews.
 const CONDITION_TIME: Duration = Duration::from_secs(20);
 /// A cluster of several servers forgets a server of another cluster after this time without a refusal, since that
@@ -34,17 +37,38 @@ pub(super) struct Refusal {
     pub(super) at: Moment,
 }
 
-impl Refusal {
+struct Stranger {
+    refusal: Refusal,
+    unanswered_pings: u32,
+}
+
+impl Stranger {
     fn report(&self) {
-        conditions::hold(Kind::Stranger, &self.name, CONDITION_TIME, || {
-            format!("at {}: {}", self.address, self.reason)
-        });
+        let Refusal { name, address, reason, .. } = &self.refusal;
+        conditions::hold(Kind::Stranger, name, CONDITION_TIME, || format!("at {address}: {reason}"));
+    }
+
+    async fn ping(&mut self, gossip: &Gossip) {
+        // The ping has no name, so that any agent at that address answers it.
+        let is_answered = gossip.ping_tcp("", self.refusal.address, PING_TIME_MAX).await.is_ok();
+        self.unanswered_pings = if is_answered { 0 } else { self.unanswered_pings + 1 };
+    }
+
+    fn lasts(&self, members: &[MemberState]) -> bool {
+        let address = self.refusal.address;
+        let is_at_address =
+            |member: &MemberState| member.address.parse() == Ok(address.ip()) && member.port == address.port();
+        let has_joined = members.iter().any(|member| member.status == MemberStatus::Alive && is_at_address(member));
+        let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive).count();
+        let is_forgotten = servers > 1 && clock::now().since(self.refusal.at) > MEMORY;
+        let has_stopped = self.unanswered_pings >= UNANSWERED_PINGS_MAX;
+        !has_joined && !is_forgotten && !has_stopped
     }
 }
 
 /// Keeps the condition of each stranger that still answers pings. Returns when the pool's task has ended.
 pub(super) async fn run(gossip: Gossip, mut refusals: mpsc::Receiver<Refusal>) {
-    let mut strangers: BTreeMap<String, Refusal> = BTreeMap::new();
+    let mut strangers: BTreeMap<String, Stranger> = BTreeMap::new();
     loop {
         let next =
             if strangers.is_empty() { Ok(refusals.recv().await) } else { timeout(INTERVAL, refusals.recv()).await };
@@ -52,14 +76,14 @@ pub(super) async fn run(gossip: Gossip, mut refusals: mpsc::Receiver<Refusal>) {
             Ok(None) => return,
             Ok(Some(refusal)) => {
                 if strangers.len() < STRANGERS_MAX || strangers.contains_key(&refusal.name) {
-                    strangers.insert(refusal.name.clone(), refusal);
+                    strangers.insert(refusal.name.clone(), Stranger { refusal, unanswered_pings: 0 });
                 }
             }
             Err(_) => {
-                let lasting = join_all(strangers.values().map(|refusal| lasts(&gossip, refusal))).await;
-                let mut lasting = lasting.into_iter();
-                strangers.retain(|name, _| {
-                    let lasts = lasting.next() == Some(true);
+                join_all(strangers.values_mut().map(|stranger| stranger.ping(&gossip))).await;
+                let members = gossip.members().borrow().clone();
+                strangers.retain(|name, stranger| {
+                    let lasts = stranger.lasts(&members);
                     if !lasts {
                         conditions::clear(Kind::Stranger, name);
                     }
@@ -67,18 +91,6 @@ pub(super) async fn run(gossip: Gossip, mut refusals: mpsc::Receiver<Refusal>) {
                 });
             }
         }
-        strangers.values().for_each(Refusal::report);
+        strangers.values().for_each(Stranger::report);
     }
-}
-
-async fn lasts(gossip: &Gossip, refusal: &Refusal) -> bool {
-    let members = gossip.members().borrow().clone();
-    let is_at_address = |member: &MemberState| {
-        member.address.parse() == Ok(refusal.address.ip()) && member.port == refusal.address.port()
-    };
-    let has_joined = members.iter().any(|member| member.status == MemberStatus::Alive && is_at_address(member));
-    let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive).count();
-    let is_forgotten = servers > 1 && clock::now().since(refusal.at) > MEMORY;
-    // The ping has no name, so that any agent at that address answers it.
-    !has_joined && !is_forgotten && gossip.ping_tcp("", refusal.address, PING_TIME_MAX).await.is_ok()
 }
