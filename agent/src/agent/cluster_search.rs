@@ -3,6 +3,7 @@
 //! otherwise lead an empty cluster beside its former one. `provisional` covers a cluster that answers only after the
 //! search.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_gossip::Gossip;
@@ -11,6 +12,8 @@ use agent_raft::bootstrap::BootstrapCoordinator;
 use agent_runtime::tasks::Tasks;
 use shared_events::MemberState;
 use shared_events::consul_server::{ConsulServer, DEV_TAG};
+use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::servers::live_servers;
@@ -69,11 +72,10 @@ impl ClusterSearch {
                 std::future::pending::<()>().await;
             }
         };
-        let _ = tokio::time::timeout(SEARCH_TIME, is_conclusive).await;
+        let _ = timeout(SEARCH_TIME, is_conclusive).await;
         let listed = || live_servers(&self.lan.members().borrow());
         if self.is_dev {
-            // The result is ignored: the wait fails only when the agent stops.
-            let _ = self.lan.members().wait_for(|members| !members.iter().any(|it| self.precedes_this_dev(it))).await;
+            self.until_no_dev_precedes().await;
         } else if let Some(server) = self.bootstrap.find_server_with_state(listed).await {
             tracing::info!(target: "agent.server", server, "another server has Raft state: this one waits to be added by its leader");
             // Never elect from here on: the other server may stop for a recovery, and an empty cluster would then get
@@ -82,11 +84,50 @@ impl ClusterSearch {
         }
     }
 
-    /// Whether the member is another live `-dev` server that this one must wait for: it may have a cluster already, or
-    /// it is the one to form the cluster because its ID is lower.
-    fn precedes_this_dev(&self, member: &MemberState) -> bool {
-        let Some(server) = ConsulServer::from_member(member) else { return false };
-        let is_other_dev = server.is_alive() && member.tags.contains_key(DEV_TAG) && member.name != self.lan.name();
-        is_other_dev && (server.may_have_cluster() || server.tags.id < &*self.node_id)
+    /// Returns at once if no listed server precedes this one. A failed one is waited for too, because with the timers of
+    /// `-dev` a pause of a few tenths of a second is enough to be listed as failed.
+    async fn until_no_dev_precedes(&self) {
+        let members = self.lan.members();
+        let is_any_listed = self.preceding_devs(&members.borrow()).next().is_some();
+        if is_any_listed {
+            let is_any_alive = |members: &Arc<Vec<MemberState>>| self.preceding_devs(members).any(|it| it.is_alive());
+            until_absent_for(SEARCH_TIME, members, is_any_alive).await;
+        }
+    }
+
+    /// The other `-dev` servers that this one must wait for: each may have a cluster already, or is the one to form the
+    /// cluster because its ID is lower.
+    fn preceding_devs<'a>(&'a self, members: &'a [MemberState]) -> impl Iterator<Item = ConsulServer<'a>> {
+        members.iter().filter_map(ConsulServer::from_member).filter(|server| {
+            let is_other_dev = server.member.tags.contains_key(DEV_TAG) && server.member.name != self.lan.name();
+            is_other_dev && (server.may_have_cluster() || server.tags.id < &*self.node_id)
+        })
+    }
+}
+
+/// Waits until `is_present` has been false for `time` without a break, or until the sender is gone.
+async fn until_absent_for<T>(time: Duration, mut values: watch::Receiver<T>, is_present: impl Fn(&T) -> bool) {
+    while values.wait_for(|value| !is_present(value)).await.is_ok() {
+        let has_returned = matches!(timeout(time, values.wait_for(&is_present)).await, Ok(Ok(_)));
+        if !has_returned {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_server_that_returns_is_waited_for_anew() {
+        let (is_alive, listed) = watch::channel(true);
+        let mut gone = std::pin::pin!(until_absent_for(SEARCH_TIME, listed, |is_alive| *is_alive));
+        let almost = SEARCH_TIME * 9 / 10;
+        for (state, time) in [(false, almost), (true, SEARCH_TIME * 10), (false, almost)] {
+            is_alive.send_replace(state);
+            assert!(timeout(time, &mut gone).await.is_err());
+        }
+        assert!(timeout(almost, gone).await.is_ok());
     }
 }
