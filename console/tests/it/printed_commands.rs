@@ -13,9 +13,12 @@ const CANCEL: &str = "[ Cancel  esc ]";
 const KEYS: [&str; 4] = ["a", "b c", "sub/x", "sub/y"];
 /// Slower WAN gossip, because with the timers of `-dev` a busy machine fails the only server of a datacenter.
 const PATIENT_WAN: &str = r#"gossip_wan { probe_interval = "30s" probe_timeout = "20s" }"#;
-/// WAN gossip with the default timers of the LAN, which find a stopped server within seconds. With the timers of
-/// `-dev`, a busy machine fails running servers too.
-const WAN_LIKE_LAN: &str = r#"gossip_wan { probe_interval = "1s" probe_timeout = "500ms" }"#;
+/// Both pools with the LAN's default timers, which find a stopped server within seconds. With the timers of `-dev`, a
+/// busy machine fails running servers too.
+const DEFAULT_GOSSIP: &str = r#"
+    gossip_lan { probe_interval = "1s" probe_timeout = "500ms" }
+    gossip_wan { probe_interval = "1s" probe_timeout = "500ms" }
+"#;
 const AUTOPILOT: &str =
     r#"autopilot { server_stabilization_time = "1s" last_contact_threshold = "10s" cleanup_dead_servers = false }"#;
 
@@ -189,8 +192,8 @@ fn commands_for_keys_do_what_their_dialogs_do() {
 #[test]
 #[ignore = "slow"]
 fn commands_for_servers_reach_the_second_datacenter() {
-    let (home, first) = federation(WAN_LIKE_LAN);
-    let joining = format!(r#"{} {WAN_LIKE_LAN} retry_join = ["{}"]"#, secondary(&home), host(&first));
+    let (home, first) = federation(DEFAULT_GOSSIP);
+    let joining = format!(r#"{} {DEFAULT_GOSSIP} retry_join = ["{}"]"#, secondary(&home), host(&first));
     let _second = DevAgent::start_as("two", &joining);
     let third = DevAgent::start_as("three", &joining);
     let servers = |field: &str| -> Vec<Value> {
