@@ -7,7 +7,6 @@ import math
 import os
 import random
 import socket
-import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -372,24 +371,16 @@ class Bench:
             needed_s = math.ceil(RESPONSES_MIN / max(1, load(WARM_UP_S).per_s))
             seconds = max(seconds, min(needed_s, SLOW_LOAD_S))
         check()
-        result, used_s = self.metered(case, load, seconds)
-        # Now and then Consul's client turns to the leader, which the routing rule forbids, and fails that request.
-        if result.failed and self.run.name == "Consul":
-            print(f"{case}: Consul had {result.failed} errors, so the load is repeated", file=sys.stderr)
-            result, used_s = self.metered(case, load, seconds)
+        with profiled(self.run, case, self.cluster.servers, self.cluster.client):
+            before_s = cpu_s(self.cluster.agents)
+            result = load(seconds)
+            used_s = cpu_s(self.cluster.agents) - before_s
         if result.failed or not result.succeeded:
             raise BenchError(f"{case}: {result.failed} errors beside {result.succeeded} successes")
         check()
         yield case, RATE, result.per_s
         yield case, P99, result.p99_ms
         yield case, CPU, used_s * 1e6 / result.succeeded
-
-    def metered(self, case: str, load: Callable[[int], Load], seconds: int) -> tuple[Load, float]:
-        """Runs the load, and also returns the seconds of CPU time that the agents used for it."""
-        with profiled(self.run, case, self.cluster.servers, self.cluster.client):
-            before_s = cpu_s(self.cluster.agents)
-            result = load(seconds)
-            return result, cpu_s(self.cluster.agents) - before_s
 
     def create_tokens(self, resource: str, group: str) -> list[Token]:
         """Returns ten tokens that see everything, the client's own first, and ten that each see other groups."""
