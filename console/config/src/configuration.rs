@@ -18,8 +18,8 @@ use console_ui::model::{Model, Preferences};
 use console_ui::msg::Source;
 use serde::Deserialize;
 use shared_client::Settings;
-use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_cluster::mark::Mark;
+use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_text::encoding;
 use toml::Spanned;
 

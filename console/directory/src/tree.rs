@@ -134,7 +134,7 @@ impl Tree {
 /// Reads a regular file. Returns `None` if there is no such file.
 pub(crate) fn read_plain(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     match fs::symlink_metadata(path) {
-        Ok(metadata) if metadata.is_file() => Ok(Some(shared_client::input::read_file(path, FILE_BYTES_MAX)?)),
+        Ok(metadata) if metadata.is_file() => Ok(Some(shared_files::input::read_file(path, FILE_BYTES_MAX)?)),
         Ok(_) => Err(FileError::NotPlain),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error.into()),

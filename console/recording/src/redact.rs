@@ -10,8 +10,8 @@ use console_ui::msg::Msg;
 use regex_lite::{Captures, Regex};
 use serde_json::Value;
 use shared_client::Settings;
-use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_events::{Body, LockEvent, UserEvent};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
 
 const HIDDEN: &str = "<hidden>";
 /// The shortest known secret that is replaced. A shorter one would also match within ordinary words.

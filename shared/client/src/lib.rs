@@ -8,7 +8,6 @@
 mod askpass;
 pub mod blocking;
 mod error;
-pub mod input;
 mod large_json;
 mod pacing;
 mod scope;
@@ -36,7 +35,7 @@ use reqwest::{Method, StatusCode};
 use scope::Scope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-pub use settings::{Settings, ca_files, without_port};
+pub use settings::{Settings, without_port};
 use shared_api::{address, query};
 use shared_go::url;
 use transport::Transport;

@@ -7,18 +7,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use shared_api::address::{self, ADDRESS_DEFAULT};
+use shared_files::input::{SETTINGS_BYTES_MAX, ca_files, read_file};
 use shared_go::os::OpenError;
 use shared_go::strconv::to_bool;
 use shared_go::url;
 use shared_text::encoding;
 
-use super::input::{SETTINGS_BYTES_MAX, read_file};
 use super::{Error, FileError, Recipients, ssh};
-
-/// The most entries of a directory of CA certificates, with those of its subdirectories.
-const CA_ENTRIES_MAX: usize = 4_096;
-/// In the subdirectories of a CA directory, a file above this size is not taken for a certificate.
-const CA_BYTES_MAX: u64 = 4 << 20;
 
 /// The settings of a [`super::Client`]. Files are read when the client is built. `Debug` shows no secrets.
 #[derive(Clone, PartialEq, Eq)]
@@ -194,39 +189,6 @@ pub fn without_port(name: &str) -> &str {
         _ => name,
     };
     host.trim_matches(['[', ']'])
-}
-
-/// The files of a directory of CA certificates, sorted. In subdirectories, only files that contain a certificate count,
-/// because `/etc/ssl/certs` has a Java key store in one. Links to directories are not followed.
-pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
-    // Consul: the path may name one file.
-    if directory.is_file() {
-        return Ok(vec![directory.to_owned()]);
-    }
-    let has_certificate = |path: &Path| {
-        read_file(path, CA_BYTES_MAX)
-            .is_ok_and(|pem| memchr::memmem::find(&pem, b"-----BEGIN CERTIFICATE-----").is_some())
-    };
-    let mut open = vec![std::fs::read_dir(directory)?];
-    let mut files = Vec::new();
-    for _ in 0..CA_ENTRIES_MAX {
-        let Some(entries) = open.last_mut() else {
-            files.sort();
-            return Ok(files);
-        };
-        let Some(entry) = entries.next().transpose()? else {
-            open.pop();
-            continue;
-        };
-        let path = entry.path();
-        if entry.file_type()?.is_dir() {
-            // A subdirectory that this user may not read, such as `private`, is skipped.
-            open.extend(std::fs::read_dir(&path).ok());
-        } else if path.is_file() && (open.len() == 1 || has_certificate(&path)) {
-            files.push(path);
-        }
-    }
-    Err(std::io::Error::other(format!("more than {CA_ENTRIES_MAX} files")))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, FileError> {

@@ -2,6 +2,10 @@
 //!
 //! A file has its mode from the start: a reader who opened it before a `chmod` would keep that access.
 //! On Windows, files and directories inherit the permissions of their parent.
+//!
+//! [`input`] reads the files that a user names.
+
+pub mod input;
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};

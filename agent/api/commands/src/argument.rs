@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use shared_client::input::{read_file, read_stream};
+use shared_files::input::{read_file, read_stream};
 use shared_go::os::OpenError;
 
 /// The most that is read for an argument. The limit is above the size of the largest KV value in base64.

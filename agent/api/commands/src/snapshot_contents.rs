@@ -8,7 +8,7 @@ use agent_archive::Contents;
 use agent_state_file::{Record, StateError, StateReader};
 use serde::Serialize;
 use serde_json::json;
-use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use agent_tls::pki::{self, CaOptions, Pair, Request, Role, Validity};
-use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;

@@ -53,7 +53,7 @@ fn add(file: &Path, loaded: &mut Loaded) -> Result<(), FileError> {
 /// The files of a directory and its subdirectories, in the order of their names.
 fn list(directory: &Path) -> Result<Vec<PathBuf>, LoadError> {
     let failed = |cause| LoadError::CaDirectory { path: directory.to_owned(), cause };
-    let files = shared_client::ca_files(directory).map_err(failed)?;
+    let files = shared_files::input::ca_files(directory).map_err(failed)?;
     if files.is_empty() {
         return Err(LoadError::EmptyCaDirectory(directory.to_owned()));
     }

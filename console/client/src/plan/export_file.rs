@@ -6,7 +6,7 @@ use console_plan::Wanted;
 use console_plan::object::{Content, Name};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use shared_client::input;
+use shared_files::input;
 use shared_i18n::t;
 use shared_text::encoding;
 
