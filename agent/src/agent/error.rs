@@ -20,7 +20,7 @@ pub(super) enum StartError {
     #[error("listen for signals: {0}")]
     Signals(io::Error),
     #[error(transparent)]
-    Watch(#[from] agent_watch::DefinitionError),
+    Watch(#[from] agent_config::watch::DefinitionError),
     #[error(
         "Failed to start Consul server: {} is not a server's certificate: it {}; \
          use the folder of a server from `secure init`, or `tls cert create -server`, with this datacenter as -dc",
@@ -75,7 +75,7 @@ pub(super) enum ReloadError {
     #[error("{}", .0.plain())]
     Config(agent_config::Errors),
     #[error(transparent)]
-    Watch(#[from] agent_watch::DefinitionError),
+    Watch(#[from] agent_config::watch::DefinitionError),
     #[error("Failed reloading tls configuration: {0}")]
     Tls(agent_tls::LoadError),
     #[error(transparent)]

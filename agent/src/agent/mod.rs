@@ -479,10 +479,12 @@ fn reload_limits(config: &mut Config, new: &Config, start: &StartContext, runnin
 }
 
 /// Parses the watches, and warns of those in Consul's deprecated form.
-fn watch_definitions(config: &Config) -> Result<Vec<agent_watch::Definition>, agent_watch::DefinitionError> {
-    let definitions = agent_watch::definition::parse_all(&config.watches)?;
-    if definitions.iter().any(|definition| matches!(definition.handler, agent_watch::definition::Handler::Shell(_))) {
-        tracing::warn!(name: EXPLAINED, target: "agent", "{}", agent_watch::definition::DEPRECATED_HANDLER);
+fn watch_definitions(
+    config: &Config,
+) -> Result<Vec<agent_config::watch::Definition>, agent_config::watch::DefinitionError> {
+    let definitions = agent_config::watch::parse_all(&config.watches)?;
+    if definitions.iter().any(|definition| matches!(definition.handler, agent_config::watch::Handler::Shell(_))) {
+        tracing::warn!(name: EXPLAINED, target: "agent", "{}", agent_config::watch::DEPRECATED_HANDLER);
     }
     Ok(definitions)
 }

@@ -4,8 +4,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use agent_config::watch::{Request, Response};
 use agent_runtime::tasks::Tasks;
-use agent_watch::{Api, Request, Response, Watches};
+use agent_watch::{Api, Watches};
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, HeaderName, Request as HttpRequest};
 use futures_util::future::BoxFuture;

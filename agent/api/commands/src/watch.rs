@@ -3,7 +3,8 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use agent_watch::{Plan, Progress, Request, Response, ResponseError, refuse_unknown};
+use agent_config::watch::{Plan, Request, Response, ResponseError, refuse_unknown};
+use agent_watch::Progress;
 use serde_json::{Map, Value};
 use shared_api::query;
 use shared_client::Client;

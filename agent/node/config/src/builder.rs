@@ -137,7 +137,7 @@ fn unix_sockets(v: &Values<'_>) -> UnixSockets {
 /// Logs the warnings of the watch definitions. Their errors are reported only when the watches start, as in Consul.
 fn warn_of_watches(v: &mut Values<'_>, watches: &[Value]) {
     for (index, watch) in watches.iter().enumerate() {
-        for warning in agent_watch::definition::parse(watch).into_iter().flat_map(|parsed| parsed.warnings) {
+        for warning in crate::watch::parse(watch).into_iter().flat_map(|parsed| parsed.warnings) {
             v.warn_entry("watches", index, &warning.to_string());
         }
     }

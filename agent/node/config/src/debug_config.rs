@@ -372,7 +372,7 @@ fn process(c: &Config) -> Shown {
         ("EnableDebug", json!(c.enable_debug)),
         ("EnableLocalScriptChecks", json!(checks.enable_local_script)),
         ("EnableRemoteScriptChecks", json!(checks.enable_script)),
-        ("Watches", c.watches.iter().map(agent_watch::definition::without_secrets).collect()),
+        ("Watches", c.watches.iter().map(crate::watch::without_secrets).collect()),
         (
             "Logging",
             json!({

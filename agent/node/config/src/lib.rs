@@ -45,6 +45,7 @@ mod tests;
 mod tls;
 mod validate;
 mod values;
+pub mod watch;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -208,7 +209,7 @@ pub struct Config {
     pub services: Vec<ServiceDefinition>,
     /// Checks defined outside of services. They may still belong to one.
     pub node_checks: Vec<Check>,
-    /// The watches, not yet validated: `watch::definition` parses them.
+    /// The watches, not yet validated: [`watch::parse`] parses them.
     pub watches: Vec<serde_json::Value>,
 
     pub default_query_time: Duration,

@@ -73,7 +73,7 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     // Consul does.
     let mut values = Values::new(&loaded.settings, host, false);
     for (index, watch) in loaded.config.watches.iter().enumerate() {
-        if let Err(error) = agent_watch::definition::parse(watch) {
+        if let Err(error) = crate::watch::parse(watch) {
             values.refuse_entry("watches", index, error.to_string(), Form::Bare);
         }
     }

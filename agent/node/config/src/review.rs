@@ -56,7 +56,7 @@ fn review(documents: &[Document]) -> Review {
             review.host_keys.push(key);
         }
     }
-    review.refused.extend(agent_watch::definition::parse_all(&config.watches).err().map(|it| format!("watches: {it}")));
+    review.refused.extend(crate::watch::parse_all(&config.watches).err().map(|it| format!("watches: {it}")));
     let warnings = notices.into_iter().filter(|it| it.is_warning).map(|it| it.text);
     let is_about_address =
         |text: &String| settings.keys().any(|(key, _)| key.kind.depends_on_interfaces() && text.starts_with(key.path));

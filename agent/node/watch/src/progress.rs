@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
+use agent_config::watch::{Plan, Response, ResponseError};
 use bytes::Bytes;
 use serde_json::Value;
-
-use super::error::ResponseError;
-use super::plan::{Plan, Response};
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);

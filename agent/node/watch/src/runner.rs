@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_config::watch::{Definition, Request, Response};
 use agent_runtime::conditions;
 use agent_runtime::tasks::Tasks;
 use futures_util::future::BoxFuture;
@@ -12,9 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::definition::Definition;
 use super::handler::Caller;
-use super::plan::{Request, Response};
 use super::progress::Progress;
 
 /// The pause between two reads of a watch, however often its value changes.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use agent_config::watch::HttpHandler;
 use agent_runtime::output_tail::Tail;
 use bytes::Bytes;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -12,8 +13,6 @@ use shared_api::query;
 use shared_client::Failure;
 use shared_x509::verifier::Verifier;
 use tokio::time::timeout;
-
-use crate::definition::HttpHandler;
 
 /// The most bytes that are read of a response. The end of what was read is logged.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;

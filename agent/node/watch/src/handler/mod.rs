@@ -5,6 +5,7 @@ mod program;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use agent_config::watch::{Definition, Handler};
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::shell_words;
@@ -14,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::http::{Clients, HttpError};
 use self::program::{ProgramError, Programs};
-use super::definition::{Definition, Handler};
 
 /// Consul: the bytes of output that are logged.
 const OUTPUT_MAX: usize = 4096;

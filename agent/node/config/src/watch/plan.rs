@@ -81,7 +81,7 @@ impl Plan {
 
     /// Whether this is a watch of user events. Its values are lists of events, of which the handler gets only the new
     /// ones.
-    pub(super) fn is_of_events(&self) -> bool {
+    pub fn is_of_events(&self) -> bool {
         self.name == "event"
     }
 
