@@ -26,6 +26,7 @@ pub mod options;
 pub mod prepared_query;
 pub mod query;
 pub mod registration;
+pub mod remote_exec;
 pub mod self_test;
 pub mod server_health;
 pub mod service_options;

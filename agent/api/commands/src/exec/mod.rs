@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use agent_runtime::clock;
-use agent_user_events::remote_exec::job::{Announcement, Job};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use shared_api::remote_exec::{Announcement, Job};
 use shared_client::Error;
 use shared_client::blocking::Watch;
 use shared_go::flags::{Flag, Kind};

@@ -3,8 +3,6 @@
 //! An event announces a command, which is a key in the key-value store. Output and exit code are written to other keys,
 //! which the session of the caller must hold: when it ends, so does the command.
 
-pub mod job;
-
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,11 +15,11 @@ use agent_runtime::subprocess::{self, Program, Subprocess, shell_words};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{KvCommand, LockFields};
 use bytes::Bytes;
+use shared_api::remote_exec::{Announcement, Job, output_name};
 use shared_files::{Access, IfExists};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-use self::job::{Announcement, Job, output_name};
 use crate::payload::ConsulEvent;
 
 /// Commands that run at the same time. Further ones wait.

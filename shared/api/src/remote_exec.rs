@@ -1,4 +1,4 @@
-//! PURE: the messages of `consul exec`: the event that announces a command, the job in the key-value store, and the
+//! The messages of `consul exec`: the event that announces a command, the job in the key-value store, and the
 //! keys of the answers.
 
 use std::time::Duration;
