@@ -49,7 +49,7 @@ pub fn main(program: &str, arguments: Vec<OsString>) -> ExitCode {
         Choice::Output(output) => output,
         Choice::Command(command, arguments) => match tokio::runtime::Builder::new_current_thread().enable_all().build()
         {
-            Ok(runtime) => runtime.block_on(command.run(program, arguments)),
+            Ok(runtime) => runtime.block_on(command.run(program, arguments, crate::unpack::run)),
             Err(error) => Output::failure(format!("start the runtime: {error}")),
         },
     };

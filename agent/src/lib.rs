@@ -6,3 +6,4 @@
 pub mod agent;
 pub mod cli;
 mod panic_hook;
+mod unpack;

@@ -39,6 +39,7 @@ mod troubleshoot;
 mod usage;
 mod watch;
 
+use std::path::Path;
 use std::pin::Pin;
 
 pub use connection::is_connection_flag;
@@ -92,6 +93,10 @@ pub enum Target {
 }
 
 pub type Run<'a> = Pin<Box<dyn Future<Output = Output> + 'a>>;
+
+/// Does the work of `snapshot unpack`, or undoes it if there is no archive. The caller provides it, so that the
+/// commands are not rebuilt with Raft and the backend.
+pub type Unpack = fn(data_dir: &Path, archive: Option<&Path>) -> Output;
 
 /// All commands, sorted by name.
 // This is a static because a constant would be compiled, with all commands, in each package that uses it.
@@ -167,13 +172,13 @@ impl Command {
     }
 
     /// Parses the flags and runs the command.
-    pub async fn run(&'static self, program: &str, arguments: &[String]) -> Output {
+    pub async fn run(&'static self, program: &str, arguments: &[String], unpack: Unpack) -> Output {
         let flags = match flags::parse(&self.tables(), arguments) {
             Ok(flags) => flags,
             Err(flags::Error::Help) => return Output::success(self.help(program)),
             Err(error) => return Output::failure(format!("{error}\n{}", flags::usage(&self.tables()))),
         };
-        let call = Call { program: program.to_owned(), command: self, flags };
+        let call = Call { program: program.to_owned(), command: self, flags, unpack };
         (self.run)(&call).await
     }
 }
@@ -197,6 +202,7 @@ pub struct Call {
     program: String,
     command: &'static Command,
     flags: Parsed,
+    unpack: Unpack,
 }
 
 impl Call {

@@ -318,7 +318,7 @@ mod tests {
     fn run_with(words: &[&str]) -> Output {
         let words: Vec<_> = words.iter().map(ToString::to_string).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        runtime.block_on(INIT.run("agent", &words))
+        runtime.block_on(INIT.run("agent", &words, |_, _| unreachable!("no test unpacks")))
     }
 
     /// Runs `secure init` with `flag` on a host whose configuration is the one file `name`. Returns the command's

@@ -6,7 +6,6 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
-use agent_datadir::Unpacked;
 use agent_state_file::StateError;
 use serde_json::Value;
 use shared_api::query;
@@ -15,7 +14,6 @@ use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
-use shared_text::error::chain;
 
 use super::snapshot_contents::{DECODE, INSPECT};
 use super::{Call, Command, Entry, Group, Output, Target, failure};
@@ -138,31 +136,13 @@ fn unpack(call: &Call) -> Result<Output, Output> {
         "" => return Err(Output::failure("Missing -data-dir")),
         path => Path::new(path),
     };
-    if call.flags.is_on("undo") {
-        return undo_unpack(call, data_dir);
+    if !call.flags.is_on("undo") {
+        return Ok((call.unpack)(data_dir, Some(file_argument(call)?)));
     }
-    let unpacked = agent_datadir::unpack(data_dir, file_argument(call)?)
-        .map_err(|error| Output::failure(format!("Error unpacking snapshot: {}", chain(&error))))?;
-    let Some(Unpacked { index, folder, warnings }) = unpacked else {
-        return Ok(Output::success("This snapshot is unpacked already, nothing changed\n"));
-    };
-    let kept = folder.map(|folder| format!("The Raft data is kept in {}\n", folder.display())).unwrap_or_default();
-    let warnings: Vec<String> = warnings.iter().map(|warning| format!("Warning: {warning}")).collect();
-    let text = format!("Unpacked snapshot of index {index} for HashiCorp Consul\n{kept}");
-    Ok(Output { stderr: warnings.join("\n"), ..Output::success(text) })
-}
-
-fn undo_unpack(call: &Call, data_dir: &Path) -> Result<Output, Output> {
     if !call.flags.rest().is_empty() {
         return Err(Output::failure("-undo takes no FILE argument"));
     }
-    let is_changed = agent_datadir::undo_unpack(data_dir)
-        .map_err(|error| Output::failure(format!("Error undoing the unpack: {}", chain(&error))))?;
-    Ok(Output::success(if is_changed {
-        "Put the Raft data back\n"
-    } else {
-        "The Raft data is in place, nothing changed\n"
-    }))
+    Ok((call.unpack)(data_dir, None))
 }
 
 async fn save(call: &Call) -> Result<Output, Output> {

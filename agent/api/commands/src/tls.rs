@@ -254,7 +254,7 @@ mod tests {
     fn check_refused(command: &'static Command, line: &str, expected: &str) {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let output = runtime.block_on(command.run("agent", &words));
+        let output = runtime.block_on(command.run("agent", &words, |_, _| unreachable!("no test unpacks")));
         assert_eq!((output.stderr.as_str(), output.code), (expected, 1), "{line}");
     }
 
