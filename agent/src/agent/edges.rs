@@ -11,7 +11,7 @@ use agent_checks::Checks;
 use agent_config::Config;
 use agent_gossip::Gossip;
 use agent_http::context::{
-    AgentInfo, Connect, Context, ControlError, Discovery, KvOptions, Monitoring, Node, RequestOptions,
+    AgentInfo, Connect, Context, ControlError, Discovery, DnsTest, KvOptions, Monitoring, Node, RequestOptions,
 };
 use agent_http::unix_socket::UnixSocket;
 use agent_http::{Api, Limits};
@@ -22,6 +22,7 @@ use agent_stream::Bus;
 use agent_user_events::UserEvents;
 use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
+use shared_api::self_test::DnsAnswer;
 use tokio::net::TcpListener;
 
 use super::control::Control;
@@ -133,7 +134,7 @@ pub(super) fn start(
             cache: AgentCache::default(),
             replies: Arc::clone(&start.replies),
             prepared_queries,
-            dns: names.first().cloned(),
+            dns: names.first().map(|handle| Box::new(TestedDns(handle.clone())) as Box<dyn DnsTest>),
             coordinates: !config.disable_coordinates,
         },
         connect: Connect { leaf_certificates: LeafCertificates::default(), no_mesh: super::build::no_mesh(config) },
@@ -268,6 +269,14 @@ impl agent_http::context::Control for Control {
 
     fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>> {
         Box::pin(async move { Self::merge_dev_clusters(self, address).await.map_err(ControlError::from) })
+    }
+}
+
+struct TestedDns(agent_dns::Handle);
+
+impl DnsTest for TestedDns {
+    fn test_service<'a>(&'a self, service: &'a str, may_read: &dyn Fn(&str) -> bool) -> BoxFuture<'a, DnsAnswer> {
+        self.0.test_service(service, may_read)
     }
 }
 

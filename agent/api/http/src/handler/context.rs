@@ -17,7 +17,7 @@ use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;
 use agent_user_events::UserEvents;
 use futures_util::future::BoxFuture;
-use shared_api::self_test::SelfTest;
+use shared_api::self_test::{DnsAnswer, SelfTest};
 use tokio::sync::watch;
 
 use super::memory_budget::MemoryBudget;
@@ -80,9 +80,16 @@ pub struct Discovery {
     pub replies: Arc<ReplyCache>,
     pub prepared_queries: PreparedQueries,
     /// The DNS interface. None if DNS is off.
-    pub dns: Option<agent_dns::Handle>,
+    pub dns: Option<Box<dyn DnsTest>>,
     /// Whether network coordinates are enabled.
     pub coordinates: bool,
+}
+
+/// The self-test of the DNS interface.
+pub trait DnsTest: Send + Sync {
+    /// Answers a query for the addresses of a service. Another service that the name stands for is reported as missing
+    /// unless the caller `may_read` it.
+    fn test_service<'a>(&'a self, service: &'a str, may_read: &dyn Fn(&str) -> bool) -> BoxFuture<'a, DnsAnswer>;
 }
 
 /// The dependencies of the CA's endpoints, and of those that refuse the service mesh.
