@@ -32,7 +32,7 @@ impl AccessControl {
     pub(super) async fn run(&self, backend: &Backend) {
         info!(target: "agent.server", "initializing acls");
         if backend.is_secondary() {
-            tokio::join!(agent_acl_replication::replicate(backend), async {
+            tokio::join!(crate::acl_replication::replicate(backend), async {
                 loop {
                     reap(backend).await;
                 }

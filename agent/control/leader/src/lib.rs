@@ -4,6 +4,7 @@
 //! arrives through watch channels. Nothing here knows HTTP, DNS or elections.
 
 mod acl;
+mod acl_replication;
 mod autopilot;
 pub mod catalog;
 mod cluster_id;

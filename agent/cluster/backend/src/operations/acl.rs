@@ -1,7 +1,8 @@
-//! A login, which `agent-login` executes, and the status of `agent-acl-replication`.
+//! A login, which `agent-login` executes, and the status of the ACL replication in `agent-leader`.
 
 use agent_rpc::msgpack::decode;
 use agent_store::query::AclTokenRow;
+use futures_util::future::BoxFuture;
 use shared_api::acl::{Replication, Token};
 use shared_api::login::Login;
 
@@ -11,7 +12,7 @@ use crate::operations::{Attempted, Encoding, Operation};
 use crate::routing::secondary::AnsweredBy;
 use crate::wire::Request;
 use crate::writes::login::LOGIN;
-use crate::{Consistency, RequestKind};
+use crate::{Backend, Consistency, Error, RequestKind};
 
 /// Creates a token for what a bearer token proves.
 pub struct LogIn(pub Login);
@@ -52,4 +53,12 @@ impl Operation for ReplicationStatus {
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
         server.ask("ACL.ReplicationStatus", server.caller.arguments(), |body| Ok(decode(body)?)).await
     }
+}
+
+/// Returns the state of the leader's replication.
+pub fn replication_status(backend: &Backend) -> BoxFuture<'_, Result<Replication, Error>> {
+    Box::pin(async move {
+        let is_primary_server = backend.is_server() && !backend.is_remote() && !backend.is_secondary();
+        if is_primary_server { Ok(Replication::default()) } else { backend.perform(ReplicationStatus).await }
+    })
 }

@@ -164,7 +164,7 @@ struct Replicator<'a> {
 }
 
 /// Replicates while the future is polled. Returns at once unless this is a server of a secondary datacenter.
-pub fn replicate(backend: &Backend) -> BoxFuture<'_, ()> {
+pub(crate) fn replicate(backend: &Backend) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let Some(primary) = backend.primary() else { return };
         let Some(server) = backend.local_server() else { return };
@@ -181,14 +181,6 @@ pub fn replicate(backend: &Backend) -> BoxFuture<'_, ()> {
         let tables =
             [Table::Policies, Table::Roles].into_iter().chain(primary.replicates_tokens.then_some(Table::Tokens));
         futures_util::future::join_all(tables.map(|table| replicator.run(table))).await;
-    })
-}
-
-/// Returns the state of the leader's replication.
-pub fn status(backend: &Backend) -> BoxFuture<'_, Result<Replication, Error>> {
-    Box::pin(async move {
-        let is_primary_server = backend.is_server() && !backend.is_remote() && !backend.is_secondary();
-        if is_primary_server { Ok(Replication::default()) } else { backend.perform(ReplicationStatus).await }
     })
 }
 
