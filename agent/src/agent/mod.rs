@@ -42,6 +42,7 @@ use std::sync::Arc;
 
 use agent_audit::Audit;
 use agent_backend::acl::agent_tokens::AgentTokens;
+use agent_backend::server::session_timers::SessionTimers;
 use agent_config::{Config, VERSION};
 use agent_datadir::DataDir;
 use agent_discovery::RetryJoin;
@@ -50,7 +51,6 @@ use agent_raft::bootstrap::Seed;
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
-use agent_sessions::SessionTimers;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::{self, Logs};
 use agent_tls::Certificates;

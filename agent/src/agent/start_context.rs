@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use agent_audit::Audit;
 use agent_backend::acl::agent_tokens::AgentTokens;
+use agent_backend::server::session_timers::SessionTimers;
 use agent_cache::ReplyCache;
 use agent_config::{Config, FileStamps, LastRead, Settings, file_stamps};
 use agent_runtime::connection_limit::ConnectionLimit;
-use agent_sessions::SessionTimers;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;
 use agent_tls::Certificates;

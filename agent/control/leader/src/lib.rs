@@ -23,9 +23,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::Backend;
+use agent_backend::server::session_timers::SessionTimers;
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
-use agent_sessions::SessionTimers;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, RaftPeer, RaftState, Role};
 use tokio::sync::watch;

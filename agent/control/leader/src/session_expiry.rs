@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::session::{SessionGet, SessionList};
+use agent_backend::server::session_timers::SessionTimers;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::clock;
 use agent_runtime::log_throttle::LogThrottle;
-use agent_sessions::SessionTimers;
 use agent_store::command::{Command, SessionCommand};
 use agent_store::query::Session;
 use tracing::{debug, info, warn};

@@ -7,8 +7,8 @@ use agent_backend::calls::acl::TokenList;
 use agent_backend::calls::catalog::NodeDump;
 use agent_backend::calls::session::SessionGet;
 use agent_backend::operations::session::RenewSession;
+use agent_backend::server::session_timers::SessionTimers;
 use agent_backend::testing::{SERVER_ID, Server, soon};
-use agent_sessions::SessionTimers;
 use agent_store::command::{
     CheckStatus, Command, NodeFields, Outcome, Registration, RestoreCommand, SessionCommand, SessionFields,
 };

@@ -28,6 +28,6 @@ pub(crate) async fn server(tasks: &Tasks) -> Backend {
     let backend = Backend::server(raft, watches, ServerPool::empty(tasks), Options::default(), access);
     let local = backend.local_server().expect("a server");
     agent_login::install(local);
-    agent_sessions::SessionTimers::default().install(local);
+    agent_backend::server::session_timers::SessionTimers::default().install(local);
     backend
 }

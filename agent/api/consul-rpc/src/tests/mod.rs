@@ -39,7 +39,7 @@ fn install_handlers(backend: &Backend) {
     let local = backend.local_server().expect("a server");
     agent_login::install(local);
     agent_snapshots::install(local);
-    agent_sessions::SessionTimers::default().install(local);
+    agent_backend::server::session_timers::SessionTimers::default().install(local);
 }
 
 impl Fixture {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use agent_audit::Audit;
 use agent_backend::Backend;
+use agent_backend::server::session_timers::SessionTimers;
 use agent_ca::{LeafCertificates, NoMesh};
 use agent_cache::{AgentCache, ReplyCache};
 use agent_checks::Checks;
 use agent_gossip::Gossip;
 use agent_local::Local;
 use agent_prepared_query::PreparedQueries;
-use agent_sessions::SessionTimers;
 use agent_stream::Bus;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;

@@ -231,7 +231,7 @@ impl TestServer {
             access(&tasks),
         );
         let server = backend.local_server().expect("a server");
-        let session_timers = agent_sessions::SessionTimers::default();
+        let session_timers = agent_backend::server::session_timers::SessionTimers::default();
         session_timers.install(server);
         agent_login::install(server);
         agent_snapshots::install(server);

@@ -1,4 +1,4 @@
-//! The renewal of a session. `agent-sessions` executes it.
+//! The renewal of a session. `server::session_timers` executes it.
 
 use std::sync::Arc;
 

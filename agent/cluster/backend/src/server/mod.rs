@@ -15,6 +15,7 @@ mod read;
 mod read_gate;
 mod recent_changes;
 pub(crate) mod request_limits;
+pub mod session_timers;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
 pub(crate) mod watches;

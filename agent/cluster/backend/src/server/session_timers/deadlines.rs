@@ -20,7 +20,7 @@ const TTL_FACTOR: u32 = 2;
 const EXPIRED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub(crate) struct SessionDeadlines {
+pub(super) struct SessionDeadlines {
     /// Whether this server leads, and so tracks deadlines.
     is_active: bool,
     queue: BTreeSet<(Moment, Uuid)>,
@@ -31,20 +31,20 @@ pub(crate) struct SessionDeadlines {
 
 impl SessionDeadlines {
     /// Begins a leadership, from which on [`Self::apply`] tracks new sessions. The caller adds the existing sessions.
-    pub(crate) fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         *self = Self { is_active: true, ..Self::default() };
     }
 
-    pub(crate) fn is_active(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.is_active
     }
 
-    pub(crate) fn end(&mut self) {
+    pub(super) fn end(&mut self) {
         *self = Self::default();
     }
 
     /// Adds the sessions that existed before this leadership.
-    pub(crate) fn add_existing<'a>(&mut self, now: Moment, sessions: impl Iterator<Item = &'a Session>) {
+    pub(super) fn add_existing<'a>(&mut self, now: Moment, sessions: impl Iterator<Item = &'a Session>) {
         for session in sessions {
             if !self.deadlines.contains_key(&session.fields.id) {
                 self.set(now, session);
@@ -53,7 +53,7 @@ impl SessionDeadlines {
     }
 
     /// Follows the notices of applied commands. Returns whether the next deadline is earlier than before.
-    pub(crate) fn apply(&mut self, now: Moment, notices: &[SessionNotice]) -> bool {
+    pub(super) fn apply(&mut self, now: Moment, notices: &[SessionNotice]) -> bool {
         if !self.is_active {
             return false;
         }
@@ -73,7 +73,7 @@ impl SessionDeadlines {
 
     /// Restarts a session's TTL. Returns false if the renewal is too late, because the session is already being
     /// destroyed.
-    pub(crate) fn renew(&mut self, now: Moment, session: &Session) -> bool {
+    pub(super) fn renew(&mut self, now: Moment, session: &Session) -> bool {
         if self.expiring.contains(&session.fields.id) {
             return false;
         }
@@ -84,17 +84,17 @@ impl SessionDeadlines {
     }
 
     /// The next deadline.
-    pub(crate) fn next(&self) -> Option<Moment> {
+    pub(super) fn next(&self) -> Option<Moment> {
         self.queue.first().map(|(at, _)| *at)
     }
 
     /// The sessions with a deadline.
-    pub(crate) fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.deadlines.len()
     }
 
     /// Takes sessions whose deadline is over. They cannot be renewed until [`Self::retry`].
-    pub(crate) fn take_expired(&mut self, now: Moment) -> Vec<Uuid> {
+    pub(super) fn take_expired(&mut self, now: Moment) -> Vec<Uuid> {
         let expired: Vec<Uuid> =
             self.queue.iter().take_while(|(at, _)| *at <= now).take(EXPIRED_MAX).map(|(_, id)| *id).collect();
         for id in &expired {
@@ -105,14 +105,14 @@ impl SessionDeadlines {
     }
 
     /// Forgets sessions that were ended.
-    pub(crate) fn finish(&mut self, ids: &[Uuid]) {
+    pub(super) fn finish(&mut self, ids: &[Uuid]) {
         for id in ids {
             self.expiring.remove(id);
         }
     }
 
     /// Queues expired sessions again that could not be destroyed, so that they expire anew at `at`.
-    pub(crate) fn retry(&mut self, at: Moment, ids: &[Uuid]) {
+    pub(super) fn retry(&mut self, at: Moment, ids: &[Uuid]) {
         for id in ids.iter().filter(|id| self.expiring.contains(id)) {
             self.queue.insert((at, *id));
             self.deadlines.insert(*id, at);

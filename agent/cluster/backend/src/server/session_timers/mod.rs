@@ -5,10 +5,6 @@ mod deadlines;
 
 use std::sync::Arc;
 
-use agent_backend::Consistency;
-use agent_backend::operations::Attempted;
-use agent_backend::operations::session::RenewSession;
-use agent_backend::server::{Handler, Invocation, LocalServer};
 use agent_runtime::clock;
 use agent_store::query::Session;
 use agent_store::{Changes, Store};
@@ -18,6 +14,10 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use self::deadlines::SessionDeadlines;
+use crate::Consistency;
+use crate::operations::Attempted;
+use crate::operations::session::RenewSession;
+use crate::server::{Handler, Invocation, LocalServer};
 
 /// A handle to the deadlines of the sessions. Clones share them.
 #[derive(Clone, Default)]
