@@ -533,7 +533,7 @@ pub(super) fn backend(
         None => Backend::client(servers, backend_options(config), access),
     };
     if config.use_streaming_backend && !config.server {
-        backend.set_view_source(Box::new(agent_views::Views::default()));
+        backend.set_view_source(Box::new(agent_cache::Views::default()));
     }
     if let Some(server) = backend.local_server() {
         start.session_timers.install(server);

@@ -16,7 +16,7 @@ use tokio_yamux::{Config, Control, Session, StreamHandle};
 /// The first byte of a connection to port 8300, which selects the protocol: yamux or gRPC.
 const MULTIPLEXED: u8 = 4;
 const GRPC: u8 = 8;
-/// The interval of HTTP/2 pings, equal to that of real clients in `agent-views`.
+/// The interval of HTTP/2 pings, equal to that of real clients in `agent-cache`.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
 async fn connect(from: Ipv4Addr, server: SocketAddr, protocol: u8) -> io::Result<TcpStream> {

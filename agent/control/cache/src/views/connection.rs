@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::subscriber::Error;
+use super::subscriber::Error;
 
 /// How often a server is pinged. Only a ping tells a paused or unreachable server from one whose services do not
 /// change.
@@ -28,13 +28,13 @@ const WINDOW_BYTES: u32 = 1 << 20;
 /// The open connections by server, and by whether TLS was required. After a reload switches TLS on, no token thus
 /// travels on an older plain connection.
 #[derive(Default)]
-pub(crate) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
+pub(super) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
 
 /// A gRPC connection to one server. The channel has no value during the handshake, and closes with the connection.
-pub(crate) struct Connection(watch::Receiver<Option<SendRequest<Bytes>>>);
+pub(super) struct Connection(watch::Receiver<Option<SendRequest<Bytes>>>);
 
 impl Connections {
-    pub(crate) fn to(&self, server: SocketAddr, pool: &Pool, tasks: &Tasks) -> Arc<Connection> {
+    pub(super) fn to(&self, server: SocketAddr, pool: &Pool, tasks: &Tasks) -> Arc<Connection> {
         let key = (server, pool.always_encrypts());
         let mut connections = self.0.lock();
         connections.retain(|_, it| it.upgrade().is_some_and(|it| it.0.has_changed().is_ok()));
@@ -60,7 +60,7 @@ impl Connections {
 }
 
 impl Connection {
-    pub(crate) async fn subscribe(&self, request: Bytes) -> Result<RecvStream, Error> {
+    pub(super) async fn subscribe(&self, request: Bytes) -> Result<RecvStream, Error> {
         let requests = self.0.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         let head = hyper::Request::post(format!("http://server{SUBSCRIBE_VIEW}"));
         // Building the request cannot fail, since its headers and its path are constants.

@@ -16,8 +16,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
-use crate::connection::Connection;
-use crate::{Shared, States};
+use super::connection::Connection;
+use super::{Shared, States};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The range from which a subscription's lifetime is drawn. After that time it moves to the first server of the
@@ -28,7 +28,7 @@ const PAUSE_MS: Range<u64> = 20..200;
 
 /// Why a subscription has ended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub(super) enum Error {
     #[error(transparent)]
     Dial(#[from] DialError),
     #[error(transparent)]
@@ -65,7 +65,7 @@ impl Error {
     }
 }
 
-pub(crate) struct Subscriber<'a> {
+pub(super) struct Subscriber<'a> {
     shared: &'a Shared,
     backend: Backend,
     request: Bytes,
@@ -75,12 +75,12 @@ pub(crate) struct Subscriber<'a> {
 }
 
 impl<'a> Subscriber<'a> {
-    pub(crate) fn new(shared: &'a Shared, backend: Backend, request: Bytes, states: &'a States) -> Self {
+    pub(super) fn new(shared: &'a Shared, backend: Backend, request: Bytes, states: &'a States) -> Self {
         Self { shared, backend, request, states, connection: None }
     }
 
     /// Subscribes again and again, and returns when no server takes the subscription.
-    pub(crate) async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let mut rng = SmallRng::from_os_rng();
         let mut tried = Vec::new();
         while let Some(server) = self.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
