@@ -16,12 +16,12 @@ fn main() -> ExitCode {
     #[cfg(feature = "demo")]
     match arguments.first() {
         Some(verb) if verb == "agent" => demo::run_agent(arguments),
-        Some(verb) if verb == shared_sandbox::ARGUMENT => agent::agent::sandbox::run(),
+        Some(verb) if verb == shared_api::sandbox::ARGUMENT => agent::agent::sandbox::run(),
         _ => console_verbs::cli::main(arguments, Some(demo::run)),
     }
     #[cfg(not(feature = "demo"))]
     match arguments.first() {
-        Some(verb) if verb == shared_sandbox::ARGUMENT => ExitCode::from(shared_sandbox::NO_AGENT),
+        Some(verb) if verb == shared_api::sandbox::ARGUMENT => ExitCode::from(shared_api::sandbox::NO_AGENT),
         _ => console_verbs::cli::main(arguments, None),
     }
 }

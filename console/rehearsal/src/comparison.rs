@@ -12,7 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use hickory_proto::rr::RecordType;
 use serde_json::Value;
-use shared_sandbox::Request;
+use shared_api::sandbox::Request;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Cluster, unanswered};

@@ -1,8 +1,8 @@
 //! Judges the features that a cluster uses, its members, and the configuration of its servers.
 
 use shared_api::agent::AgentMember;
+use shared_api::sandbox::{Feature, Inventory, Review};
 use shared_events::consul_server::ServerTags;
-use shared_sandbox::{Feature, Inventory, Review};
 
 use crate::outcome::Level::{Blocker, Warning};
 use crate::outcome::{Finding, Versions};

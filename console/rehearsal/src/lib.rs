@@ -24,7 +24,7 @@ use std::path::Path;
 
 use console_client::headless::Target;
 use console_platform::executor::Executor;
-use shared_sandbox::{Inventory, Request};
+use shared_api::sandbox::{Inventory, Request};
 use tokio::time::Instant;
 
 use self::cluster::Cluster;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use shared_sandbox::{ARGUMENT, Failure, Head, NO_AGENT, Request};
+use shared_api::sandbox::{ARGUMENT, Failure, Head, NO_AGENT, Request};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;

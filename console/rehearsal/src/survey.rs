@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use hickory_proto::rr::RecordType;
 use serde_json::Value;
-use shared_sandbox::Inventory;
+use shared_api::sandbox::Inventory;
 
 use crate::comparison::Comparison;
 use crate::diff::Shape;

@@ -68,7 +68,7 @@ fn the_sandbox_has_no_port_and_no_file_and_ends_with_its_input() {
     use std::io::{BufRead, BufReader, Write};
     use std::process::{Command, Stdio};
 
-    use shared_sandbox::{ARGUMENT, Head, Request};
+    use shared_api::sandbox::{ARGUMENT, Head, Request};
 
     use crate::pseudo_terminal::{PROGRAM, eventually};
 

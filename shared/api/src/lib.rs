@@ -27,6 +27,7 @@ pub mod prepared_query;
 pub mod query;
 pub mod registration;
 pub mod remote_exec;
+pub mod sandbox;
 pub mod self_test;
 pub mod server_health;
 pub mod service_options;

@@ -3,8 +3,8 @@
 //! Unlike `validate`, it goes on after an unknown key, and does not judge addresses and the data directory.
 
 use serde_json::Value;
+use shared_api::sandbox::Review;
 use shared_go::unmarshal::is_zero;
-use shared_sandbox::Review;
 
 use super::convert::Format;
 use super::document::{self, Document};

@@ -9,7 +9,7 @@ use serde_json::json;
 use shared_api::ca::BUILT_IN;
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
-use shared_sandbox::{Feature, Inventory};
+use shared_api::sandbox::{Feature, Inventory};
 
 /// The numbers of record types in Consul's snapshots, in this and the following constants.
 const INTENTION: u8 = 12;

@@ -1,7 +1,7 @@
 //! The isolated agent of `console migrate --check`: a server in memory that answers over standard input and output.
 //!
 //! The sandbox opens no socket and writes no file. It has no gossip pool, leader duties, anti-entropy, checks or
-//! watches, so its state stays that of the snapshot. `shared/sandbox` has the messages.
+//! watches, so its state stays that of the snapshot. `shared_api::sandbox` has the messages.
 
 mod inventory;
 mod server;
@@ -14,7 +14,7 @@ use agent_runtime::clock;
 use agent_snapshots::STATE_BYTES_MAX;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::{Value, json};
-use shared_sandbox::{Failure, Head, Inventory, Request};
+use shared_api::sandbox::{Failure, Head, Inventory, Request};
 use tokio::runtime::Runtime;
 
 use self::server::Server;

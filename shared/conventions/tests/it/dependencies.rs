@@ -27,7 +27,6 @@ const PURE: &[&str] = &[
     "shared-hcl",
     "shared-i18n",
     "shared-markup",
-    "shared-sandbox",
     "shared-snapshot",
     "shared-text",
     "shared-time",

@@ -1,4 +1,4 @@
-//! PURE: the messages between the console and the sandbox, the isolated agent of a rehearsal.
+//! The messages between the console and the sandbox, the isolated agent of a rehearsal.
 //!
 //! They travel over the sandbox's standard input and output: a [`Head`] as a line of JSON, then its body. Each request
 //! gets one response. Both ends are the same program, so the format has no versions. Requests hold secrets, and have no
