@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use console_client::inquiry::token_access;
 use console_client::jobs::JobError;
 use console_client::plan::keys;
-use console_objects::ObjectType;
-use console_objects::secrets::HIDDEN;
+use console_plan::document::ObjectType;
+use console_plan::document::secrets::HIDDEN;
 use console_plan::object::{Content, Kind, Name, State, Stored};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
@@ -143,7 +143,7 @@ pub(crate) async fn may_read(client: &Client, names: Vec<Name>) -> BTreeMap<Name
 
 pub(crate) fn to_stored(kind: Kind, fields: &Value) -> Result<Stored, InvalidField> {
     let content = Content::Document(document::normalize(kind, fields, Source::Api)?);
-    let index = fields.as_object().map_or(0, console_objects::index);
+    let index = fields.as_object().map_or(0, console_plan::document::index);
     Ok(Stored { id: document::text(fields, "ID").to_owned(), ..Stored::new(content, index) })
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use console_objects::secrets::HIDDEN;
 use console_plan::Step;
+use console_plan::document::secrets::HIDDEN;
 use console_plan::object::{Content, Kind, Name};
 use serde_json::{Value, json};
 use shared_cluster::wording::first_names;

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use console_objects::secrets::HIDDEN;
+use console_plan::document::secrets::HIDDEN;
 use console_plan::object::{Content, Kind, Name};
 use serde_json::{Map, Value};
 

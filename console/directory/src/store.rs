@@ -8,9 +8,9 @@ use console_client::jobs::JobError;
 use console_client::objects;
 use console_client::plan::keys::Keys;
 use console_client::plan::{Store, WriteError};
-use console_objects::ObjectType;
-use console_objects::secrets::HIDDEN;
 use console_plan::Step;
+use console_plan::document::ObjectType;
+use console_plan::document::secrets::HIDDEN;
 use console_plan::journal::Journal;
 use console_plan::object::{Kind, Name, State, Stored};
 use futures_util::FutureExt;
@@ -102,7 +102,7 @@ impl<'a> Objects<'a> {
             return Ok(Some(response.into()));
         }
         // Consul: the response to the write of a query has at most its ID, so the object is read back.
-        let id = step.before.as_ref().map_or(console_objects::text_of(&response, "ID"), |stored| &stored.id);
+        let id = step.before.as_ref().map_or(console_plan::document::text_of(&response, "ID"), |stored| &stored.id);
         Ok(objects::read(self.client, object, id).await?.map(Value::Object))
     }
 

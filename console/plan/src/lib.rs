@@ -2,7 +2,9 @@
 //!
 //! [`Plan::between`] compares the current state with the wanted one, and [`Plan::summary`] describes the result.
 //! The client applies a plan in [`transaction`]s and notes each in a [`journal::Journal`], which has the inverse.
+//! [`document`] has the objects other than keys that a plan can write.
 
+pub mod document;
 pub mod journal;
 pub mod object;
 pub mod summary;

@@ -1,6 +1,6 @@
 //! `E`, `e` and `X` on every writable kind, and the restore of a whole snapshot: a model against a real agent.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use console_ui::actions::Confirmation;
 use console_ui::connection::AgentKind;
 use console_ui::kind::ObjectKind;

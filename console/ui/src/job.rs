@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use console_objects::{Fields, ObjectType};
+use console_plan::document::{Fields, ObjectType};
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 

@@ -13,7 +13,7 @@ use std::io::{self, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use console_ui::job::{InstanceAt, Job, NewSecret, Outcome};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -196,6 +196,6 @@ async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -
             return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));
         }
     }
-    crate::objects::delete(here, ObjectType::Instance, &console_objects::instance_id(node, id), None).await?;
+    crate::objects::delete(here, ObjectType::Instance, &console_plan::document::instance_id(node, id), None).await?;
     Ok(t!("deregistered in the catalog"))
 }

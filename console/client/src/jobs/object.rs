@@ -1,6 +1,6 @@
 //! The jobs and the forecast of the dialogs that write and delete objects.
 
-use console_objects::{Fields, ObjectType, secrets, text_of};
+use console_plan::document::{Fields, ObjectType, secrets, text_of};
 use console_ui::actions::forecast::Forecast;
 use console_ui::actions::object::acl_object;
 use console_ui::actions::object::write::Version;
@@ -24,7 +24,10 @@ pub(super) async fn forecast(client: &Client, object: ObjectType, id: &str) -> R
         Some(changed) if object != ObjectType::AuthMethod => Some(dependents::read(client, &[changed]).await),
         _ => None,
     };
-    Ok(Forecast::Object { current: Box::new(Version { fields, index: console_objects::index(&stored) }), dependents })
+    Ok(Forecast::Object {
+        current: Box::new(Version { fields, index: console_plan::document::index(&stored) }),
+        dependents,
+    })
 }
 
 /// Writes an object. Returns the line for the outcome, and the secret if the object is a new token.

@@ -6,7 +6,7 @@ use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 
 use agent_state_file::{Record, StateError, StateReader};
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use console_ui::actions::cluster::restore_snapshot::{Count, SnapshotPreview, TokenFate};
 use console_ui::job::Outcome;
 use serde::Deserialize;

@@ -1,6 +1,6 @@
 //! Nodes and service instances, whose documents differ between reads, the catalog and an agent.
 
-use console_objects::{Fields, ObjectType, node_and_id, text_of};
+use console_plan::document::{Fields, ObjectType, node_and_id, text_of};
 use serde_json::{Value, json};
 use shared_client::{Client, Error, Request};
 

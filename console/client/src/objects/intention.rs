@@ -1,6 +1,6 @@
 //! Intentions. Since 1.9, Consul addresses one by its source and destination; before, by an ID.
 
-use console_objects::{Fields, ObjectType, text_of};
+use console_plan::document::{Fields, ObjectType, text_of};
 use shared_client::{Client, Error, Request};
 
 use super::{TIME_LIMIT, WriteError, path};

@@ -12,8 +12,8 @@ mod intention;
 use std::time::Duration;
 
 pub(crate) use catalog::register_at_agent;
-use console_objects::secrets::{self, UnknownSecret};
-use console_objects::{Fields, ObjectType};
+use console_plan::document::secrets::{self, UnknownSecret};
+use console_plan::document::{Fields, ObjectType};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -119,7 +119,7 @@ pub fn delete<'a>(
         let request = match object {
             ObjectType::Node => catalog::deregister(client, id, ""),
             ObjectType::Instance => {
-                let (node, id) = console_objects::node_and_id(id);
+                let (node, id) = console_plan::document::node_and_id(id);
                 catalog::deregister(client, &node, id)
             }
             ObjectType::Intention => intention::delete(client, id).await?,
@@ -146,7 +146,7 @@ async fn read_path(client: &Client, path: &str) -> Result<Option<Fields>, Error>
 
 async fn read_unchanged(client: &Client, object: ObjectType, id: &str, index: u64) -> Result<Fields, WriteError> {
     let stored = read(client, object, id).await?.ok_or(WriteError::Gone(object))?;
-    if console_objects::index(&stored) == index { Ok(stored) } else { Err(WriteError::Changed(object)) }
+    if console_plan::document::index(&stored) == index { Ok(stored) } else { Err(WriteError::Changed(object)) }
 }
 
 /// Checks that the stored object has the expected ID and index, or that none exists if the write creates one. Returns

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_cluster::dependents::{AclObject, Dependents};
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};

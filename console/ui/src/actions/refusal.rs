@@ -1,6 +1,6 @@
 //! The reasons why an action cannot begin.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_cluster::member::status_word;
 use shared_events::MemberStatus;
 use shared_i18n::t;

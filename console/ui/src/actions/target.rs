@@ -53,7 +53,7 @@ pub(crate) fn instances(model: &Model, kind: &ObjectKind) -> Vec<(String, Servic
 /// The marked or selected instances, in the form of the targets of a write.
 pub(crate) fn named_instances(model: &Model, kind: &ObjectKind) -> Vec<Named> {
     let named = |(node, instance): (String, ServiceInstance)| {
-        Named::new(&console_objects::instance_id(&node, &instance.id), &format!("{node}/{}", instance.id))
+        Named::new(&console_plan::document::instance_id(&node, &instance.id), &format!("{node}/{}", instance.id))
     };
     instances(model, kind).into_iter().map(named).collect()
 }

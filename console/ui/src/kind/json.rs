@@ -1,6 +1,6 @@
 //! An object as the agent returns it, without its secrets.
 
-use console_objects::secrets;
+use console_plan::document::secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shared_i18n::t;

@@ -1,6 +1,6 @@
 //! Declares the kinds whose objects the API can write. They get the keys `E` (create), `e` (edit) and `X` (delete).
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 
 use super::ObjectKind;
 use super::resource::Resource;

@@ -16,7 +16,6 @@ const PURE: &[&str] = &[
     "agent-state-file",
     "agent-store",
     "agent-swim",
-    "console-objects",
     "console-plan",
     "console-ui",
     "shared-acl",

@@ -1,6 +1,6 @@
 //! Deletes the marked or selected objects.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;

@@ -4,7 +4,7 @@ pub mod delete;
 mod policy;
 pub mod write;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_cluster::dependents::AclObject;
 
 use super::{Refusal, Title};

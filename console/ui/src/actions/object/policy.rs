@@ -1,6 +1,6 @@
 //! The fields of a policy that are edited in the dialog, since the editor has only its rules.
 
-use console_objects::{Fields, ObjectType, text_of};
+use console_plan::document::{Fields, ObjectType, text_of};
 use serde_json::Value;
 use shared_api::acl::PolicyStub;
 use shared_i18n::t;

@@ -2,7 +2,7 @@
 //!
 //! Stored secrets never get here. The client hides them when it reads the object, and puts them back when it writes.
 
-use console_objects::{Fields, ObjectType, secrets, template, text, text_of};
+use console_plan::document::{Fields, ObjectType, secrets, template, text, text_of};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
@@ -102,7 +102,7 @@ fn open_selected(model: &Model, kind: &ObjectKind) -> Result<Opening, Refusal> {
         ObjectType::Session => return Err(Refusal::SessionIsFixed),
         ObjectType::Policy => check_not_built_in(&target)?,
         ObjectType::Node => drop(owner(model, object, &target.id)?),
-        ObjectType::Instance => match console_objects::node_and_id(&target.id) {
+        ObjectType::Instance => match console_plan::document::node_and_id(&target.id) {
             (_, "consul") => return Err(Refusal::ServiceOfServers),
             (node, _) => drop(owner(model, object, &node)?),
         },

@@ -1,6 +1,6 @@
 //! Auth methods, and their binding rules.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_go::duration;
 use shared_i18n::t;

@@ -1,6 +1,6 @@
 //! Binding rules, which decide what a login grants.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_api::login::BindingRule;
 use shared_i18n::t;
 

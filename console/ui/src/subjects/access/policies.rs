@@ -1,6 +1,6 @@
 //! Policies, and their rules.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_api::acl::{Policy, PolicyStub};
 use shared_i18n::t;
 

@@ -1,6 +1,6 @@
 //! Roles, and what they grant.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 

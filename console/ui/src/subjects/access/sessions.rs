@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_api::session::Session;
 use shared_cluster::locks;
 use shared_i18n::t;

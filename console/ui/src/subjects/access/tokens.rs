@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 use shared_time::WallTime;

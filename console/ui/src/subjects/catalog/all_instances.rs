@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;

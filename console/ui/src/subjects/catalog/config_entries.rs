@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 

@@ -1,6 +1,6 @@
 //! The nodes of the catalog. Unlike the members, they include external nodes, and nodes whose agent is gone.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_api::catalog::Node;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;

@@ -1,6 +1,6 @@
 //! Prepared queries, without their tokens.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 

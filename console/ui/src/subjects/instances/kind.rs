@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;

@@ -2,7 +2,7 @@
 //!
 //! A clone is a new token whose form is filled in, so that the operator sees and can change what it grants.
 
-use console_objects::{Fields, ObjectType};
+use console_plan::document::{Fields, ObjectType};
 use serde::Serialize;
 use shared_api::acl::PolicyStub;
 use shared_cluster::dependents::AclObject;

@@ -1,6 +1,6 @@
 //! Removes ghost nodes, which are catalog nodes that have no running agent in the gossip pool.
 
-use console_objects::ObjectType;
+use console_plan::document::ObjectType;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use shared_i18n::t;
 
-use crate::Fields;
+use super::Fields;
 
 /// The placeholder for a secret. Consul's servers redact with the same text.
 pub const HIDDEN: &str = "<hidden>";
@@ -93,7 +93,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fields;
+    use crate::document::fields;
 
     #[test]
     fn headers_are_hidden_unless_they_are_conditions() {

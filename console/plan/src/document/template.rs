@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::{Fields, ObjectType, fields};
+use super::{Fields, ObjectType, fields};
 
 /// The initial document for a new object of this type. `node` is the node of a new session or instance.
 pub fn of(object: ObjectType, node: &str) -> Fields {

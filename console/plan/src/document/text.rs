@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use shared_i18n::t;
 
-use crate::{Fields, ObjectType, fields, text_of};
+use super::{Fields, ObjectType, fields, text_of};
 
 /// The example that the editor shows for a policy without rules. It is never stored.
 const EXAMPLE: &str = r#"# key_prefix "app/" { policy = "read" }
