@@ -18,11 +18,11 @@ use shared_api::conditions::Severity;
 use shared_cluster::diagnosis::Finding;
 use shared_cluster::election::Election;
 use shared_cluster::mark::Mark;
+use shared_cluster::markup::{code_spans, timeline_svg};
 use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::{self, election_text};
 use shared_events::Level;
 use shared_files::{Access, IfExists};
-use shared_markup::{code_spans, timeline_svg};
 use shared_text::format::clean;
 use shared_time::WallTime;
 

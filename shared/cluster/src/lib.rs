@@ -7,7 +7,7 @@
 //! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs. [`locks`] tells who holds
 //! a lock or lost it, [`registration`] which agents have not registered with the servers. [`service_impact`] and
 //! [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions. [`wording`] has the
-//! words. All of them are pure: time and data are arguments.
+//! words, [`markup`] the HTML and SVG. All of them are pure: time and data are arguments.
 
 pub mod attention;
 pub mod change_request;
@@ -22,6 +22,7 @@ pub mod inquiry;
 pub mod leadership;
 pub mod locks;
 pub mod mark;
+pub mod markup;
 pub mod member;
 pub mod operation;
 pub mod quorum;

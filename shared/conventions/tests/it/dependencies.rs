@@ -25,7 +25,6 @@ const PURE: &[&str] = &[
     "shared-go",
     "shared-hcl",
     "shared-i18n",
-    "shared-markup",
     "shared-snapshot",
     "shared-text",
     "shared-time",

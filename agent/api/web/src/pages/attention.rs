@@ -11,8 +11,8 @@ use maud::{Markup, html};
 use shared_api::conditions::Conditions;
 use shared_cluster::attention::{Concern, blind_spot, nothing};
 use shared_cluster::diagnosis::Instances;
+use shared_cluster::markup::code_spans;
 use shared_i18n::t;
-use shared_markup::code_spans;
 use tokio::time::timeout;
 
 use super::services::{SHOWN, counts};

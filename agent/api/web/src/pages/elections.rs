@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use shared_cluster::election::{Election, OutageDuration};
+use shared_cluster::markup::timeline_svg;
 use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::election_text;
 use shared_cluster::wording::{outcome_word, vote_answer_word};
 use shared_events::VoteAnswer;
 use shared_i18n::t;
-use shared_markup::timeline_svg;
 use shared_text::format;
 use shared_time::WallTime;
 

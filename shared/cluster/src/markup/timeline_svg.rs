@@ -3,10 +3,11 @@
 //! Colours come from the page: each shape has the class of its phase, and the current colour.
 
 use maud::{Markup, html};
-use shared_cluster::timeline::{Phase, Timeline};
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
+
+use crate::timeline::{Phase, Timeline};
 
 const WIDTH: f64 = 1_000.0;
 const LABELS: f64 = 130.0;
