@@ -16,10 +16,10 @@ use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::overview::attention;
 use shared_api::conditions::Kind;
-use shared_cluster::diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::member::{is_server, is_up};
 use shared_cluster::server::ServerRole;
+use shared_diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
 use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 use shared_time::WallTime;
@@ -217,7 +217,7 @@ fn add_omissions(model: &Model, omissions: &mut Omissions) {
 #[cfg(test)]
 mod tests {
     use shared_api::conditions::Severity;
-    use shared_cluster::diagnosis::Rule::{ClockSkew, ServiceNotSynced};
+    use shared_diagnosis::Rule::{ClockSkew, ServiceNotSynced};
 
     use super::*;
 

@@ -9,8 +9,8 @@ use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::registration::UNREGISTERED_META;
 use shared_client::Client;
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 use tokio::time::{Instant, sleep};
 

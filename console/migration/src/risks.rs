@@ -7,7 +7,7 @@ use serde::Deserialize;
 use shared_api::kv_history::History;
 use shared_api::session::Session;
 use shared_client::Client;
-use shared_cluster::diagnosis::names;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 
 use crate::journal::Server;

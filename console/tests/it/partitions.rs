@@ -6,9 +6,9 @@ use console_ui::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
 use console_ui::polled::Polled;
 use console_ui::update::refresh_derived;
 use serde_json::json;
-use shared_cluster::diagnosis::Culprit;
 use shared_cluster::impact::CrashResult;
 use shared_cluster::timeline::Phase;
+use shared_diagnosis::Culprit;
 use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 use shared_time::WallTime;
 

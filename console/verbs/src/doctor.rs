@@ -12,7 +12,7 @@ use console_client::headless::Target;
 use console_doctor::{Examination, examine};
 use console_platform::clock;
 use shared_api::conditions::Severity;
-use shared_cluster::diagnosis::{Finding, Rule};
+use shared_diagnosis::{Finding, Rule};
 use shared_text::format::{self, clean};
 
 use crate::status::Report;

@@ -7,7 +7,8 @@ use console_client::headless::Target;
 use console_doctor::survey::{self, Load};
 use serde_json::json;
 use shared_api::top::{Caller, Top};
-use shared_cluster::diagnosis::{Finding, names, rate_text};
+use shared_cluster::wording::names;
+use shared_diagnosis::{Finding, rate_text};
 use shared_text::format::clean;
 
 use crate::status::Report;

@@ -3,18 +3,16 @@
 //!
 //! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and
 //! [`server`] has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of
-//! losing or removing servers). [`election`] is the log of elections, [`diagnosis`] has the rules that find problems,
-//! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs. [`locks`] tells who holds
-//! a lock or lost it, [`registration`] which agents have not registered with the servers. [`service_impact`] and
-//! [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions. [`wording`] has the
-//! words, [`markup`] the HTML and SVG. All of them are pure: time and data are arguments.
+//! losing or removing servers). [`election`] is the log of elections, [`operation`] has the confirmation that a change
+//! needs. [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the
+//! servers. [`service_impact`] and [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's
+//! questions. [`wording`] has the words, [`markup`] the HTML and SVG. All of them are pure: time and data are
+//! arguments.
 
-pub mod attention;
 pub mod change_request;
 pub mod datacenter;
 pub mod debug_config;
 pub mod dependents;
-pub mod diagnosis;
 pub mod election;
 pub mod health;
 pub mod impact;

@@ -1,6 +1,7 @@
 //! Severity or state of a row. Each front end has a theme that maps a mark to a colour.
 
 use serde::{Deserialize, Serialize};
+use shared_api::conditions::Severity;
 use shared_events::{MemberStatus, Role};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -32,6 +33,16 @@ impl Mark {
             Self::Failed => "✖",
             Self::Quiet => "○",
             Self::Unknown => "?",
+        }
+    }
+}
+
+impl From<Severity> for Mark {
+    fn from(severity: Severity) -> Self {
+        match severity {
+            Severity::Critical => Self::Failed,
+            Severity::Warning => Self::Warning,
+            Severity::Advice => Self::Quiet,
         }
     }
 }

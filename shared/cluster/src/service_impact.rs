@@ -136,7 +136,7 @@ impl ServiceLoss {
             (1, 0) => t!("{service} loses its last healthy instance", service),
             (_, 0) => t!("{service} loses all {healthy} healthy instances", service, healthy),
             _ if !self.lost_tags.is_empty() => {
-                let tags = crate::diagnosis::names(self.lost_tags.iter().map(String::as_str));
+                let tags = crate::wording::names(self.lost_tags.iter().map(String::as_str));
                 t!(
                     "{service} keeps {left} of {healthy} healthy instances, but none tagged {tags}",
                     service,

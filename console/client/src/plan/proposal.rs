@@ -10,8 +10,8 @@ use console_ui::subjects::keys::backup::contents::{Backup, with_prefix};
 use console_ui::subjects::keys::plan::{Intent, PlanRequest, Proposal};
 use console_ui::subjects::keys::restore::query::{Origin, Selection};
 use shared_client::Client;
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 
 use super::keys::{self, Found, Keys};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use futures_util::future::join_all;
-use shared_cluster::diagnosis::{AddressFault, BadAddress};
 use shared_cluster::health::{Health, SERVER_SERVICE};
+use shared_diagnosis::{AddressFault, BadAddress};
 use shared_i18n::t;
 
 use super::agent::Contact;

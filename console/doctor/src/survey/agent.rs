@@ -14,7 +14,7 @@ use shared_api::agent::AgentMember;
 use shared_api::self_test::SelfTest;
 use shared_client::{Answer, Error, Failure};
 use shared_cluster::debug_config::{self, DebugConfig};
-use shared_cluster::diagnosis::AgentFacts;
+use shared_diagnosis::AgentFacts;
 use shared_events::{CertificateExpiry, Protection};
 use shared_i18n::t;
 use shared_time::WallTime;

@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 use shared_api::top::{self, Top};
-use shared_cluster::diagnosis::AgentFacts;
+use shared_diagnosis::AgentFacts;
 use shared_events::CertificateExpiry;
 use shared_files::input::read_file;
 use shared_i18n::t;

@@ -11,7 +11,7 @@ use shared_api::address;
 use shared_api::changes::RecentChanges;
 use shared_client::Settings;
 use shared_cluster::datacenter::Datacenter;
-use shared_cluster::diagnosis::{ExpiringToken, Keyring, Logins, Survey};
+use shared_diagnosis::{ExpiringToken, Keyring, Logins, Survey};
 use shared_i18n::t;
 use shared_time::WallTime;
 

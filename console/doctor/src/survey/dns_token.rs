@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::query::TOKEN;
-use shared_cluster::diagnosis::DnsToken;
+use shared_diagnosis::DnsToken;
 
 use super::agent::Contact;
 use super::resources::gauge;

@@ -12,7 +12,7 @@ use shared_api::agent::AgentMember;
 use shared_api::conditions::{Conditions, Kind};
 use shared_api::top::Caller;
 use shared_client::{Error, Failure};
-use shared_cluster::diagnosis::{AgentFacts, Log, LogEntry, RaftView, Registrations};
+use shared_diagnosis::{AgentFacts, Log, LogEntry, RaftView, Registrations};
 use shared_events::{Event, MemberStatus};
 use shared_i18n::t;
 use shared_time::WallTime;

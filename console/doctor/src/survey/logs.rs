@@ -6,7 +6,7 @@ use console_client::past_events;
 use console_platform::clock;
 use shared_api::self_test::LogLine;
 use shared_client::Error;
-use shared_cluster::diagnosis::LogEntry;
+use shared_diagnosis::LogEntry;
 use shared_events::{Body, Event, Level, LogEvent};
 use shared_i18n::t;
 use shared_time::WallTime;
@@ -149,7 +149,7 @@ fn first_line(line: &str) -> Option<(Level, &str)> {
 #[cfg(test)]
 mod tests {
     use shared_api::conditions::Kind;
-    use shared_cluster::diagnosis::{AgentFacts, Log};
+    use shared_diagnosis::{AgentFacts, Log};
 
     use super::*;
 

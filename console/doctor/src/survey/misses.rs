@@ -3,7 +3,7 @@
 
 use futures_util::{StreamExt, stream};
 use shared_api::self_test::{Miss, Outcome};
-use shared_cluster::diagnosis::{MissedRequest, masked};
+use shared_diagnosis::{MissedRequest, masked};
 use shared_i18n::t;
 
 use super::agent::Contact;

@@ -53,7 +53,7 @@ use shared_api::catalog::Node;
 use shared_api::conditions::{Conditions, Kind};
 use shared_api::registration::AGENT_METADATA;
 use shared_client::{Client, Error, Request};
-use shared_cluster::diagnosis::{AgentFacts, CatalogNode, LogEntry, Survey};
+use shared_diagnosis::{AgentFacts, CatalogNode, LogEntry, Survey};
 use shared_events::{Event, consul_server};
 use shared_i18n::t;
 use tokio::sync::OnceCell;

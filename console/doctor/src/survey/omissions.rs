@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use console_ui::connection::ConnectionError;
 use shared_api::conditions::Severity;
-use shared_cluster::diagnosis::{Finding, names};
+use shared_cluster::wording::names;
+use shared_diagnosis::Finding;
 use shared_i18n::{t, translate};
 
 pub(super) const OTHER_AGENTS: &str = "other agents";

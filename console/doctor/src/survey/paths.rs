@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use shared_api::agent::AgentMember;
 use shared_api::self_test::{self, Path, Probe, SelfTest};
 use shared_client::{Error, Failure};
-use shared_cluster::diagnosis::ROUND_TRIP_MS_MAX;
+use shared_diagnosis::ROUND_TRIP_MS_MAX;
 use shared_events::consul_server::ServerTags;
 use shared_i18n::t;
 use tokio::net::TcpSocket;

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_client::Error;
-use shared_cluster::diagnosis::EmptyQuery;
+use shared_diagnosis::EmptyQuery;
 use shared_i18n::t;
 
 use super::AgentApi;

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 use shared_api::self_test::{Miss, Outcome, SELECTORS};
-use shared_cluster::diagnosis::MissedRequest;
+use shared_diagnosis::MissedRequest;
 use shared_i18n::t;
 
 use super::agent::Contact;

@@ -2,7 +2,7 @@
 
 use console_client::metrics;
 use serde_json::Value;
-use shared_cluster::diagnosis::{AgentFacts, Audit, Backups, Disk};
+use shared_diagnosis::{AgentFacts, Audit, Backups, Disk};
 use shared_i18n::t;
 use shared_time::WallTime;
 

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use shared_api::query::TOKEN;
 use shared_client::Error;
-use shared_cluster::diagnosis::Tokenless;
+use shared_diagnosis::Tokenless;
 
 use super::{AgentApi, REQUEST_LIMIT};
 

@@ -1,9 +1,9 @@
 //! One action on several nodes or instances: their joint effect, one confirmation, and one request after the other.
 
-use shared_cluster::diagnosis::names;
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{LOSE_QUORUM, OperationKind};
+use shared_cluster::wording::names;
 use shared_i18n::t;
 
 use super::forecast::Change;

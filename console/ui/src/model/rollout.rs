@@ -1,8 +1,8 @@
 //! The decisions of a rolling restart: which server is next, when it may go, and what is a reason to stop.
 
-use shared_cluster::diagnosis::names;
 use shared_cluster::quorum::{Quorum, Verdict};
 use shared_cluster::server::ServerRow;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;

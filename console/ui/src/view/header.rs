@@ -2,8 +2,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::names;
 use shared_events::Pool;
 use shared_i18n::{t, translate};
 use shared_text::format;

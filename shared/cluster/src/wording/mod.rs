@@ -42,6 +42,14 @@ pub fn instances(counts: HealthCounts) -> String {
     }
 }
 
+/// The most names that one sentence lists.
+pub const NAMES_MAX: usize = 5;
+
+/// Lists the first names and counts the rest: `a, b, c, d, e and 7 more`.
+pub fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    first_names(names, NAMES_MAX)
+}
+
 /// Lists the first names and counts the rest: `a, b and 7 more`.
 pub fn first_names<'a>(names: impl IntoIterator<Item = &'a str>, named_max: usize) -> String {
     let mut names = names.into_iter();

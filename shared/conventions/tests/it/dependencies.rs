@@ -21,6 +21,7 @@ const PURE: &[&str] = &[
     "shared-acl",
     "shared-api",
     "shared-cluster",
+    "shared-diagnosis",
     "shared-events",
     "shared-go",
     "shared-hcl",

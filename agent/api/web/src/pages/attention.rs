@@ -9,9 +9,9 @@ use agent_store::query::Check;
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use shared_api::conditions::Conditions;
-use shared_cluster::attention::{Concern, blind_spot, nothing};
-use shared_cluster::diagnosis::Instances;
 use shared_cluster::markup::code_spans;
+use shared_diagnosis::Instances;
+use shared_diagnosis::attention::{Concern, blind_spot, nothing};
 use shared_i18n::t;
 use tokio::time::timeout;
 

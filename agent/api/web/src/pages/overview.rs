@@ -10,14 +10,14 @@ use agent_stream::snapshot::Key;
 use futures_util::FutureExt;
 use futures_util::future::join;
 use maud::{Markup, html};
-use shared_cluster::attention::{Concern, is_calm};
-use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
 use shared_cluster::mark::Mark;
 use shared_cluster::registration::Unregistered;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
+use shared_diagnosis::attention::{Concern, is_calm};
+use shared_diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_events::{Body, MemberStatus, Pool};
 use shared_i18n::t;
 use shared_text::format;
@@ -280,7 +280,7 @@ fn concerns(
         culprit: None,
         survey,
     };
-    shared_cluster::attention::concerns(&facts, Vec::new())
+    shared_diagnosis::attention::concerns(&facts, Vec::new())
 }
 
 fn own_facts(scene: &Scene<'_>) -> AgentFacts {

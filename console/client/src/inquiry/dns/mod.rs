@@ -19,9 +19,9 @@ use shared_api::health::ServiceEntry;
 use shared_api::query::TOKEN;
 use shared_client::{Client, Error, Request};
 use shared_cluster::debug_config::DebugConfig;
-use shared_cluster::diagnosis::names;
 use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 
 use self::endpoint::{Endpoint, Unreachable, encode};

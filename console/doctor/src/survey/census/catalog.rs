@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 
 use serde::Deserialize;
-use shared_cluster::diagnosis::{DoubtfulCheck, Instances, Peculiarity, Record, tells_of_failure};
 use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
+use shared_diagnosis::{DoubtfulCheck, Instances, Peculiarity, Record, tells_of_failure};
 
 use super::tally::Tally;
 use crate::survey::AgentApi;

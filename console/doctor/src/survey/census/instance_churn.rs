@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use shared_api::top::Rate;
-use shared_cluster::diagnosis::Record;
+use shared_diagnosis::Record;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::Node;

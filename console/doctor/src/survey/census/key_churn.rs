@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use shared_api::top::Rate;
-use shared_cluster::diagnosis::Record;
+use shared_diagnosis::Record;
 use shared_i18n::t;
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use shared_client::{Answer, Error};
-use shared_cluster::diagnosis::{Census, Record, ValueSize, name_shape};
+use shared_diagnosis::{Census, Record, ValueSize, name_shape};
 use shared_i18n::t;
 use tokio::time::Instant;
 

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use shared_api::top::{Caller, Rate};
 use shared_client::{Error, Request};
-use shared_cluster::diagnosis::{Census, Record, ValueSize};
+use shared_diagnosis::{Census, Record, ValueSize};
 use shared_i18n::t;
 use tokio::time::{Instant, sleep_until};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use shared_cluster::diagnosis::{Census, GroupedBy, Record, RecordGroup, name_shape};
+use shared_diagnosis::{Census, GroupedBy, Record, RecordGroup, name_shape};
 
 /// The smallest group of records that is reported. No rule of the doctor is interested in a smaller one.
 const GROUP_MIN: usize = 5;

@@ -1,7 +1,7 @@
 //! The definition of the doctor's findings.
 
-use shared_cluster::diagnosis::{Finding, Rule};
 use shared_cluster::mark::Mark;
+use shared_diagnosis::{Finding, Rule};
 use shared_events::Pool;
 use shared_i18n::t;
 

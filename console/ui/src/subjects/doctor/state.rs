@@ -1,6 +1,6 @@
 //! The last examination of the doctor, for its screen.
 
-use shared_cluster::diagnosis::Finding;
+use shared_diagnosis::Finding;
 use shared_time::WallTime;
 
 use crate::model::pane_heights::EMPTY_HEIGHT;

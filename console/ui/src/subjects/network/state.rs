@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_api::coordinate::Coordinate;
-use shared_cluster::diagnosis::Culprit;
 use shared_cluster::member::is_up;
+use shared_diagnosis::Culprit;
 use shared_events::{MemberState, MemberStatus, Provenance};
 use shared_time::WallTime;
 

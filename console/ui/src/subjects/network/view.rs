@@ -4,8 +4,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::diagnosis::Culprit;
 use shared_cluster::mark::Mark;
+use shared_diagnosis::Culprit;
 use shared_i18n::t;
 use shared_text::format;
 

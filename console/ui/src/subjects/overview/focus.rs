@@ -1,7 +1,7 @@
 //! Decides whether servers or problems come first on the Overview, and which has the focus until the operator chooses.
 
-use shared_cluster::attention::is_calm;
 use shared_cluster::mark::Mark;
+use shared_diagnosis::attention::is_calm;
 
 use crate::model::Model;
 use crate::msg::{Action, Screen};

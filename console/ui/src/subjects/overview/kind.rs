@@ -1,8 +1,8 @@
 //! The panes of the Overview: the problems that need attention, and the newest events.
 
-use shared_cluster::attention::Concern;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
+use shared_diagnosis::attention::Concern;
 use shared_events::Pool;
 use shared_i18n::t;
 use shared_time::WallTime;

@@ -3,10 +3,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::attention::{blind_spot, nothing};
 use shared_cluster::impact::CrashResult;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
+use shared_diagnosis::attention::{blind_spot, nothing};
 use shared_i18n::t;
 
 use super::focus::{self, Lead};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use shared_cluster::change_request::quoted;
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_up;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
+use shared_cluster::wording::names;
 use shared_events::Pool;
 use shared_i18n::t;
 

@@ -2,8 +2,8 @@
 
 use console_plan::object::Content;
 use console_plan::{Action, Step};
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::names;
 use shared_i18n::t;
 use shared_text::format;
 use shared_values::secret::Hidden;

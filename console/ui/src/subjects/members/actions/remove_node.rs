@@ -1,9 +1,9 @@
 //! Removes ghost nodes, which are catalog nodes that have no running agent in the gossip pool.
 
 use console_plan::document::ObjectType;
-use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::wording::names;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 
 use shared_api::conditions::Kind;
 use shared_api::login::BindingRule;
+use shared_cluster::change_request::quoted;
+use shared_cluster::dependents::can_bind;
 use shared_events::{CertificateExpiry, Protection};
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, ExpiringToken, Facts, Finding, joined, names};
-use crate::change_request::quoted;
-use crate::dependents::can_bind;
 
 const DAY_US: u64 = 24 * 3_600 * 1_000_000;
 const CERTIFICATE_NOTICE_US: u64 = 30 * DAY_US;

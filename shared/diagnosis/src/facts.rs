@@ -7,18 +7,17 @@ use shared_api::conditions::{Condition, Conditions, Kind};
 use shared_api::login::BindingRule;
 use shared_api::self_test::{Path, Probe};
 use shared_api::top::Top;
+use shared_cluster::datacenter::Datacenter;
+use shared_cluster::debug_config::DebugConfig;
+use shared_cluster::election::ElectionLog;
+use shared_cluster::health::{Health, SERVER_SERVICE};
+use shared_cluster::quorum::Verdict;
+use shared_cluster::raft::ObservedRaft;
+use shared_cluster::registration::Unregistered;
+use shared_cluster::server::ServerRow;
 use shared_events::consul_server::is_quorate;
 use shared_events::{CertificateExpiry, MemberState, MemberStatus, Protection};
 use shared_time::WallTime;
-
-use crate::datacenter::Datacenter;
-use crate::debug_config::DebugConfig;
-use crate::election::ElectionLog;
-use crate::health::{Health, SERVER_SERVICE};
-use crate::quorum::Verdict;
-use crate::raft::ObservedRaft;
-use crate::registration::Unregistered;
-use crate::server::ServerRow;
 
 /// What a front end knows about a cluster.
 #[derive(Clone, Debug)]
@@ -160,7 +159,7 @@ pub struct AgentFacts {
     pub gossip: GossipView,
     pub process: Process,
     pub config: DebugConfig,
-    /// The settings that are [compared](crate::debug_config::comparable) between agents.
+    /// The settings that are [compared](shared_cluster::debug_config::comparable) between agents.
     pub settings: BTreeMap<String, String>,
     pub protection: Option<Protection>,
     /// What a caller without a token may do. Known only if ACLs deny by default.

@@ -1,16 +1,16 @@
 //! Rules about single servers, and about reaching them.
 
 use shared_api::conditions::Kind;
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::{is_server, is_up, status_word};
+use shared_cluster::quorum::Verdict;
+use shared_cluster::server::{ServerRole, ServerRow};
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, MemberReport, joined, names};
-use crate::change_request::quoted;
-use crate::mark::Mark;
-use crate::member::{is_server, is_up, status_word};
-use crate::quorum::Verdict;
-use crate::server::{ServerRole, ServerRow};
 
 pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
     let is_led = facts.raft.has_leader() || facts.followers().next().is_some();

@@ -43,7 +43,9 @@ fn losses<'a>(facts: &Facts<'a>) -> Vec<&'a Change> {
     let members: HashSet<&String> = facts.members.iter().map(|member| &member.state.name).collect();
     let is_loss = |change: &&Change| match change.object.kind {
         Kind::Service => services.as_ref().is_some_and(|all| !all.contains(&change.object.name.to_lowercase())),
-        Kind::Check => !owners.contains(&owner(&change.object)) && !crate::health::is_maintenance(&change.object.id),
+        Kind::Check => {
+            !owners.contains(&owner(&change.object)) && !shared_cluster::health::is_maintenance(&change.object.id)
+        }
         Kind::Key => change.object.id.ends_with('/') || keys_by_command.get(&change.index) > Some(&1),
         Kind::Token => change.author.as_ref().is_some_and(|author| author.accessor_id != change.object.id),
         // The node of a member that has left is reported by another rule.

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shared_cluster::election::{Election, Outcome};
+use shared_cluster::quorum::{Quorum, Verdict};
+use shared_cluster::server::ServerRow;
+use shared_cluster::wording;
 use shared_events::consul_server::ConsulServer;
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, joined, names};
-use crate::election::{Election, Outcome};
-use crate::quorum::{Quorum, Verdict};
-use crate::server::ServerRow;
-use crate::wording;
 
 pub(super) const CLUSTER: &str = "cluster";
 const HOUR_US: u64 = 3_600_000_000;

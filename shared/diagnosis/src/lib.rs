@@ -5,6 +5,7 @@
 //!
 //! Each condition of an agent becomes a finding in `conditions`. `log` derives conditions for agents that keep none.
 
+pub mod attention;
 mod backups;
 mod catalog;
 mod causes;
@@ -53,29 +54,17 @@ use serde::Serialize;
 pub use shape::{masked, name_shape};
 use shared_api::conditions::Kind;
 use shared_api::conditions::Severity;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording::{NAMES_MAX, names};
 use shared_time::WallTime;
-
-use crate::mark::Mark;
 
 /// The most findings of one rule. The search stops there.
 pub const FINDINGS_MAX: usize = 200;
-/// The most names that one sentence lists.
-const NAMES_MAX: usize = 5;
 /// The most characters of a check's output in one finding.
 const OUTPUT_CHARS_MAX: usize = 300;
 const SECOND_US: u64 = 1_000_000;
 /// Older events and lines of logs are ignored.
 const REMEMBERED_US: u64 = 900 * SECOND_US;
-
-impl From<Severity> for Mark {
-    fn from(severity: Severity) -> Self {
-        match severity {
-            Severity::Critical => Self::Failed,
-            Severity::Warning => Self::Warning,
-            Severity::Advice => Self::Quiet,
-        }
-    }
-}
 
 /// One problem. The serialized fields are those of `console doctor --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -167,11 +156,6 @@ fn sort(findings: &mut [Finding]) {
         let rank = if is_probe { Rule::PathSlow } else { finding.id };
         (finding.severity, finding.id.is_forecast() && !finding.is_present_harm(), rank, finding.id)
     });
-}
-
-/// Lists the first names and counts the rest: `a, b, c, d, e and 7 more`.
-pub fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    crate::wording::first_names(names, NAMES_MAX)
 }
 
 /// Splits subjects into the groups that each get a finding: one group for each subject, or a single group if there are

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use shared_api::conditions::Kind;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::is_server;
 use shared_events::MemberState;
 use shared_i18n::t;
 
 #[cfg_attr(not(test), expect(clippy::enum_glob_use, reason = "the table names half of the rules"))]
 use super::Rule::*;
 use super::{Facts, Finding, Rule, SECOND_US, Severity, joined, names, sort};
-use crate::mark::Mark;
-use crate::member::is_server;
 
 /// A restart explains other findings only within this time of it.
 const RESTART_US: u64 = 60 * SECOND_US;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shared_api::conditions::Kind;
 use shared_api::self_test::{DnsAnswer, Path, Probe};
+use shared_cluster::change_request::quoted;
 use shared_events::MemberStatus;
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, DnsToken, Facts, Finding, Severity, joined, names, per_finding, remedies, requests};
-use crate::change_request::quoted;
 
 /// The longest label of a DNS name.
 const LABEL_MAX: usize = 63;

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 
 use shared_api::conditions::Kind;
+use shared_cluster::change_request::quoted;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::{is_server, is_up, kind, status_word};
+use shared_cluster::server::ServerRole;
 use shared_events::consul_server::{is_quorate, program};
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names, remedies};
-use crate::change_request::quoted;
-use crate::health::Health;
-use crate::mark::Mark;
-use crate::member::{is_server, is_up, kind, status_word};
-use crate::server::ServerRole;
 
 /// The local health score from which on an agent is named. A single lost member raises it by 1 or 2 for a moment.
 const HEALTH_SCORE_MIN: u64 = 4;

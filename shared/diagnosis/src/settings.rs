@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use shared_api::conditions::Kind;
+use shared_cluster::member::is_server;
 use shared_events::MemberStatus;
 use shared_i18n::t;
 
 use super::Severity::Advice;
 use super::{AgentFacts, Facts, Finding, names, remedies};
-use crate::member::is_server;
 
 /// The starts of the names of settings that servers and clients have in common. Others are compared within a role.
 const COMMON: [&str; 15] = [
@@ -60,7 +60,7 @@ pub(super) fn differing(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     let finding = |(agents, settings): (BTreeSet<&str>, BTreeMap<&str, String>)| {
-        let evidence = crate::wording::first_names(settings.values().map(String::as_str), SETTINGS_MAX);
+        let evidence = shared_cluster::wording::first_names(settings.values().map(String::as_str), SETTINGS_MAX);
         let fix = t!("if that is not meant, compare their configuration files; `/v1/agent/self` has all settings");
         Finding::new(Advice, &names(agents), evidence, fix)
     };

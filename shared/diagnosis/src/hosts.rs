@@ -25,7 +25,7 @@ pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
         Some((&agent.node, t!("a sync of the Raft log takes {time} on average", time = format::millis(ms as u64))))
     });
     // A client's report of a slow disk is ignored, since it only passes on the state of a server.
-    let has_log = |node: &str| facts.member(node).is_none_or(crate::member::is_server);
+    let has_log = |node: &str| facts.member(node).is_none_or(shared_cluster::member::is_server);
     let reported = facts.raft.reports.iter().filter(|report| report.is_disk_slow && has_log(&report.node));
     let reported =
         reported.map(|it| (&it.node, t!("writes of the Raft log take over a second: check the disk").to_owned()));

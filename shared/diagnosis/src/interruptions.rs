@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use shared_api::changes::{Action, Kind, RecentChanges};
+use shared_cluster::election::Outcome;
+use shared_cluster::health::is_maintenance;
 use shared_events::consul_server::is_quorate;
 use shared_events::{
     AgentEvent, Body, CheckEvent, CheckStatus, Event, LockEvent, MemberEvent, MemberReport, MemberStatus, Pool,
@@ -15,8 +17,6 @@ use shared_time::WallTime;
 use super::Severity::Advice;
 use super::shape::masked_line;
 use super::{AgentFacts, Facts, Finding, OUTPUT_CHARS_MAX, REMEMBERED_US, SECOND_US, names, per_finding};
-use crate::election::Outcome;
-use crate::health::is_maintenance;
 
 /// The tolerance for the start time of a process, which is known to about a second and comes from another host's clock.
 const START_ERROR_US: u64 = 3 * SECOND_US;

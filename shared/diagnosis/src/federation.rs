@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use shared_cluster::change_request::quoted;
+use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{Facts, Finding, names};
-use crate::change_request::quoted;
-use crate::datacenter::{Acls, Datacenter};
 
 pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |it: &Datacenter| {
@@ -38,7 +38,7 @@ pub(super) fn failed_servers(facts: &Facts<'_>) -> Vec<Finding> {
         let (node, datacenter) = member.rsplit_once('.').unwrap_or((member, ""));
         let is_lost = facts.survey.datacenters.iter().any(|it| it.name == datacenter && !it.error.is_empty());
         let local = facts.member(node).filter(|it| it.tags.get("dc").is_some_and(|it| it == datacenter));
-        is_lost || local.is_some_and(|it| !crate::member::is_up(it.status))
+        is_lost || local.is_some_and(|it| !shared_cluster::member::is_up(it.status))
     };
     let failed = facts.survey.agents.iter().flat_map(|agent| &agent.gossip.failed_in_wan).map(String::as_str);
     let failed: BTreeSet<&str> = failed.filter(|member| !is_explained(member)).collect();

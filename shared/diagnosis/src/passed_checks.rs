@@ -2,6 +2,7 @@
 //! and no finding contradicts it.
 
 use shared_api::self_test::{Path, Probe};
+use shared_cluster::quorum::Verdict;
 use shared_events::{MemberStatus, Protection};
 use shared_i18n::t;
 use shared_text::format;
@@ -10,7 +11,6 @@ use shared_text::format;
 use super::Rule::*;
 use super::security::{allows_plain_gossip, allows_unverified_rpc};
 use super::{AgentFacts, Facts, Finding, Record, Rule, Severity, names};
-use crate::quorum::Verdict;
 
 /// The rules whose findings mean that the catalog may have outdated results of checks.
 const OUTDATE_CHECKS: [Rule; 8] = [

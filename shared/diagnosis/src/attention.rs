@@ -1,17 +1,17 @@
-//! The "Needs attention" list: the findings of [`diagnosis`](super::diagnosis), one row for each cause, worst first.
+//! The "Needs attention" list: the findings of [`diagnose`], one row for each cause, worst first.
 
 use std::collections::{HashMap, HashSet};
 
 use shared_api::conditions::Conditions;
+use shared_cluster::mark::Mark;
+use shared_cluster::quorum::Verdict;
+use shared_cluster::raft::ObservedRaft;
+use shared_cluster::server::ServerRow;
+use shared_cluster::wording::server_mark;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::diagnosis::{Facts, Finding, diagnose, merge_effects};
-use super::mark::Mark;
-use super::quorum::Verdict;
-use super::raft::ObservedRaft;
-use super::server::ServerRow;
-use super::wording::server_mark;
+use super::{Facts, Finding, diagnose, merge_effects};
 
 const ROWS_MAX: usize = 200;
 

@@ -10,18 +10,18 @@ use std::collections::BTreeMap;
 use shared_api::changes::{Change, RecentChanges};
 use shared_api::login::BindingRule;
 use shared_api::self_test::{Path, Probe};
+use shared_cluster::datacenter::{Acls, Datacenter};
+use shared_cluster::election::{ElectionLog, Outcome, TRANSFER};
+use shared_cluster::health::Health;
+use shared_cluster::quorum::Verdict;
+use shared_cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer, Report};
+use shared_cluster::registration::Unregistered;
+use shared_cluster::server::{ServerRole, ServerRow};
 use shared_events::{CertificateExpiry, Level, MemberState, MemberStatus, Pool, Protection, StateDifference};
 
 use super::Severity::{Advice, Critical, Warning};
 use super::*;
 use crate::attention::concerns;
-use crate::datacenter::{Acls, Datacenter};
-use crate::election::{ElectionLog, Outcome, TRANSFER};
-use crate::health::Health;
-use crate::quorum::Verdict;
-use crate::raft::{Leader, LeaderInfo, ObservedRaft, Peer, Report};
-use crate::registration::Unregistered;
-use crate::server::{ServerRole, ServerRow};
 
 const MINUTE_US: i64 = 60_000_000;
 const DAY_US: i64 = 24 * 60 * MINUTE_US;
@@ -239,7 +239,7 @@ fn a_healthy_cluster_has_no_finding() {
 
 #[test]
 fn every_rule_has_an_entry_in_the_manual() {
-    let manual = include_str!("../../../../../assets/docs/troubleshooting.md");
+    let manual = include_str!("../../../../assets/docs/troubleshooting.md");
     let missing: Vec<&str> =
         Rule::ALL.iter().map(|rule| rule.id()).filter(|id| !manual.contains(&format!("| `{id}` |"))).collect();
     assert_eq!(missing, [""; 0]);

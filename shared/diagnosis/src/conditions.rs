@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use shared_api::conditions::{Condition, Kind};
+use shared_cluster::member::is_server;
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::remedies::{cause, fix};
 use super::{FINDINGS_MAX, Facts, Finding, Rule, Severity, joined, log, names};
-use crate::member::is_server;
 
 /// The kinds that concern the network path between two agents. Both ends report them, with the other end as the
 /// subject.

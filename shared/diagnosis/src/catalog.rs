@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use shared_api::conditions::Kind;
+use shared_cluster::change_request::quoted;
+use shared_cluster::health::SERVER_SERVICE;
 use shared_events::MemberStatus;
 use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
@@ -10,8 +12,6 @@ use shared_text::format;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, CatalogNode, FINDINGS_MAX, Facts, Finding, names, per_finding};
-use crate::change_request::quoted;
-use crate::health::SERVER_SERVICE;
 
 /// The default of `kv_max_value_size`.
 const VALUE_BYTES_MAX: usize = 512 << 10;

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_api::conditions::Kind;
+use shared_cluster::change_request::quoted;
+use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
 use shared_events::MemberStatus;
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
 use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Instances, Rule, SECOND_US, Severity, joined, names, remedies};
-use crate::change_request::quoted;
-use crate::health::{Health, SERF_HEALTH, is_maintenance};
-use crate::mark::Mark;
-use crate::wording;
 
 /// A check that has been critical for this long is a failure, and not just its instance starting or stopping.
 const LONG_CRITICAL_US: u64 = 60 * SECOND_US;
