@@ -98,6 +98,21 @@ fn dependencies_are_used_and_keep_pure_packages_pure() {
 }
 
 #[test]
+fn a_library_has_a_test_binary_exactly_if_it_has_tests() {
+    let files = texts();
+    for (file, text) in &files {
+        let Some(folder) = file.strip_suffix("Cargo.toml") else { continue };
+        let manifest: Table = text.parse().expect("a manifest");
+        let Some(library) = manifest.get("lib") else { continue };
+        let has_binary = library.get("test").and_then(toml::Value::as_bool).unwrap_or(true);
+        let source_folder = format!("{folder}src/");
+        let mut sources = files.iter().filter(|(file, _)| file.starts_with(&source_folder));
+        let has_tests = sources.any(|(_, code)| code.contains("#[cfg(test)]"));
+        assert_eq!(has_binary, has_tests, "{file}: `[lib]` needs `test = false` exactly if there are no unit tests");
+    }
+}
+
+#[test]
 fn unused_and_impure_dependencies_are_found() {
     let files = [
         ("Cargo.toml", "[workspace.dependencies]\ntokio = \"1\"\nrand = \"0.9\"\nold = \"1\""),
