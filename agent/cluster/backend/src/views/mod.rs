@@ -1,7 +1,7 @@
 //! Views: copies of a service's health on a client, which a subscription keeps current (`use_streaming_backend`).
 //!
-//! `agent-cache` subscribes, and `agent-consul-rpc` is the server's end. A view has no errors: where it cannot answer, its
-//! reader asks the servers as it would without one.
+//! `agent-cache` subscribes, and `agent-consul-rpc` is the server's end. A view has no errors: where it cannot answer,
+//! its reader asks the servers as it would without one.
 
 mod message;
 
