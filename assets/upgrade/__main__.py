@@ -21,7 +21,7 @@ DATA = Path(__file__).resolve().parent / "data"
 def check(agent: str, console: str) -> Iterator[str | None]:
     now = interfaces(agent, console)
     for release in sorted(DATA.iterdir()):
-        yield from (text and f"{release.name}: {text}" for text in storage.check(agent, release))
+        yield from (text and f"{release.name}: {text}" for text in storage.check(agent, console, release))
         gone = lost(json.loads((release / "interfaces.json").read_text()), now, f"gone since {release.name}")
         yield "\n".join(gone) or None
         if release.name != FIRST_RELEASE:

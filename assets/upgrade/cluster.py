@@ -154,11 +154,11 @@ class Cluster(Launcher):
         return ids.pop() if len(ids) == 1 else None
 
 
-def strip(value: Any) -> Any:
+def strip(value: Any, fields: set[str] = VOLATILE) -> Any:
     if isinstance(value, dict):
-        return {k: strip(v) for k, v in sorted(value.items()) if k not in VOLATILE}
+        return {k: strip(v, fields) for k, v in sorted(value.items()) if k not in fields}
     if isinstance(value, list):
-        return sorted((strip(v) for v in value), key=lambda v: json.dumps(v, sort_keys=True))
+        return sorted((strip(v, fields) for v in value), key=lambda v: json.dumps(v, sort_keys=True))
     return value
 
 

@@ -24,7 +24,7 @@ health/service/web health/state/any kv/key operator/autopilot/configuration oper
 operator/keyring operator/raft/configuration session/list status/leader status/peers query session/node/one
 health/connect/web health/ingress/web catalog/gateway-services/web acl/replication internal/ui/nodes
 internal/ui/services internal/ui/node/one config/service-defaults internal/ui/catalog-overview operator/top changes
-agent/self-test agent/self-test/dns?service=web
+agent/self-test agent/self-test/dns?service=web changes/checks operator/conditions
 """
 STREAMS = {"agent/events", "agent/monitor"}
 
@@ -113,6 +113,9 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
         fields = events()
         later.join()
         paths = {path: ask(path) for path in PATHS.split()}
+        export = Path(directory, "export")
+        run(console, "export", str(export), "--kind", "keys", "--addr", f"{ADDR}:8500")
+        (export / "keys/key").write_text("edited")
         return {
             "flags": dict(verbs(agent)),
             "paths": paths,
@@ -127,6 +130,9 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
                 )
                 for verb in ("members", "raft", "services", "elections")
             },
+            "console plan": sorted(
+                set(shape(json.loads(run(console, "plan", str(export), "--json", "--addr", f"{ADDR}:8500")[1])))
+            ),
             "console verbs": sorted(
                 set(re.findall(r"^(?:usage:)? +console ([a-z]+)", run(console, "--help")[1], re.M))
             ),

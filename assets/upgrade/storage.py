@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.http_client import StatusError
+from upgrade import export
 from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
 from upgrade.replicas import mismatches
 
@@ -32,6 +33,7 @@ def record(agent: str, console: str, out: Path) -> None:
                     fill(cluster)
                     answers = cluster.answers()
                     (out / "backup.snap").write_bytes(cluster.ask("one", "/v1/snapshot"))
+                    export.record(console, out)
                     time.sleep(1)
                 finally:
                     recorder.terminate()
@@ -95,8 +97,8 @@ def differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str |
         )
 
 
-def check(agent: str, release: Path) -> Iterator[str | None]:
-    """Opens the data directories of a release, restores its backup in a new cluster, and compares the answers."""
+def check(agent: str, console: str, release: Path) -> Iterator[str | None]:
+    """Compares the answers from the data directories of a release and from its backup, and checks its export."""
     before = json.loads((release / "answers.json").read_text())
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["tar", "--no-same-owner", "-xf", release / "data.tar.xz", "-C", root], check=True)
@@ -114,6 +116,8 @@ def check(agent: str, release: Path) -> Iterator[str | None]:
             cluster.ask("one", "/v1/snapshot", "PUT", (release / "backup.snap").read_bytes())
             after = cluster.until("answers", cluster.answers)
             yield mismatches(cluster)
+            if (release / export.ARCHIVE).exists():
+                yield from (text and f"{export.ARCHIVE}: {text}" for text in export.check(console, cluster, release))
         yield from (text and f"backup.snap: {text}" for text in differences(replicated, after))
 
 
