@@ -31,7 +31,7 @@ from bench import (
     watchers,
     workloads,
 )
-from bench.cluster import FAILURES, Run, Samples, Table
+from bench.agents import FAILURES, Run, Samples, Table
 from bench.tables import markdown
 from lab import programs
 from lab.isolation import isolate

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import BinaryIO
 
 from bench import secured
-from bench.cluster import Agent, BenchError, Run, Samples, settled
+from bench.agents import Agent, BenchError, Run, Samples, settled
 from bench.probes import READ_KEY, beside
 from bench.profiler import profiled
 from bench.throughput import term
 from bench.workloads import transact
-from drills.credentials import TOKEN
+from lab.credentials import TOKEN
 from lab.http_client import Client
 from lab.launcher import wait_for
 
@@ -88,7 +88,7 @@ def spinning(count: int) -> Iterator[None]:
 
 
 class Bench:
-    def __init__(self, run: Run, servers: list[Agent], keys: int, cluster: secured.Cluster | None = None) -> None:
+    def __init__(self, run: Run, servers: list[Agent], keys: int, cluster: secured.SecuredAgents | None = None) -> None:
         self.run = run
         self.servers = servers
         self.cluster = cluster

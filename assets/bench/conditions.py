@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from bench import members
-from bench.cluster import Agent, BenchError, Run, Samples, now
+from bench.agents import Agent, BenchError, Run, Samples, now
 from bench.members import pack
 from lab.launcher import wait_for
 

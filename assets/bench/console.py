@@ -8,7 +8,7 @@ import subprocess
 import termios
 from functools import partial
 
-from bench.cluster import Agent, BenchError, Samples, now, proc_number
+from bench.agents import Agent, BenchError, Samples, now, proc_number
 from lab.launcher import wait_for
 
 ROWS, COLUMNS = 36, 120

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from bench.cluster import Agent, BenchError, Run, Table, cpu_s, settled
+from bench.agents import Agent, BenchError, Run, Table, cpu_s, settled
 from bench.throughput import HEALTH, check_dns_response, dns_query, register_web
 from lab import programs
 from lab.launcher import wait_for

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from bench import meters
-from bench.cluster import Agent, BenchError, Run, Samples, now, settled
+from bench.agents import Agent, BenchError, Run, Samples, now, settled
 from bench.cost import Case, check_response, connect, http_request, key_write
 from bench.scale import read_index, watch
 from bench.throughput import register, register_web, term

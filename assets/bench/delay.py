@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from bench.cluster import compile_c, ip, now, routing_rules, temporary_launcher
+from bench.agents import compile_c, ip, now, routing_rules, temporary_launcher
 from lab.launcher import wait_for
 
 DEVICE = "delay"

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from bench.cluster import Agent, BenchError, Run, Samples, cpu_s, temporary_launcher
+from bench.agents import Agent, BenchError, Run, Samples, cpu_s, temporary_launcher
 from bench.throughput import Load
 from lab.launcher import wait_for
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bench import delay
-from bench.cluster import FAILURES, Agent, BenchError, Http, Run, compile_c, now, settled
+from bench.agents import FAILURES, Agent, BenchError, Http, Run, compile_c, now, settled
 from bench.tables import markdown
 from bench.throughput import term
 from lab import programs

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Iterator
 from typing import Any
 
-from bench.cluster import Agent, BenchError, Run, Samples, cpu_s
+from bench.agents import Agent, BenchError, Run, Samples, cpu_s
 from bench.throughput import wrk
 from lab.launcher import wait_for
 

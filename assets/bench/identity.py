@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now
+from bench.agents import Agent, BenchError, Http, Run, Samples, cpu_s, now
 from lab.issuer import Issuer
 from lab.launcher import wait_for
 

@@ -5,7 +5,7 @@ import struct
 import time
 from collections.abc import Mapping
 
-from bench.cluster import Agent
+from bench.agents import Agent
 
 PUSH_PULL = b"\x06"
 # The event stream of 0.1.0 loses members if more than 4,096 arrive at once.

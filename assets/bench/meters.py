@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, cpu_s
+from bench.agents import Agent, BenchError, cpu_s
 
 Work = Callable[[], None]
 # Does the work, and returns the agents' totals meanwhile, by metric.

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from multiprocessing.connection import Connection
 
-from bench.cluster import Agent, BenchError, Http, Samples, now
+from bench.agents import Agent, BenchError, Http, Samples, now
 
 REST_S = 0.002
 # The probes go on for this time after the work, so that what it leaves behind, such as freeing memory, counts too.

@@ -16,9 +16,9 @@ from functools import partial
 from typing import Any
 
 from bench import secured
-from bench.cluster import BenchError, Http, Run, Samples, cpu_s, now
+from bench.agents import BenchError, Http, Run, Samples, cpu_s, now
 from bench.profiler import profiled
-from bench.secured import LIMITED_TOKEN, Cluster
+from bench.secured import LIMITED_TOKEN, SecuredAgents
 from bench.throughput import Load, dns_query, run_wrk, timed_dns_load
 from bench.workloads import transact
 from lab.launcher import wait_for
@@ -157,7 +157,7 @@ def key_value(number: int) -> str:
 
 
 class Bench:
-    def __init__(self, run: Run, cluster: Cluster) -> None:
+    def __init__(self, run: Run, cluster: SecuredAgents) -> None:
         self.run = run
         self.cluster = cluster
         self.names = QUICK_NAMES if run.options.quick else NAMES

@@ -5,7 +5,7 @@ import re
 import subprocess
 from collections.abc import Iterator, Sequence
 
-from bench.cluster import Agent, BenchError, Run
+from bench.agents import Agent, BenchError, Run
 
 SAMPLES_PER_S = 1999
 STOP_LIMIT_S = 120

@@ -7,7 +7,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-from bench.cluster import Agent, BenchError, Run, Samples, cpu_s, now, proc_number, settled
+from bench.agents import Agent, BenchError, Run, Samples, cpu_s, now, proc_number, settled
 from bench.throughput import term
 from lab.launcher import wait_for
 

@@ -6,7 +6,7 @@ import tempfile
 import time
 
 from bench import delay, etcd
-from bench.cluster import Run, Samples, now
+from bench.agents import Run, Samples, now
 from bench.throughput import measure
 
 LEADER = "writes at the leader"

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench import tables
 from bench.__main__ import TOOLS
-from bench.cluster import now, proc_number
+from bench.agents import now, proc_number
 from lab import programs
 
 HERE = Path(__file__).resolve().parent

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from bench import console, members
-from bench.cluster import Agent, BenchError, Http, Run, Samples, now
+from bench.agents import Agent, BenchError, Http, Run, Samples, now
 from bench.throughput import HEALTH, register, register_web
 from bench.timing import TIMINGS
 from lab.launcher import wait_for

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from bench.cluster import Agent, Run, routing_rules, settled
-from drills.credentials import GOSSIP_KEY, TOKEN, certify, grant, secret
+from bench.agents import Agent, Run, routing_rules, settled
+from lab.credentials import GOSSIP_KEY, TOKEN, certify, grant, secret
 from lab.launcher import Settings, merged, wait_for
 
 DATACENTER = "east"
@@ -18,7 +18,7 @@ LIMITED_TOKEN = secret("limited")
 
 
 @dataclass
-class Cluster:
+class SecuredAgents:
     # The leader is the first. Requests to a server without a token have the management token.
     servers: list[Agent]
     # Requests to the client without a token have `LIMITED_TOKEN`.
@@ -71,7 +71,7 @@ def audit_config(folder: Path) -> Settings:
 
 
 @contextlib.contextmanager
-def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = False) -> Iterator[Cluster]:
+def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = False) -> Iterator[SecuredAgents]:
     """Starts three servers and a client, and returns when the client can write with its default token.
 
     A client picks a server at random every few minutes, and a follower costs most requests one more hop than the
@@ -103,7 +103,7 @@ def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = Fals
             return client.http.writes("probe/ready")
 
         wait_for("a write through the client", client_writes, every_s=0.05)
-        yield Cluster(servers, client, directory, block.close)
+        yield SecuredAgents(servers, client, directory, block.close)
 
 
 def create_token(leader: Agent, name: str, denials: Sequence[str] = ()) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, compile_c, cpu_s, now
+from bench.agents import Agent, BenchError, Http, Run, Samples, compile_c, cpu_s, now
 from lab.launcher import wait_for
 
 HERE = Path(__file__).parent

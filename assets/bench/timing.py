@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now, settled
+from bench.agents import Agent, BenchError, Http, Run, Samples, cpu_s, now, settled
 from lab.launcher import wait_for
 
 TIMINGS = {"default timing": {}, "raft_multiplier 1": {"performance": {"raft_multiplier": 1}}}

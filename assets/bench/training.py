@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, Run, Samples, now
+from bench.agents import Agent, BenchError, Run, Samples, now
 from bench.cost import CONNECTIONS, Case, connect, http_request, key_write, registration, round_us
 from bench.counts import WATCHERS, wake_rounds
 from bench.secured import secured_config
 from bench.throughput import HEALTH, dns_query, register_web
 from bench.workloads import command, transaction
-from drills.credentials import RULES
+from lab.credentials import RULES
 from lab.launcher import Settings, wait_for
 
 CASE_S = 0.1

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from bench.cluster import Agent, Run, Samples, proc_number
+from bench.agents import Agent, Run, Samples, proc_number
 from bench.record import changes, clients
 from bench.throughput import term
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, now, proc_number
+from bench.agents import Agent, BenchError, Http, Run, Samples, now, proc_number
 from bench.identity import ROOT
 from bench.throughput import run_wrk
 from bench.timing import TIMINGS

@@ -271,7 +271,7 @@ class MockedSequences(unittest.TestCase):
             return mocked
 
         run = partial(lockstep.run, consul="consul", agent="agent", judge=Judge())
-        patch = mock.patch.multiple(lockstep, Cluster=cluster, isolate_thread=mock.Mock())
+        patch = mock.patch.multiple(lockstep, SequenceSide=cluster, isolate_thread=mock.Mock())
         with patch, contextlib.redirect_stdout(io.StringIO()):
             return "".join(decide(run, 0, 1).lines[:1])
 

@@ -12,8 +12,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from drills.credentials import TOKEN, certify
 from lab import programs
+from lab.credentials import TOKEN, certify
 from lab.http_client import fetch
 from lab.isolation import isolate
 from lab.launcher import Launcher, Settings, wait_for

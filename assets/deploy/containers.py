@@ -17,8 +17,8 @@ from pathlib import Path
 
 import yaml  # type: ignore[import-untyped]
 
-from drills.credentials import GOSSIP_KEY, certify
 from lab import programs
+from lab.credentials import GOSSIP_KEY, certify
 from lab.hosts import Lab, address
 from lab.launcher import Launcher, wait_for
 

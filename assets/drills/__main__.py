@@ -29,7 +29,6 @@ from . import (
     trials,
     wan,
 )
-from .cluster import ROUTES, Cluster, Maker, until
 from .doctor import doctor
 from .faults import FAULTS, Fault
 from .installation import Installation
@@ -38,6 +37,7 @@ from .recovery import run as recovery
 from .reported_faults import REPORTED_FAULTS
 from .soak import run as soak
 from .supervisor import Supervisor
+from .testbed import ROUTES, Maker, Testbed, until
 
 DRILLS = (
     "console",
@@ -246,8 +246,8 @@ def main() -> bool:
     console = args.console or programs.built("console")
 
     def maker(kind: str) -> Maker:
-        def make(name: str, is_open: bool) -> Cluster:
-            cluster = Cluster(f"{name}-{kind}", agents[kind], console, is_open)
+        def make(name: str, is_open: bool) -> Testbed:
+            cluster = Testbed(f"{name}-{kind}", agents[kind], console, is_open)
             cluster.env["OTHER_AGENT"] = next(path for other, path in agents.items() if other != kind)
             return cluster
 

@@ -18,9 +18,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from lab.credentials import grant
 from lab.http_client import HTTP_ERRORS, Client
 
-from .credentials import grant
 from .resolver import query
 
 # The services that are deployed, with the kinds of their checks.

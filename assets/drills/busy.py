@@ -13,8 +13,8 @@ from lab.hosts import address
 from lab.launcher import Settings
 
 from . import applications, fleet
-from .cluster import CLIENT, OPERATOR, Cluster, until
 from .dependents import HOSTS, Nomad, Patroni, Vault
+from .testbed import CLIENT, OPERATOR, Testbed, until
 
 USE_PAUSE_S = 10
 # Vault's secrets and Nomad's variables are overwritten, so that their number stays the same.
@@ -59,7 +59,7 @@ def job(release: int) -> Settings:
 class Busy:
     """Keeps a cluster at work, from `start` to the end of the `with` block."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Testbed) -> None:
         self.cluster = cluster
         self.nomad = Nomad(cluster)
         self.dependents = {

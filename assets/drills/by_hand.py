@@ -5,14 +5,15 @@ import os
 import shlex
 import time
 
-from .cluster import CLIENT, ROUTES, Cluster
-from .credentials import secret
+from lab.credentials import secret
+
 from .supervisor import Supervisor
+from .testbed import CLIENT, ROUTES, Testbed
 
 WEB = {"Name": "web", "Port": 80, "Check": {"TCP": "127.0.0.1:8500", "Interval": "5s"}}
 
 
-def write_script(cluster: Cluster, route: str, token: str = "operator") -> str:
+def write_script(cluster: Testbed, route: str, token: str = "operator") -> str:
     host, (*env, console) = cluster.console_at(route, token)
     command = cluster.lab.command(host, [*env, *(f"{name}={cluster.env[name]}" for name in ("PATH", "HOME"))])
     script = cluster.directory / f"at-{route}"
@@ -21,7 +22,7 @@ def write_script(cluster: Cluster, route: str, token: str = "operator") -> str:
     return str(script)
 
 
-def keep_up(cluster: Cluster, minutes: float, is_federated: bool) -> bool:
+def keep_up(cluster: Testbed, minutes: float, is_federated: bool) -> bool:
     with contextlib.suppress(KeyboardInterrupt), cluster, Supervisor(cluster) as supervisor:
         if is_federated:
             cluster.federate()

@@ -13,16 +13,16 @@ from itertools import count, pairwise
 from pathlib import Path
 from typing import Any
 
+from lab.credentials import grant
 from lab.hosts import SUBNET, address
 from lab.http_client import HTTP_ERRORS, Client
 from lab.launcher import Settings
 from stack.install import install
 
-from .cluster import CLIENT, OPERATOR, Cluster, until
-from .credentials import grant
 from .migration import OTHER, Site
 from .reader import expect
 from .supervisor import Supervisor
+from .testbed import CLIENT, OPERATOR, Testbed, until
 
 HOSTS = (CLIENT, OPERATOR)
 PATRONI = "patroni[consul,psycopg2-binary]==4.1.5"
@@ -54,7 +54,7 @@ class Dependent(ABC):
     service: str
     tag: str
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Testbed) -> None:
         self.cluster = cluster
         self.headers: dict[str, str] = {}
         self.numbers = count()
@@ -210,7 +210,7 @@ class Patroni(Dependent):
     service = "postgres"
     tag = "primary"
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Testbed) -> None:
         super().__init__(cluster)
         initdb = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
         if not initdb:

@@ -7,14 +7,14 @@ from pathlib import Path
 
 from lab.launcher import Settings
 
-from .cluster import Cluster, until
+from .testbed import Testbed, until
 
 FREQUENT_SNAPSHOTS: Settings = {"raft_snapshot_threshold": 1, "raft_snapshot_interval": "2s"}
 PLANTED_KEY = "kv/planted"
 RIGHT_VALUE = "1111122222"
 
 
-def plant_difference(cluster: Cluster, data_dirs: Mapping[str, Path]) -> None:
+def plant_difference(cluster: Testbed, data_dirs: Mapping[str, Path]) -> None:
     """Gives each of these servers another wrong value. The cluster must have FREQUENT_SNAPSHOTS."""
     right = RIGHT_VALUE.encode()
 

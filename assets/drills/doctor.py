@@ -5,10 +5,10 @@ import subprocess
 import time
 from typing import Any
 
-from .cluster import Cluster
+from .testbed import Testbed
 
 
-def doctor(cluster: Cluster, at: str) -> tuple[list[dict[str, Any]], float]:
+def doctor(cluster: Testbed, at: str) -> tuple[list[dict[str, Any]], float]:
     """Returns the findings and the seconds of one run. A run without a report has the finding "error"."""
     began = time.monotonic()
     failure = {"id": "error", "severity": "error", "subject": ""}

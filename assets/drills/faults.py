@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from lab.credentials import certify, secret
 from lab.hosts import address
 from lab.issuer import Issuer
 
-from .cluster import ACL, CLIENT, FAR_SERVERS, OPERATOR, SERVERS, TOKEN, Cluster, until
-from .credentials import certify, secret
 from .differences import FREQUENT_SNAPSHOTS, plant_difference
+from .testbed import ACL, CLIENT, FAR_SERVERS, OPERATOR, SERVERS, TOKEN, Testbed, until
 
 KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
 # Settings with which an election of Consul's servers takes a second instead of ten.
@@ -27,7 +27,7 @@ SLOW_SYNC = ["strace", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fs
 class Fault:
     name: str
     rule: str
-    plant: Callable[[Cluster], str]
+    plant: Callable[[Testbed], str]
     # A text that the doctor's finding must have in "SUBJECT: EVIDENCE".
     words: str
     # The reason why the fault cannot be planted on Consul's agents, if it cannot.
@@ -38,7 +38,7 @@ class Fault:
     # fault, or the lack of protection is the fault.
     is_open: bool = False
     # Ends the fault. The finding must then stop being a warning.
-    mend: Callable[[Cluster], object] | None = None
+    mend: Callable[[Testbed], object] | None = None
 
     def severity(self, findings: list[dict[str, Any]]) -> str | None:
         """Returns the severity of the fault's finding, which may be an effect of another one."""
@@ -50,13 +50,13 @@ class Fault:
 
 
 class Collector(Protocol):
-    def __call__(self, rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Cluster], str]], None]: ...
+    def __call__(self, rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Testbed], str]], None]: ...
 
 
 def collector(faults: list[Fault]) -> Collector:
     """Returns a decorator that registers a function as a fault in the list `faults`."""
 
-    def decorator(rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Cluster], str]], None]:
+    def decorator(rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Testbed], str]], None]:
         return lambda plant: faults.append(Fault(plant.__name__.replace("_", "-"), rule, plant, words, **more))
 
     return decorator
@@ -66,7 +66,7 @@ FAULTS: list[Fault] = []
 fault = collector(FAULTS)
 
 
-def two_of_three(cluster: Cluster, settings: dict[str, object]) -> str:
+def two_of_three(cluster: Testbed, settings: dict[str, object]) -> str:
     for host in SERVERS[:2]:
         cluster.configure(host, settings)
         cluster.start(host)
@@ -74,17 +74,17 @@ def two_of_three(cluster: Cluster, settings: dict[str, object]) -> str:
 
 
 @fault("bootstrap-waiting", "2 are here", is_open=True)
-def server_missing(cluster: Cluster) -> str:
+def server_missing(cluster: Testbed) -> str:
     return two_of_three(cluster, {})
 
 
 @fault("bootstrap-waiting")
-def server_missing_with_acls(cluster: Cluster) -> str:
+def server_missing_with_acls(cluster: Testbed) -> str:
     return two_of_three(cluster, {})
 
 
 @fault("no-leader", "no quorum", is_open=True)
-def majority_killed(cluster: Cluster) -> str:
+def majority_killed(cluster: Testbed) -> str:
     cluster.form()
     for host in SERVERS[1:]:
         cluster.stop(host)
@@ -92,7 +92,7 @@ def majority_killed(cluster: Cluster) -> str:
 
 
 @fault("no-leader", "missing: n2, n3")
-def majority_killed_at_a_client(cluster: Cluster) -> str:
+def majority_killed_at_a_client(cluster: Testbed) -> str:
     cluster.form()
     # Puts the console's token into the client's cache, since without a leader an agent knows only cached tokens.
     cluster.use("status")
@@ -101,7 +101,7 @@ def majority_killed_at_a_client(cluster: Cluster) -> str:
     return "client"
 
 
-def two_bootstraps(cluster: Cluster) -> str:
+def two_bootstraps(cluster: Testbed) -> str:
     return two_of_three(cluster, {"bootstrap": True, "bootstrap_expect": 0})
 
 
@@ -111,7 +111,7 @@ fault("server-of-another-cluster", "n2: ", is_open=True, only_ours="has no clust
 
 
 @fault("server-of-another-cluster", "of another cluster", is_open=True, only_ours="has no cluster ID")
-def three_bootstraps(cluster: Cluster) -> str:
+def three_bootstraps(cluster: Testbed) -> str:
     for host in SERVERS:
         cluster.configure(host, {"bootstrap": True, "bootstrap_expect": 0})
         cluster.start(host)
@@ -119,13 +119,13 @@ def three_bootstraps(cluster: Cluster) -> str:
 
 
 @fault("bootstrap-flag", "n1", is_open=True)
-def bootstrap_left_on(cluster: Cluster) -> str:
+def bootstrap_left_on(cluster: Testbed) -> str:
     cluster.form({"bootstrap_expect": 0}, n1={"bootstrap": True})
     return "n1"
 
 
 @fault("two-leaders", is_open=True, only_ours="has no peers.info.json")
-def recovered_beside_a_quorum(cluster: Cluster) -> str:
+def recovered_beside_a_quorum(cluster: Testbed) -> str:
     cluster.form()
     cluster.stop("n1")
     raft = cluster.directory / "n1/raft"
@@ -137,14 +137,14 @@ def recovered_beside_a_quorum(cluster: Cluster) -> str:
 
 
 @fault("no-known-servers")
-def lone_client(cluster: Cluster) -> str:
+def lone_client(cluster: Testbed) -> str:
     cluster.configure(CLIENT, {})
     cluster.start(CLIENT)
     return CLIENT
 
 
 @fault("server-unreachable")
-def server_cut_off(cluster: Cluster) -> str:
+def server_cut_off(cluster: Testbed) -> str:
     cluster.form()
     lost, other = cluster.followers()
     cluster.lab.partition([[lost]])
@@ -152,7 +152,7 @@ def server_cut_off(cluster: Cluster) -> str:
 
 
 @fault("server-unreachable", "no ")
-def server_cut_off_with_acls(cluster: Cluster) -> str:
+def server_cut_off_with_acls(cluster: Testbed) -> str:
     cluster.form()
     lost, _ = cluster.followers()
     cluster.drop([lost], [*SERVERS, CLIENT])
@@ -161,7 +161,7 @@ def server_cut_off_with_acls(cluster: Cluster) -> str:
 
 
 @fault("server-unreachable", "only its Raft port", is_open=True)
-def raft_port_blocked(cluster: Cluster) -> str:
+def raft_port_blocked(cluster: Testbed) -> str:
     cluster.form()
     lost, other = cluster.followers()
     cluster.drop(SERVERS, [lost], "ipproto tcp dport 8300")
@@ -170,14 +170,14 @@ def raft_port_blocked(cluster: Cluster) -> str:
 
 
 @fault("server-unreachable", "one way only", is_open=True)
-def leader_blocked_one_way(cluster: Cluster) -> str:
+def leader_blocked_one_way(cluster: Testbed) -> str:
     cluster.form()
     leader = cluster.leader()
     cluster.drop(SERVERS, [leader], "ipproto tcp dport 8300")
     return leader
 
 
-def follower_killed(cluster: Cluster) -> str:
+def follower_killed(cluster: Testbed) -> str:
     cluster.form(KEEP_DEAD)
     lost, other = cluster.followers()
     cluster.stop(lost)
@@ -189,26 +189,26 @@ fault("dead-raft-peer")(follower_killed)
 
 
 @fault("member-failed", CLIENT)
-def client_killed(cluster: Cluster) -> str:
+def client_killed(cluster: Testbed) -> str:
     cluster.form()
     cluster.stop(CLIENT)
     return "n1"
 
 
 @fault("state-differs", "n3: state differs from the majority's in kv", only_ours="they do not compare their states")
-def value_changed_on_disk(cluster: Cluster) -> str:
+def value_changed_on_disk(cluster: Testbed) -> str:
     cluster.form(FREQUENT_SNAPSHOTS)
     plant_difference(cluster, {"n3": cluster.directory / "n3"})
     return CLIENT
 
 
 @fault("even-voters")
-def fourth_server(cluster: Cluster) -> str:
+def fourth_server(cluster: Testbed) -> str:
     cluster.form(n4={"server": True})
     return "n1"
 
 
-def slow_follower(cluster: Cluster, delay: str) -> str:
+def slow_follower(cluster: Testbed, delay: str) -> str:
     cluster.form()
     slow, other = cluster.followers()
     cluster.stop(slow, signal.SIGTERM)
@@ -218,17 +218,17 @@ def slow_follower(cluster: Cluster, delay: str) -> str:
 
 
 @fault("slow-disk")
-def slow_syncs(cluster: Cluster) -> str:
+def slow_syncs(cluster: Testbed) -> str:
     return slow_follower(cluster, "150ms")
 
 
 @fault("follower-lagging", is_open=True)
-def very_slow_syncs(cluster: Cluster) -> str:
+def very_slow_syncs(cluster: Testbed) -> str:
     return slow_follower(cluster, "2s")
 
 
 @fault("membership-mismatch", "missing in the catalog")
-def member_deregistered(cluster: Cluster) -> str:
+def member_deregistered(cluster: Testbed) -> str:
     cluster.form()
     # Consul 1.8.7: a client changes its tag `acls` after its start, and the leader registers it again.
     until("all have the final tags", lambda: all(it["Tags"]["acls"] == "1" for it in cluster.ask("agent/members")))
@@ -238,7 +238,7 @@ def member_deregistered(cluster: Cluster) -> str:
 
 
 @fault("duplicate-identity", "two agents have this name", is_open=True)
-def name_used_twice(cluster: Cluster) -> str:
+def name_used_twice(cluster: Testbed) -> str:
     cluster.form()
     cluster.configure(OPERATOR, {"node_name": CLIENT})
     cluster.start(OPERATOR)
@@ -246,31 +246,31 @@ def name_used_twice(cluster: Cluster) -> str:
     return "n1"
 
 
-def blocked_by_acls(cluster: Cluster) -> None:
+def blocked_by_acls(cluster: Testbed) -> None:
     cluster.form(n4={"acl": {"tokens": {"agent": None}}, "services": [{"name": "web", "port": 80, "token": ""}]})
 
 
 @fault("service-not-synced", "ACLs block")
-def service_without_token(cluster: Cluster) -> str:
+def service_without_token(cluster: Testbed) -> str:
     blocked_by_acls(cluster)
     return CLIENT
 
 
 @fault("node-not-synced", CLIENT)
-def agent_without_token(cluster: Cluster) -> str:
+def agent_without_token(cluster: Testbed) -> str:
     blocked_by_acls(cluster)
     return "n1"
 
 
 @fault("orphaned-catalog-entry", "ghost")
-def node_without_agent(cluster: Cluster) -> str:
+def node_without_agent(cluster: Testbed) -> str:
     cluster.form()
     cluster.ask("catalog/register", body={"Node": "ghost", "Address": "172.20.20.99", "Service": {"Service": "web"}})
     return "n1"
 
 
 @fault("disk-nearly-full", "n3", only_theirs="they measure their data directory")
-def root_nearly_full(cluster: Cluster) -> str:
+def root_nearly_full(cluster: Testbed) -> str:
     root = cluster.directory / "root"
     root.mkdir()
     script = f"""mount -t tmpfs -o size=10m none {root} && cd {root} && fallocate -l 9700k filler
@@ -288,7 +288,7 @@ UNSEEN_CLIENT = "n1"
 
 
 @fault("disk-nearly-full", "n3: its disk is full", only_ours=NO_CONDITIONS)
-def data_directory_full(cluster: Cluster) -> str:
+def data_directory_full(cluster: Testbed) -> str:
     data = cluster.directory / "n3"
     data.mkdir(exist_ok=True)
     fill = cluster.directory / "fill"
@@ -303,27 +303,27 @@ def data_directory_full(cluster: Cluster) -> str:
 
 
 @fault("path-failed", f"{CLIENT}: requests to the servers fail", only_ours=NO_CONDITIONS)
-def unseen_client_cut_off(cluster: Cluster) -> str:
+def unseen_client_cut_off(cluster: Testbed) -> str:
     cluster.form()
     cluster.drop([CLIENT], SERVERS, "ipproto tcp dport 8300")
     return UNSEEN_CLIENT
 
 
 @fault("service-not-synced", "service web", only_ours=NO_CONDITIONS)
-def service_token_unknown(cluster: Cluster) -> str:
+def service_token_unknown(cluster: Testbed) -> str:
     cluster.form(n4={"services": [{"name": "web", "token": secret("never issued")}]})
     return UNSEEN_CLIENT
 
 
 @fault("rate-limit", "limits.rpc_rate", only_ours=NO_CONDITIONS)
-def unseen_client_at_its_rate(cluster: Cluster) -> str:
+def unseen_client_at_its_rate(cluster: Testbed) -> str:
     cluster.form(n4={"limits": {"rpc_rate": 5, "rpc_max_burst": 50}})
     cluster.write(pause=0.02)
     return UNSEEN_CLIENT
 
 
 @fault("descriptors-near-limit", CLIENT, only_ours=NO_CONDITIONS)
-def unseen_client_out_of_files(cluster: Cluster) -> str:
+def unseen_client_out_of_files(cluster: Testbed) -> str:
     cluster.configure(CLIENT, {"limits": {"http_max_conns_per_client": 900}})
     cluster.start(CLIENT, ["prlimit", "--nofile=1000:1000"])
     cluster.form()
@@ -334,7 +334,7 @@ def unseen_client_out_of_files(cluster: Cluster) -> str:
 
 
 @fault("descriptors-near-limit", CLIENT)
-def connections_held(cluster: Cluster) -> str:
+def connections_held(cluster: Testbed) -> str:
     cluster.configure(
         CLIENT, {"telemetry": {"prometheus_retention_time": "1m"}, "limits": {"http_max_conns_per_client": 900}}
     )
@@ -347,7 +347,7 @@ def connections_held(cluster: Cluster) -> str:
 
 
 @fault("frequent-elections", "process ends", is_open=True)
-def leader_killed_thrice(cluster: Cluster) -> str:
+def leader_killed_thrice(cluster: Testbed) -> str:
     cluster.form(KEEP_DEAD | QUICK)
     cluster.record("n1")
     for _ in range(3):
@@ -362,7 +362,7 @@ def leader_killed_thrice(cluster: Cluster) -> str:
 
 
 @fault("wrong-suspicions", CLIENT)
-def lossy_client(cluster: Cluster) -> str:
+def lossy_client(cluster: Testbed) -> str:
     cluster.form()
     cluster.record("client")
     cluster.drop(SERVERS, [CLIENT], "ipproto udp dport 8301")
@@ -376,7 +376,7 @@ def lossy_client(cluster: Cluster) -> str:
     only_ours="Go reads the clock without the C library, and hosts of a lab share one",
     is_open=True,
 )
-def clock_ahead(cluster: Cluster) -> str:
+def clock_ahead(cluster: Testbed) -> str:
     library = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")[0]
     cluster.configure(CLIENT, {})
     cluster.start(CLIENT, ["env", f"LD_PRELOAD={library}", "FAKETIME=+90", "FAKETIME_DONT_FAKE_MONOTONIC=1"])
@@ -384,12 +384,12 @@ def clock_ahead(cluster: Cluster) -> str:
     return "n1"
 
 
-def ttl_check(cluster: Cluster) -> None:
+def ttl_check(cluster: Testbed) -> None:
     cluster.form(n4={"services": [{"name": "web", "check": {"ttl": "1h"}}]})
 
 
 @fault("check-flapping", "web")
-def check_toggled(cluster: Cluster) -> str:
+def check_toggled(cluster: Testbed) -> str:
     ttl_check(cluster)
     cluster.record("client")
     for status in ("pass", "fail", "pass", "fail", "pass"):
@@ -399,7 +399,7 @@ def check_toggled(cluster: Cluster) -> str:
 
 
 @fault("check-flapping", "service:web", only_ours=NO_CONDITIONS)
-def unseen_check_toggled(cluster: Cluster) -> str:
+def unseen_check_toggled(cluster: Testbed) -> str:
     ttl_check(cluster)
     for status in ("pass", "fail") * 4 + ("pass",):
         cluster.ask(f"agent/check/{status}/service:web", CLIENT, "")
@@ -407,20 +407,20 @@ def unseen_check_toggled(cluster: Cluster) -> str:
 
 
 @fault("check-failing", "makes api, web critical there")
-def node_check_hides_services(cluster: Cluster) -> str:
+def node_check_hides_services(cluster: Testbed) -> str:
     disk = {"id": "disk", "name": "disk", "tcp": "127.0.0.1:1", "interval": "1s"}
     cluster.form(n4={"services": [{"name": "api"}, {"name": "web"}], "checks": [disk]})
     return UNSEEN_CLIENT
 
 
 @fault("check-failing", "web")
-def check_critical(cluster: Cluster) -> str:
+def check_critical(cluster: Testbed) -> str:
     ttl_check(cluster)
     return "n1"
 
 
 @fault("version-skew")
-def client_of_the_other_program(cluster: Cluster) -> str:
+def client_of_the_other_program(cluster: Testbed) -> str:
     cluster.configure(CLIENT, {})
     cluster.start(CLIENT, agent=cluster.env["OTHER_AGENT"])
     cluster.form()
@@ -428,28 +428,28 @@ def client_of_the_other_program(cluster: Cluster) -> str:
 
 
 @fault("keyring-rotation-unfinished")
-def second_key(cluster: Cluster) -> str:
+def second_key(cluster: Testbed) -> str:
     cluster.form()
     cluster.run("n1", cluster.agent, "keyring", "-token", TOKEN, "-install", KEYS[1])
     return "n1"
 
 
 @fault("certificate-expiring")
-def short_certificate(cluster: Cluster) -> str:
+def short_certificate(cluster: Testbed) -> str:
     certify(cluster.directory, "short", [f"DNS:server.{cluster.datacenter}.consul", f"IP:{address('n1')}"], days=10)
     cluster.form(n1={"cert_file": f"{cluster.directory}/short.pem", "key_file": f"{cluster.directory}/short.pem.key"})
     return "https"
 
 
 @fault("token-expiring", "deploy")
-def short_token(cluster: Cluster) -> str:
+def short_token(cluster: Testbed) -> str:
     cluster.form()
     until("a token", lambda: cluster.ask("acl/token", body={"Description": "deploy", "ExpirationTTL": "2h"}))
     return "n1"
 
 
 @fault("binding-rule-binds-nothing", "ci")
-def missing_role(cluster: Cluster) -> str:
+def missing_role(cluster: Testbed) -> str:
     cluster.form()
     method = {"Name": "ci", "Type": "jwt", "Config": {"JWTValidationPubKeys": [Issuer().public_key]}}
     until("a method", lambda: cluster.ask("acl/auth-method", body=method))
@@ -458,43 +458,43 @@ def missing_role(cluster: Cluster) -> str:
 
 
 @fault("datacenter-unreachable", "sin")
-def datacenter_killed(cluster: Cluster) -> str:
+def datacenter_killed(cluster: Testbed) -> str:
     cluster.federate(QUICK)
     for host in FAR_SERVERS:
         cluster.stop(host)
     return "n1"
 
 
-def block_requests(cluster: Cluster, sources: Sequence[str], targets: Sequence[str]) -> str:
+def block_requests(cluster: Testbed, sources: Sequence[str], targets: Sequence[str]) -> str:
     cluster.federate(QUICK)
     cluster.drop(sources, targets, "ipproto tcp dport 8300")
     return "n1"
 
 
 @fault("datacenter-one-way", "its requests arrive here", is_open=True)
-def requests_out_blocked(cluster: Cluster) -> str:
+def requests_out_blocked(cluster: Testbed) -> str:
     return block_requests(cluster, SERVERS, FAR_SERVERS)
 
 
 @fault("datacenter-one-way", "requests reach it", is_open=True)
-def requests_in_blocked(cluster: Cluster) -> str:
+def requests_in_blocked(cluster: Testbed) -> str:
     return block_requests(cluster, FAR_SERVERS, SERVERS)
 
 
 @fault("two-primaries", "dc1, dc2", is_open=True)
-def each_its_own_primary(cluster: Cluster) -> str:
+def each_its_own_primary(cluster: Testbed) -> str:
     cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
     cluster.federate(QUICK | ACL | {"primary_datacenter": "dc1"}, {"primary_datacenter": "dc2"})
     return "n1"
 
 
 @fault("replication-stalled", "sin")
-def replication_token_unknown(cluster: Cluster) -> str:
+def replication_token_unknown(cluster: Testbed) -> str:
     cluster.federate(QUICK, {"acl": {"tokens": {"replication": secret("never issued")}}})
     return "n1"
 
 
-def open_lab(cluster: Cluster) -> str:
+def open_lab(cluster: Testbed) -> str:
     cluster.form({"enable_script_checks": True})
     return "n1"
 
@@ -504,7 +504,7 @@ fault("unprotected", "no ACLs, no gossip key, no TLS", is_open=True)(open_lab)
 
 
 @fault("large-value", "app/blob")
-def large_value(cluster: Cluster) -> str:
+def large_value(cluster: Testbed) -> str:
     cluster.form()
     (cluster.directory / "blob").write_bytes(b"x" * 500_000)
     cluster.ask("kv/app/blob", body=f"@{cluster.directory / 'blob'}")
@@ -515,12 +515,12 @@ NO_BACKUPS = "they have no backup block"
 
 
 @fault("backup-not-on-all-servers", "n3", only_ours=NO_BACKUPS)
-def backups_on_one_server(cluster: Cluster) -> str:
+def backups_on_one_server(cluster: Testbed) -> str:
     cluster.form(n1={"backup": {"directory": str(cluster.directory / "backups")}})
     return "n1"
 
 
-def backups_not_shipped(cluster: Cluster) -> str:
+def backups_not_shipped(cluster: Testbed) -> str:
     """The command succeeds only for the first backup."""
     directory = cluster.directory / "backups"
     backup = {"directory": str(directory), "interval": "2s", "command": f"mkdir {directory}/shipped"}
@@ -533,13 +533,13 @@ fault("backup-overdue", only_ours=NO_BACKUPS)(backups_not_shipped)
 
 
 @fault("audit-events-lost", "cannot write", only_ours="their audit log needs Consul Enterprise")
-def audit_directory_is_a_file(cluster: Cluster) -> str:
+def audit_directory_is_a_file(cluster: Testbed) -> str:
     (cluster.directory / "audit").touch()
     cluster.form(n1={"audit": {"enabled": True, "sink": {"main": {"path": f"{cluster.directory}/audit/audit.json"}}}})
     return "n1"
 
 
-def fifth_agent(cluster: Cluster, settings: dict[str, object]) -> str:
+def fifth_agent(cluster: Testbed, settings: dict[str, object]) -> str:
     cluster.form()
     cluster.configure(OPERATOR, settings)
     cluster.start(OPERATOR)
@@ -547,10 +547,10 @@ def fifth_agent(cluster: Cluster, settings: dict[str, object]) -> str:
 
 
 @fault("loopback-advertised")
-def advertises_loopback(cluster: Cluster) -> str:
+def advertises_loopback(cluster: Testbed) -> str:
     return fifth_agent(cluster, {"advertise_addr": "127.0.0.1"})
 
 
 @fault("node-name-invalid")
-def underscore_in_name(cluster: Cluster) -> str:
+def underscore_in_name(cluster: Testbed) -> str:
     return fifth_agent(cluster, {"node_name": "web_1"})

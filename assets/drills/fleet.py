@@ -9,8 +9,8 @@ from ipaddress import IPv4Address
 
 from lab.launcher import Settings
 
-from .cluster import Cluster, until
 from .rehearsal import TRANSACTION_MAX
+from .testbed import Testbed, until
 
 TEAMS = """search checkout catalog payments accounts orders ads media inventory shipping billing pricing reviews fraud
 mail chat geo analytics loyalty returns support tax identity recommend partners"""
@@ -51,7 +51,7 @@ def operations(nodes: int) -> Iterator[Settings]:
         yield {"KV": {"Verb": "set", "Key": f"config/{service}/{key}", "Value": base64.b64encode(value).decode()}}
 
 
-def register(cluster: Cluster, nodes: int) -> None:
+def register(cluster: Testbed, nodes: int) -> None:
     leader = cluster.leader()
     pending = operations(nodes)
     while batch := list(itertools.islice(pending, TRANSACTION_MAX)):

@@ -5,9 +5,8 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from lab.credentials import certify
 from lab.hosts import address
-
-from .credentials import certify
 
 HAPROXY = """
 global

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 
 from .busy import Busy
 from .by_hand import write_script
-from .cluster import SERVERS, Cluster, Maker
 from .doctor import doctor
+from .testbed import SERVERS, Maker, Testbed
 
 DOCTOR_LIMIT_S = 15
 PLACES = [place for server in SERVERS for place in ("client", server)]
@@ -46,7 +46,7 @@ def say(kind: str, *lines: str) -> None:
     sys.stdout.flush()
 
 
-def examine(kind: str, cluster: Cluster, at: str, tally: Tally) -> None:
+def examine(kind: str, cluster: Testbed, at: str, tally: Tally) -> None:
     findings, seconds = doctor(cluster, at)
     warnings = [it for it in findings if it["severity"] != "advice"]
     for it in warnings:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from lab.launcher import Settings, merged
 
-from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Testbed
 
 HOSTS = (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)
 USERS = {"root": 0, "quorate": 901, "consul": 902, "application": 903}
@@ -56,7 +56,7 @@ def as_user(name: str) -> list[str]:
     return ["setpriv", f"--reuid={USERS[name]}", f"--regid={USERS[name]}", "--clear-groups"]
 
 
-class Installation(Cluster):
+class Installation(Testbed):
     def __init__(self, name: str, agent: str, console: str, consul: str) -> None:
         super().__init__(name, agent, console)
         # The program of each systemd unit.

@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from lab.credentials import secret
 from lab.launcher import Settings, merged
 
-from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster, until
-from .credentials import secret
 from .reader import expect
 from .supervisor import Supervisor
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Testbed, until
 from .workload import Workload
 
 OTHER = {"quorate": "consul", "consul": "quorate"}
@@ -26,7 +26,7 @@ EXIT_LOG_LINES = 40
 Commands = dict[str, str]
 
 
-class Site(Cluster):
+class Site(Testbed):
     """Consul's servers, with a client of each program. A `Supervisor` must be entered for a migration."""
 
     def __init__(self, name: str, agent: str, console: str, consul: str, count: int = 3) -> None:

@@ -6,7 +6,8 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from .credentials import TOKEN
+from lab.credentials import TOKEN
+
 from .migration import OTHER, RUN_SECONDS, Commands, Site
 from .reader import expect
 from .screen import Screen

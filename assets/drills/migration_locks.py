@@ -4,11 +4,12 @@ import itertools
 import time
 from collections import Counter
 
-from .cluster import CLIENT, OPERATOR, SERVERS, until
-from .credentials import TOKEN
+from lab.credentials import TOKEN
+
 from .migration import OTHER, Site
 from .reader import expect
 from .supervisor import Supervisor
+from .testbed import CLIENT, OPERATOR, SERVERS, until
 
 # The host and the flags of each `consul lock`. The client on `OPERATOR` runs Quorate, the other one Consul.
 HOLDERS = {

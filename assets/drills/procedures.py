@@ -9,15 +9,15 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from lab.credentials import GOSSIP_KEY, ROTATED_KEY, TOKEN, secret
 from lab.hosts import address
 from lab.issuer import Issuer
 from lab.launcher import Settings
 
-from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, until
-from .credentials import GOSSIP_KEY, ROTATED_KEY, TOKEN, secret
 from .differences import FREQUENT_SNAPSHOTS, PLANTED_KEY, RIGHT_VALUE, plant_difference
 from .installation import DATA_DIR, TLS_FILES
 from .reader import Reader, expect
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, until
 
 AGENTS = (*SERVERS, CLIENT)
 NO_MANAGEMENT_TOKEN = {"acl": {"tokens": {"master": None}}}

@@ -5,12 +5,12 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from lab.credentials import TOKEN, secret
 from lab.hosts import address
 
-from .cluster import CLIENT, FAR_SERVERS, SERVERS
-from .credentials import TOKEN, secret
 from .installation import DATA_DIR, Installation
 from .pages import Section, Step
+from .testbed import CLIENT, FAR_SERVERS, SERVERS
 from .workload import Workload
 
 STEP_SECONDS = 240

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from lab.credentials import GOSSIP_KEY, RULES, TOKEN, secret
 from lab.launcher import Settings
 
-from .cluster import CLIENT, ROUTES, SERVERS, Cluster, Maker, until
-from .credentials import GOSSIP_KEY, RULES, TOKEN, secret
+from .testbed import CLIENT, ROUTES, SERVERS, Maker, Testbed, until
 
 SETTINGS: Settings = {"connect": {"enabled": True}, "dns_config": {"service_ttl": {"*": "5s"}, "node_ttl": "10s"}}
 SECRETS = [TOKEN, GOSSIP_KEY, *map(secret, [*RULES, *SERVERS, CLIENT])]
@@ -23,7 +23,7 @@ TRANSACTION_MAX = 64
 NODES_AT_SCALE = 10_000
 
 
-def write(cluster: Cluster, path: str, body: object = None, method: str = "PUT", host: str = "n1") -> Any:
+def write(cluster: Testbed, path: str, body: object = None, method: str = "PUT", host: str = "n1") -> Any:
     with cluster.client(host, seconds=60) as client:
         answer = client.request(method, f"/v1/{path}", json.dumps(body), token=TOKEN)
     if answer.status != 200:
@@ -31,7 +31,7 @@ def write(cluster: Cluster, path: str, body: object = None, method: str = "PUT",
     return answer.json()
 
 
-def register(cluster: Cluster, node: str, service: Settings, status: str = "passing") -> None:
+def register(cluster: Testbed, node: str, service: Settings, status: str = "passing") -> None:
     check = {"CheckID": "up", "Name": "up", "Status": status, "Definition": {"TCP": "127.0.0.1:1", "Interval": "10s"}}
     write(cluster, "catalog/register", {"Node": node, "Address": "10.9.9.9", "Service": service, "Check": check})
 
@@ -51,7 +51,7 @@ def operations(number: int, services: int) -> Iterator[Settings]:
     yield {"KV": {"Verb": "set", "Key": f"config/{name}/größe 1", "Value": value, "Flags": number}}
 
 
-def populate(cluster: Cluster, nodes: int) -> None:
+def populate(cluster: Testbed, nodes: int) -> None:
     cluster.form(SETTINGS, n4={"services": [{"name": "web", "check": {"tcp": "127.0.0.1:8500", "interval": "1s"}}]})
     pending = (it for number in range(nodes) for it in operations(number, nodes // 10))
     while batch := list(itertools.islice(pending, TRANSACTION_MAX)):
@@ -72,7 +72,7 @@ def populate(cluster: Cluster, nodes: int) -> None:
     populate_acls(cluster)
 
 
-def populate_acls(cluster: Cluster) -> None:
+def populate_acls(cluster: Testbed) -> None:
     rules = 'key_prefix "config/" { policy = "list" } key "clock" { policy = "deny" } service "db" { policy = "write" }'
     write(cluster, "acl/policy", {"Name": "team", "Rules": rules})
     write(cluster, "acl/policy", {"Name": "elsewhere", "Rules": RULES["application"], "Datacenters": ["sin"]})
@@ -86,7 +86,7 @@ def populate_acls(cluster: Cluster) -> None:
     write(cluster, "acl/binding-rule", {"AuthMethod": "ci", "BindType": "role", "BindName": "team"})
 
 
-def churn(cluster: Cluster, turn: int) -> Iterator[None]:
+def churn(cluster: Testbed, turn: int) -> Iterator[None]:
     """Creates or changes a record of each kind, yields, and then removes the new records."""
     register(cluster, "flapping", {"Service": "app-0", "Tags": [f"t{turn}"]}, ("passing", "critical")[turn % 2])
     register(cluster, f"job-{turn}", {"Service": ("app-1", f"job-{turn}")[turn % 2], "Port": 9})
@@ -103,7 +103,7 @@ def churn(cluster: Cluster, turn: int) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def writers(cluster: Cluster) -> Iterator[None]:
+def writers(cluster: Testbed) -> Iterator[None]:
     done = threading.Event()
 
     def keep_writing() -> None:
@@ -124,7 +124,7 @@ def writers(cluster: Cluster) -> Iterator[None]:
         writing.result()
 
 
-def check(cluster: Cluster, what: str, blockers: Sequence[str] = (), at: str = "client") -> bool:
+def check(cluster: Testbed, what: str, blockers: Sequence[str] = (), at: str = "client") -> bool:
     """Rehearses once, prints a row, and returns whether exactly these blockers were found."""
     flags = ["--check", "--read-only", "--json", "--server-config", str(cluster.config_file("n1"))]
     flags += {"ssh": ["--ssh-servers"], "https": ["--send-token"]}.get(at, [])
@@ -151,7 +151,7 @@ def check(cluster: Cluster, what: str, blockers: Sequence[str] = (), at: str = "
     return is_right
 
 
-def production(cluster: Cluster, times: int) -> Iterator[bool]:
+def production(cluster: Testbed, times: int) -> Iterator[bool]:
     populate(cluster, 60)
     yield check(cluster, "one writer")
     with writers(cluster):
@@ -172,7 +172,7 @@ def production(cluster: Cluster, times: int) -> Iterator[bool]:
         yield check(cluster, "a sidecar", ["mesh"])
 
 
-def federation(cluster: Cluster, _: int) -> Iterator[bool]:
+def federation(cluster: Testbed, _: int) -> Iterator[bool]:
     cluster.federate(SETTINGS)
     until("tokens are replicated", lambda: (cluster.ask("acl/replication", "n6") or {}).get("ReplicatedTokenIndex"))
     write(cluster, "query", {"Name": "far", "Service": {"Service": "absent", "Failover": {"NearestN": 1}}}, "POST")
@@ -180,14 +180,14 @@ def federation(cluster: Cluster, _: int) -> Iterator[bool]:
     yield check(cluster, "secondary datacenter", at="n6")
 
 
-def scale(cluster: Cluster, times: int) -> Iterator[bool]:
+def scale(cluster: Testbed, times: int) -> Iterator[bool]:
     populate(cluster, NODES_AT_SCALE)
     with writers(cluster):
         for _ in range(times):
             yield check(cluster, f"{NODES_AT_SCALE:,} nodes")
 
 
-DRILLS: dict[str, Callable[[Cluster, int], Iterator[bool]]] = {
+DRILLS: dict[str, Callable[[Testbed, int], Iterator[bool]]] = {
     "production": production,
     "federation": federation,
     "scale": scale,

@@ -10,13 +10,13 @@ import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from lab.credentials import certify, secret
 from lab.hosts import SUBNET, ip
 from lab.http_client import embedded_in
 from lab.launcher import Settings
 
-from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, until
-from .credentials import certify, secret
 from .faults import KEYS, QUICK, SLOW_SYNC, Fault, collector
+from .testbed import CLIENT, OPERATOR, SERVERS, Testbed, until
 
 REPORTED_FAULTS: list[Fault] = []
 reported = collector(REPORTED_FAULTS)
@@ -58,34 +58,34 @@ time.sleep(300)
 """
 
 
-def join(cluster: Cluster, settings: Settings) -> None:
+def join(cluster: Testbed, settings: Settings) -> None:
     cluster.form(QUICK)
     cluster.configure(JOINER, settings)
     cluster.start(JOINER)
 
 
-def rejoin(cluster: Cluster) -> None:
+def rejoin(cluster: Testbed) -> None:
     cluster.stop(JOINER, signal.SIGTERM)
     shutil.rmtree(cluster.directory / JOINER / "serf")
     cluster.configure(JOINER, {})
     cluster.start(JOINER)
 
 
-def query(cluster: Cluster, name: str) -> None:
+def query(cluster: Testbed, name: str) -> None:
     dig = f"dig @127.0.0.1 -p 8600 +tries=1 +time=1 {name}"
     cluster.spawn("load", CLIENT, ["sh", "-c", f"while sleep 0.5; do {dig}; done"])
 
 
-def stop_load(cluster: Cluster) -> None:
+def stop_load(cluster: Testbed) -> None:
     cluster.stop("load")
 
 
-def set_token(kind: str, name: str) -> Callable[[Cluster], object]:
+def set_token(kind: str, name: str) -> Callable[[Testbed], object]:
     return lambda cluster: cluster.ask(f"agent/token/{kind}", CLIENT, {"Token": secret(name)})
 
 
 @reported("dns-denied", "NXDOMAIN", mend=set_token("default", "dns"))
-def dns_without_token(cluster: Cluster) -> str:
+def dns_without_token(cluster: Testbed) -> str:
     """Consul's issues 1038, 3015, 10723, 10896."""
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     query(cluster, "consul.service.consul")
@@ -93,33 +93,33 @@ def dns_without_token(cluster: Cluster) -> str:
 
 
 @reported("dns-denied", "ACLs keep its DNS", only_ours="they keep no conditions")
-def dns_without_token_seen_from_a_server(cluster: Cluster) -> str:
+def dns_without_token_seen_from_a_server(cluster: Testbed) -> str:
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     query(cluster, "consul.service.consul")
     return "n1"
 
 
 @reported("dns-denied", "no query was seen")
-def unused_dns_without_token(cluster: Cluster) -> str:
+def unused_dns_without_token(cluster: Testbed) -> str:
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     return "client"
 
 
 @reported("dns-recursor-failing", "does not answer", mend=stop_load)
-def recursor_dead(cluster: Cluster) -> str:
+def recursor_dead(cluster: Testbed) -> str:
     """Consul's issues 4426, 12834."""
     cluster.form(QUICK, n4={"recursors": [NOWHERE]})
     query(cluster, "outside.test")
     return "client"
 
 
-def open_ports(cluster: Cluster) -> None:
+def open_ports(cluster: Testbed) -> None:
     for host in (*SERVERS, CLIENT):
         ip("-n", cluster.lab.namespace(host), batch=["route flush table 9"])
 
 
 @reported("gossip-udp-blocked", "n2: gossip", mend=open_ports)
-def udp_blocked_at_a_server(cluster: Cluster) -> str:
+def udp_blocked_at_a_server(cluster: Testbed) -> str:
     """Consul's issues 2200, 19965."""
     cluster.form(QUICK)
     cluster.drop([*SERVERS, CLIENT], ["n2"], "ipproto udp dport 8301")
@@ -127,7 +127,7 @@ def udp_blocked_at_a_server(cluster: Cluster) -> str:
 
 
 @reported("gossip-udp-blocked", f"{JOINER}: ")
-def udp_blocked_at_a_joiner(cluster: Cluster) -> str:
+def udp_blocked_at_a_joiner(cluster: Testbed) -> str:
     """Consul's issues 5195, 16601."""
     cluster.drop([*SERVERS, CLIENT], [JOINER], "ipproto udp dport 8301")
     join(cluster, {})
@@ -135,28 +135,28 @@ def udp_blocked_at_a_joiner(cluster: Cluster) -> str:
 
 
 @reported("gossip-key-mismatch", "No installed keys", mend=rejoin)
-def wrong_key(cluster: Cluster) -> str:
+def wrong_key(cluster: Testbed) -> str:
     """Consul's issues 719, 4163, 8129."""
     join(cluster, {"encrypt": KEYS[1]})
     return "tunnel"
 
 
 @reported("gossip-key-mismatch", "not encrypted")
-def no_key(cluster: Cluster) -> str:
+def no_key(cluster: Testbed) -> str:
     """Consul's issues 5590, 6226, 6994."""
     join(cluster, {"encrypt": None})
     return "tunnel"
 
 
 @reported("gossip-key-mismatch", f"{JOINER}: ")
-def wrong_key_at_the_joiner(cluster: Cluster) -> str:
+def wrong_key_at_the_joiner(cluster: Testbed) -> str:
     """Consul's issue 1013. The doctor's token is the recovery token, the only one known without servers."""
     join(cluster, {"encrypt": KEYS[1], "acl": {"tokens": {"agent_master": secret("read-only")}}})
     return JOINER
 
 
 @reported("join-failed", "refused")
-def wrong_join_address(cluster: Cluster) -> str:
+def wrong_join_address(cluster: Testbed) -> str:
     """Consul's issue 1615, and "I/O timeouts" in Consul's page of common errors."""
     cluster.configure(JOINER, {"acl": {"tokens": {"agent_master": secret("read-only")}}})
     cluster.start(JOINER)
@@ -164,21 +164,21 @@ def wrong_join_address(cluster: Cluster) -> str:
 
 
 @reported("wrong-datacenter", f"{JOINER}: ", mend=rejoin)
-def wrong_datacenter(cluster: Cluster) -> str:
+def wrong_datacenter(cluster: Testbed) -> str:
     """Consul's issues 647, 727."""
     join(cluster, {"datacenter": "dc1"})
     return "tunnel"
 
 
 @reported("advertised-address-unreachable", NOWHERE)
-def wrong_advertise_address(cluster: Cluster) -> str:
+def wrong_advertise_address(cluster: Testbed) -> str:
     """Consul's issues 1465, 2142."""
     join(cluster, {"advertise_addr": NOWHERE})
     return "client"
 
 
 @reported("duplicate-identity", "node ID")
-def node_id_cloned(cluster: Cluster) -> str:
+def node_id_cloned(cluster: Testbed) -> str:
     """Consul's issues 7396, 8232, 8720."""
     cluster.form(QUICK)
     cluster.configure(
@@ -189,7 +189,7 @@ def node_id_cloned(cluster: Cluster) -> str:
 
 
 @reported("connection-limit", "too many", mend=stop_load)
-def connections_used_up(cluster: Cluster) -> str:
+def connections_used_up(cluster: Testbed) -> str:
     """Consul's issues 7259, 7527, 7668, 11030."""
     cluster.form(QUICK)
     cluster.stop("writer")
@@ -198,14 +198,14 @@ def connections_used_up(cluster: Cluster) -> str:
 
 
 @reported("connection-limit", "too many")
-def connections_nearly_used_up(cluster: Cluster) -> str:
+def connections_nearly_used_up(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"limits": {"http_max_conns_per_client": 205}})
     cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.1"])
     return "client"
 
 
 @reported("connection-limit", "too many", only_ours="it neither logs nor counts them", mend=stop_load)
-def connections_used_up_by_another_address(cluster: Cluster) -> str:
+def connections_used_up_by_another_address(cluster: Testbed) -> str:
     """Consul's issue 12487."""
     cluster.form(QUICK)
     cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.2"])
@@ -213,7 +213,7 @@ def connections_used_up_by_another_address(cluster: Cluster) -> str:
 
 
 @reported("rate-limit", "exceed")
-def requests_beyond_the_rate(cluster: Cluster) -> str:
+def requests_beyond_the_rate(cluster: Testbed) -> str:
     """Consul's issue 3140."""
     cluster.form(QUICK, n4={"limits": {"rpc_rate": 5, "rpc_max_burst": 50}})
     cluster.write(pause=0.02)
@@ -221,21 +221,21 @@ def requests_beyond_the_rate(cluster: Cluster) -> str:
 
 
 @reported("agent-token-refused", "ACL not found")
-def agent_token_unknown(cluster: Cluster) -> str:
+def agent_token_unknown(cluster: Testbed) -> str:
     """Consul's issues 4085, 4406, 5472, 5818, 22408."""
     cluster.form(QUICK, n4={"acl": {"tokens": {"agent": secret("never issued")}}})
     cluster.record("client")
     return "client"
 
 
-def keep_asking(cluster: Cluster) -> str:
+def keep_asking(cluster: Testbed) -> str:
     ask = "curl -sm 2 http://127.0.0.1:8500/v1/status/leader"
     cluster.spawn("load", JOINER, ["sh", "-c", f"while sleep 0.5; do {ask}; done"])
     return "tunnel"
 
 
 @reported("tls-mismatch", f"{JOINER}: ")
-def certificate_of_another_ca(cluster: Cluster) -> str:
+def certificate_of_another_ca(cluster: Testbed) -> str:
     """The section "TLS and Certificates" in Consul's page of common errors."""
     other = cluster.directory / "other"
     other.mkdir()
@@ -248,7 +248,7 @@ def certificate_of_another_ca(cluster: Cluster) -> str:
 
 
 @reported("service-down", "0 of 3 instances pass")
-def all_instances_critical(cluster: Cluster) -> str:
+def all_instances_critical(cluster: Testbed) -> str:
     """Consul's issues 1872, 11745."""
     check = {"tcp": "127.0.0.1:1", "interval": "1s"}
     cluster.form(QUICK, n4={"services": [{"name": "web", "id": f"web-{it}", "check": check} for it in range(3)]})
@@ -256,47 +256,47 @@ def all_instances_critical(cluster: Cluster) -> str:
 
 
 @reported("server-leaves-on-stop", "n1")
-def servers_leave_on_terminate(cluster: Cluster) -> str:
+def servers_leave_on_terminate(cluster: Testbed) -> str:
     """Consul's issues 454, 993, 1958."""
     cluster.form(QUICK | {"leave_on_terminate": True})
     return "tunnel"
 
 
 @reported("path-failed", "requests to the servers fail", mend=open_ports)
-def client_cut_off_from_the_rpc_port(cluster: Cluster) -> str:
+def client_cut_off_from_the_rpc_port(cluster: Testbed) -> str:
     cluster.form(QUICK)
     cluster.drop([CLIENT], SERVERS, "ipproto tcp dport 8300")
     return "client"
 
 
 @reported("path-failed", "n2: gossip over TCP fails", mend=open_ports)
-def gossip_tcp_blocked(cluster: Cluster) -> str:
+def gossip_tcp_blocked(cluster: Testbed) -> str:
     cluster.form(QUICK)
     cluster.drop([*SERVERS, CLIENT], ["n2"], "ipproto tcp dport 8301")
     return "client"
 
 
 @reported("dns-mismatch", "go.micro.srv.auth: ")
-def service_name_with_dots(cluster: Cluster) -> str:
+def service_name_with_dots(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "go.micro.srv.auth"}]})
     return "client"
 
 
 @reported("service-address-unusable", "web: registered at 127.0.0.1")
-def service_at_loopback(cluster: Cluster) -> str:
+def service_at_loopback(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "web", "address": "127.0.0.1"}]})
     return "client"
 
 
 @reported("query-empty", "primary-db: ")
-def query_for_a_missing_tag(cluster: Cluster) -> str:
+def query_for_a_missing_tag(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "db", "tags": ["master"]}]})
     body = json.dumps({"Name": "primary-db", "Service": {"Service": "db", "Tags": ["primary"]}})
     cluster.run("n1", "curl", "-H", f"X-Consul-Token: {secret('management')}", "-d", body, "127.0.0.1:8500/v1/query")
     return "client"
 
 
-def let_anybody_register(cluster: Cluster) -> str:
+def let_anybody_register(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"enable_script_checks": True})
     cluster.ask("acl/token/00000000-0000-0000-0000-000000000002", body={"Policies": [{"Name": "application"}]})
     return "client"
@@ -307,7 +307,7 @@ reported("access-without-token", "service:write")(let_anybody_register)
 
 
 @reported("certificate-expiring", "built-in CA: it has expired")
-def ca_root_expired(cluster: Cluster) -> str:
+def ca_root_expired(cluster: Testbed) -> str:
     """Plants a CA root that was made almost a day ago, and is valid for one day."""
     key = cluster.directory / "root.key"
     cluster.run("n1", "openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", str(key))
@@ -322,19 +322,19 @@ def ca_root_expired(cluster: Cluster) -> str:
 
 
 @reported("too-many-records", "5,000 of 5,000 sessions belong to worker")
-def sessions_leaked(cluster: Cluster) -> str:
+def sessions_leaked(cluster: Testbed) -> str:
     cluster.form(QUICK)
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda _: cluster.ask("session/create", body={"Name": "worker"}), range(5_000)))
     return "client"
 
 
-def repeat(cluster: Cluster, path: str, token: str, value_bytes: int) -> None:
+def repeat(cluster: Testbed, path: str, token: str, value_bytes: int) -> None:
     cluster.spawn("load", CLIENT, ["python3", "-c", embedded_in(REPEATER), path, secret(token), str(value_bytes)])
 
 
 @reported("heavy-load", "app/state: ", mend=stop_load)
-def one_key_rewritten(cluster: Cluster) -> str:
+def one_key_rewritten(cluster: Testbed) -> str:
     cluster.form(QUICK)
     for number in range(300):
         cluster.ask(f"kv/app/setting-{number}", body="1")
@@ -343,7 +343,7 @@ def one_key_rewritten(cluster: Cluster) -> str:
 
 
 @reported("heavy-load", f"{CLIENT}: it runs")
-def watches_piled_up(cluster: Cluster) -> str:
+def watches_piled_up(cluster: Testbed) -> str:
     """Issue 650 of hashicorp/consul-helm."""
     cluster.form(QUICK, n4={"limits": {"http_max_conns_per_client": 3500}})
     cluster.ask("kv/app/flags", body="1")
@@ -352,7 +352,7 @@ def watches_piled_up(cluster: Cluster) -> str:
 
 
 @reported("path-slow", "PUT /v1/agent/service/register took")
-def client_disk_stalls(cluster: Cluster) -> str:
+def client_disk_stalls(cluster: Testbed) -> str:
     """Consul's issue 6998."""
     cluster.configure(CLIENT, QUICK)
     cluster.start(CLIENT, [*SLOW_SYNC, "inject=fsync,fdatasync:delay_enter=1500ms"])
@@ -363,7 +363,7 @@ def client_disk_stalls(cluster: Cluster) -> str:
     return "client"
 
 
-def writes_refused(cluster: Cluster) -> str:
+def writes_refused(cluster: Testbed) -> str:
     cluster.form(QUICK)
     repeat(cluster, "/v1/kv/app/state", "dns", 1)
     return "client"
@@ -374,7 +374,7 @@ reported("caller-refused", "/v1/kv/", only_ours="they keep no conditions", mend=
 
 
 @reported("agent-token-refused", "ACL not found")
-def agent_token_deleted(cluster: Cluster) -> str:
+def agent_token_deleted(cluster: Testbed) -> str:
     cluster.form(QUICK)
     accessor = next(it["AccessorID"] for it in cluster.ask("acl/tokens") if it["Description"] == CLIENT)
     cluster.run("n1", cluster.agent, "acl", "token", "delete", f"-token={secret('management')}", f"-id={accessor}")
@@ -382,14 +382,14 @@ def agent_token_deleted(cluster: Cluster) -> str:
 
 
 @reported("request-finds-nothing", "payment.service.consul")
-def misspelt_service_name(cluster: Cluster) -> str:
+def misspelt_service_name(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "payments"}]})
     query(cluster, "payment.service.consul")
     return "client"
 
 
 @reported("request-finds-nothing", "consul.service.gone.consul")
-def query_for_a_removed_datacenter(cluster: Cluster) -> str:
+def query_for_a_removed_datacenter(cluster: Testbed) -> str:
     """Plants a DNS query that begins with the same labels as the doctor's own, and must still be reported."""
     cluster.form(QUICK)
     query(cluster, "consul.service.gone.consul")
@@ -397,7 +397,7 @@ def query_for_a_removed_datacenter(cluster: Cluster) -> str:
 
 
 @reported("request-finds-nothing", "/v1/kv/app/seldom", mend=stop_load)
-def missing_key_read_seldom(cluster: Cluster) -> str:
+def missing_key_read_seldom(cluster: Testbed) -> str:
     """Reads a missing key so seldom that the doctor, watching a Consul agent, never sees the read twice."""
     cluster.form(QUICK)
     get = f"curl -s -H 'X-Consul-Token: {secret('application')}' 127.0.0.1:8500/v1/kv/app/seldom"
@@ -406,14 +406,14 @@ def missing_key_read_seldom(cluster: Cluster) -> str:
 
 
 @reported("request-finds-nothing", "ignores this parameter", only_ours="Consul does not tell what it ignores")
-def catalog_asked_for_passing_instances(cluster: Cluster) -> str:
+def catalog_asked_for_passing_instances(cluster: Testbed) -> str:
     cluster.form(QUICK)
     cluster.ask("catalog/service/consul?passing", CLIENT)
     return "client"
 
 
 @reported("settings-differ", "n4: DNSOnlyPassing is true", only_ours="the servers' HTTP API is out of reach")
-def one_agent_has_other_dns_settings(cluster: Cluster) -> str:
+def one_agent_has_other_dns_settings(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"dns_config": {"only_passing": True}})
     return "client"
 
@@ -421,20 +421,20 @@ def one_agent_has_other_dns_settings(cluster: Cluster) -> str:
 @reported(
     "configuration-not-applied", "n4: its configuration has changed", only_ours="Consul does not tell what it has read"
 )
-def reload_forgotten(cluster: Cluster) -> str:
+def reload_forgotten(cluster: Testbed) -> str:
     cluster.form(QUICK)
     cluster.configure(CLIENT, QUICK | {"services": [{"name": "web"}]})
     return "client"
 
 
 @reported("service-address-unusable", "nothing accepts connections")
-def unchecked_service_is_dead(cluster: Cluster) -> str:
+def unchecked_service_is_dead(cluster: Testbed) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "web", "port": 1}]})
     return "client"
 
 
 @reported("log-repeats", "Deregistered service")
-def service_comes_and_goes(cluster: Cluster) -> str:
+def service_comes_and_goes(cluster: Testbed) -> str:
     cluster.form(QUICK)
     put = f"curl -sX PUT -H 'X-Consul-Token: {secret('application')}' 127.0.0.1:8500/v1/agent/service"
     loop = f"""while sleep 1; do {put}/register -d '{{"Name": "web"}}'; sleep 1; {put}/deregister/web; done"""
@@ -443,7 +443,7 @@ def service_comes_and_goes(cluster: Cluster) -> str:
 
 
 @reported("member-left", CLIENT)
-def client_left(cluster: Cluster) -> str:
+def client_left(cluster: Testbed) -> str:
     """Consul's issue 7511."""
     cluster.form(QUICK)
     cluster.stop(CLIENT, signal.SIGTERM)

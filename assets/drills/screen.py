@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 from lab.tmux import Tmux
 
-from .cluster import Cluster, until
+from .testbed import Testbed, until
 
 
 class Screen(Tmux):
-    def __init__(self, cluster: Cluster, host: str, argv: Sequence[str]) -> None:
+    def __init__(self, cluster: Testbed, host: str, argv: Sequence[str]) -> None:
         super().__init__(cluster.directory, cluster.env)
         console = ["env", "LANG=C.UTF-8", f"TMPDIR={cluster.directory}", *argv]
         self.start(console, columns=160, rows=45, remain_on_exit=True, wrapper=cluster.lab.command(host, []))

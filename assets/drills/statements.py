@@ -7,8 +7,8 @@ import time
 
 from lab.hosts import address, send
 
-from .cluster import FAR_SERVERS, ROUTES, SERVERS, until
 from .screen import Screen
+from .testbed import FAR_SERVERS, ROUTES, SERVERS, until
 from .trials import USUAL, Drill, Trial, expect
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from lab.hosts import address
 from lab.launcher import Settings, wait_for
 
-from .cluster import CLIENT, OPERATOR, SERVERS, TOKEN, Cluster, Maker
+from .testbed import CLIENT, OPERATOR, SERVERS, TOKEN, Maker, Testbed
 
 HOST = OPERATOR
 CONSUL_CLIENT = "n6"
@@ -65,7 +65,7 @@ CLAIMS = ("ours live", "stranger lives", f"{KEYS} keys everywhere", "takes write
 
 
 class Drill:
-    def __init__(self, cluster: Cluster, stranger: Stranger, programs: dict[str, str]) -> None:
+    def __init__(self, cluster: Testbed, stranger: Stranger, programs: dict[str, str]) -> None:
         self.cluster = cluster
         self.stranger = stranger
         self.programs = programs

@@ -4,7 +4,7 @@ import signal
 import threading
 from collections.abc import Callable
 
-from .cluster import Cluster
+from .testbed import Testbed
 
 SIGNALS = {"kill": signal.SIGKILL, "stop": signal.SIGTERM, "restart": signal.SIGTERM}
 SCRIPT = """#!/bin/sh
@@ -17,7 +17,7 @@ while [ -e "{orders}/$1.$2" ]; do sleep 0.02; done
 class Supervisor:
     """Obeys `COMMAND kill|stop|start|restart HOST` while it is entered, and calls `before` with each host."""
 
-    def __init__(self, cluster: Cluster, before: Callable[[str], None] = lambda _: None) -> None:
+    def __init__(self, cluster: Testbed, before: Callable[[str], None] = lambda _: None) -> None:
         self.before = before
         self.cluster = cluster
         self.command = cluster.directory / "node"

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from lab.launcher import ExitedError
 
-from .cluster import CLIENT, FAR_SERVERS, SERVERS, Cluster, Maker, until
 from .screen import Screen
+from .testbed import CLIENT, FAR_SERVERS, SERVERS, Maker, Testbed, until
 
 USUAL = ("client", "balancer", "tunnel")
 # Shortens two waits of production that no drill depends on.
@@ -36,7 +36,7 @@ def expect(holds: object, otherwise: str, done: Done | None = None) -> None:
 
 @dataclass(frozen=True)
 class Trial:
-    cluster: Cluster
+    cluster: Testbed
     is_ours: bool
     routes: Sequence[str]
     number: int
@@ -77,7 +77,7 @@ class Run:
     seconds: float = 0
 
 
-def recover(cluster: Cluster) -> None:
+def recover(cluster: Testbed) -> None:
     """Starts the servers that are down, and waits until all vote and have a new write."""
     for host in cluster.stopped():
         cluster.start(host)

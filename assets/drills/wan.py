@@ -6,7 +6,7 @@ import time
 from lab.hosts import address
 from lab.http_client import embedded_in
 
-from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Testbed
 
 # The delay of each direction in ms, and the loss in percent.
 LINKS = {"direct": (0, 0), "150 ms, 2 % loss": (75, 2), "cut": (0, 100)}
@@ -53,7 +53,7 @@ PROBES = {
 }
 
 
-def terms(cluster: Cluster) -> int:
+def terms(cluster: Testbed) -> int:
     return sum(int(cluster.ask("agent/self", host)["Stats"]["raft"]["term"]) for host in ("n1", FAR_SERVERS[0]))
 
 
@@ -63,7 +63,7 @@ def cell(times: list[float | None]) -> str:
     return figures + (f", {len(times) - len(good)} failed" if len(good) < len(times) else "")
 
 
-def measure(kind: str, cluster: Cluster) -> bool:
+def measure(kind: str, cluster: Testbed) -> bool:
     """Prints a row for each link. Returns whether there was no election and no local request failed."""
     cluster.federate()
     cluster.ask("kv/near", body="1")

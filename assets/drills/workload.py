@@ -10,8 +10,8 @@ from pathlib import Path
 from lab.http_client import embedded_in
 from lab.launcher import Settings
 
-from .cluster import CLIENT, Cluster, until
 from .installation import as_user
+from .testbed import CLIENT, Testbed, until
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class Workload:
     Applications at the client and at a server write keys, and contend for that lock.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Testbed) -> None:
         self.cluster = cluster
         self.token_file = cluster.directory / "token"
         self.hosts: list[str] = []

@@ -8,8 +8,8 @@ from pathlib import Path
 from lab.isolation import isolate
 from lab.programs import built, executable, require
 
-from .cluster import Cluster
 from .scenes import SCENES
+from .shop import Shop
 
 PICTURES = Path(__file__).resolve().parent.parent / "docs/pictures"
 
@@ -29,7 +29,7 @@ def main() -> None:
     isolate()
     arguments.out.mkdir(parents=True, exist_ok=True)
     failed = []
-    with tempfile.TemporaryDirectory(prefix="pictures-") as path, Cluster(Path(path), agent, console) as cluster:
+    with tempfile.TemporaryDirectory(prefix="pictures-") as path, Shop(Path(path), agent, console) as cluster:
         cluster.form()
         for name in arguments.names or SCENES:
             try:

@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from drills.credentials import secret
+from lab.credentials import secret
 from lab.launcher import wait_for
 
-from .cluster import CONFIG, FOLLOWER, KEYS, LEADER, Cluster
+from .shop import CONFIG, FOLLOWER, KEYS, LEADER, Shop
 from .terminal import Terminal
 
 HEALTHY = r"QUORUM OK  3 of 3 voters up"
@@ -20,14 +20,14 @@ DEPLOY = secret("deploy pipeline")
 
 
 @contextmanager
-def connected(cluster: Cluster, rows: int, *arguments: str) -> Iterator[Terminal]:
+def connected(cluster: Shop, rows: int, *arguments: str) -> Iterator[Terminal]:
     with cluster.screen(rows, *arguments) as terminal:
         terminal.shows(HEALTHY, "agent 1 of 3")
         yield terminal
 
 
 @contextmanager
-def killed(cluster: Cluster, *nodes: str) -> Iterator[None]:
+def killed(cluster: Shop, *nodes: str) -> Iterator[None]:
     for node in nodes:
         cluster.stop(node)
     try:
@@ -39,7 +39,7 @@ def killed(cluster: Cluster, *nodes: str) -> Iterator[None]:
 
 
 @contextmanager
-def without_features(cluster: Cluster) -> Iterator[None]:
+def without_features(cluster: Shop) -> Iterator[None]:
     cluster.request("kv/shop/features/?recurse", token=DEPLOY, method="DELETE")
     try:
         yield
@@ -48,33 +48,33 @@ def without_features(cluster: Cluster) -> Iterator[None]:
             cluster.request(f"kv/{key}", KEYS[key], DEPLOY)
 
 
-def attach(cluster: Cluster) -> str:
+def attach(cluster: Shop) -> str:
     with connected(cluster, 15) as terminal:
         terminal.press("2")
         return terminal.picture("Members", r"web-3 +10\.0\.1\.3:8301 +alive")
 
 
-def overview(cluster: Cluster) -> str:
+def overview(cluster: Shop) -> str:
     with connected(cluster, 23) as terminal:
         return terminal.picture(
             HEALTHY, "can lose 1", "payments-api 1/2 up", "Needs attention", "503 Service Unavailable"
         )
 
 
-def doctor(cluster: Cluster) -> str:
+def doctor(cluster: Shop) -> str:
     with connected(cluster, 28) as terminal, killed(cluster, FOLLOWER):
         terminal.shows("can lose 0")
         terminal.press("7")
         return terminal.picture(rf"▸. (warning|critical) .*{FOLLOWER}", "check-failing +payments-api", "│ fix ")
 
 
-def failing_check(cluster: Cluster) -> str:
+def failing_check(cluster: Shop) -> str:
     with connected(cluster, 16) as terminal:
         terminal.press("4", "Enter")
         return terminal.picture("Instances of payments-api", "web-2 .* critical", "db-1:5432 refused the connection")
 
 
-def drain(cluster: Cluster) -> str:
+def drain(cluster: Shop) -> str:
     with connected(cluster, 25) as terminal:
         terminal.press("2")
         terminal.run("goto web-1")
@@ -86,7 +86,7 @@ def drain(cluster: Cluster) -> str:
         return terminal.picture("payments-api loses its last healthy instance", "own agent answers", "to confirm")
 
 
-def log(cluster: Cluster) -> str:
+def log(cluster: Shop) -> str:
     with connected(cluster, 16) as terminal:
         terminal.press("2")
         terminal.run("goto web-2")
@@ -96,7 +96,7 @@ def log(cluster: Cluster) -> str:
         return terminal.picture("Log of web-2", "following", "Check is now critical")
 
 
-def edit_key(cluster: Cluster) -> str:
+def edit_key(cluster: Shop) -> str:
     editor = cluster.directory / "bin/editor"
     editor.write_text('#!/bin/sh\nsed -i "s/db-1/db-2/; s/: 10/: 50/" "$1"\n')
     editor.chmod(0o755)
@@ -107,7 +107,7 @@ def edit_key(cluster: Cluster) -> str:
         return terminal.picture(r'- +"database": "db-1', r'\+ +"database": "db-2')
 
 
-def key_history(cluster: Cluster) -> str:
+def key_history(cluster: Shop) -> str:
     cluster.request("kv/shop/config.json", json.dumps(CONFIG | {"pool": 20}, indent=2), DEPLOY)
     with without_features(cluster), connected(cluster, 22) as terminal:
         terminal.run("shop/config.json")
@@ -118,7 +118,7 @@ def key_history(cluster: Cluster) -> str:
         return terminal.picture("Restore", "shop/features/", "checkout")
 
 
-def backup(cluster: Cluster) -> str:
+def backup(cluster: Shop) -> str:
     cluster.console("backup", "backups")
     max((cluster.directory / "backups").glob("*.snap")).rename(cluster.directory / "monday.snap")
     cluster.request("kv/shop/motd", "Free shipping until Monday", DEPLOY)
@@ -129,7 +129,7 @@ def backup(cluster: Cluster) -> str:
         return terminal.picture("checkout .*missing", "motd .*changed")
 
 
-def changes(cluster: Cluster) -> str:
+def changes(cluster: Shop) -> str:
     cluster.request("kv/shop/features/coupons", "on", DEPLOY)
     cluster.request("acl/policy", {"Name": "reports", "Rules": 'key_prefix "reports/" { policy = "read" }'})
     with connected(cluster, 16) as terminal:
@@ -137,13 +137,13 @@ def changes(cluster: Cluster) -> str:
         return terminal.picture("shop/features/coupons .*deploy pipeline", "policy +reports")
 
 
-def who_may(cluster: Cluster) -> str:
+def who_may(cluster: Shop) -> str:
     with connected(cluster, 15) as terminal:
         terminal.run("who-may key:read shop/config.json")
         return terminal.picture("tokens have key:read", 'deploy pipeline .*key_prefix "shop/"')
 
 
-def tokens(cluster: Cluster) -> str:
+def tokens(cluster: Shop) -> str:
     with connected(cluster, 20) as terminal:
         terminal.run("tokens")
         terminal.press("z", "/")
@@ -152,7 +152,7 @@ def tokens(cluster: Cluster) -> str:
         return terminal.picture("Rotate", "shop-deploy")
 
 
-def scripts(cluster: Cluster) -> str:
+def scripts(cluster: Shop) -> str:
     with cluster.shell(40) as terminal:
         terminal.enter('console services; echo "exit code $?"')
         terminal.shows("exit code 2")
@@ -160,7 +160,7 @@ def scripts(cluster: Cluster) -> str:
         return terminal.picture("payments-api loses its last healthy instance", r"\n\$ *\n")
 
 
-def apply(cluster: Cluster) -> str:
+def apply(cluster: Shop) -> str:
     with cluster.shell(30) as terminal:
         terminal.enter("console export cluster --kind policies --folder shop/")
         terminal.shows("exported keys")
@@ -170,7 +170,7 @@ def apply(cluster: Cluster) -> str:
         return terminal.picture("~ policy payments", "affected tokens", "2 to change, 1 to delete", "Apply to")
 
 
-def remove_server(cluster: Cluster) -> str:
+def remove_server(cluster: Shop) -> str:
     with connected(cluster, 27) as terminal:
         terminal.press("2")
         terminal.run(f"goto {FOLLOWER}")
@@ -178,14 +178,14 @@ def remove_server(cluster: Cluster) -> str:
         return terminal.picture("Leave", "no service loses", "voters", "own agent answers", "to confirm")
 
 
-def restart(cluster: Cluster) -> str:
+def restart(cluster: Shop) -> str:
     with connected(cluster, 19, "--exec", "ssh {node} sudo systemctl restart quorate") as terminal:
         terminal.press("2")
         terminal.run("restart")
         return terminal.picture("Rolling restart", "no service loses", "In this order", "restart quorate")
 
 
-def election(cluster: Cluster) -> str:
+def election(cluster: Shop) -> str:
     cluster.settle()
     with connected(cluster, 34) as terminal:
         terminal.press("3")
@@ -196,7 +196,7 @@ def election(cluster: Cluster) -> str:
             return terminal.picture("2 of 3 voters up", "no writes for", "won")
 
 
-def replay(cluster: Cluster) -> str:
+def replay(cluster: Shop) -> str:
     cluster.launch("recorder", ["env", "console", "record", "--recording", "recording"], **cluster.console_options())
     wait_for("the recording begins", lambda: any((cluster.directory / "recording").glob("*")), every_s=0.3)
     cluster.settle()
@@ -209,14 +209,14 @@ def replay(cluster: Cluster) -> str:
         return terminal.picture("◀|▶|recorded", "QUORUM OK  2 of 3 voters up", f"leader {LEADER} lost")
 
 
-def recovery(cluster: Cluster) -> str:
+def recovery(cluster: Shop) -> str:
     with connected(cluster, 32) as terminal, killed(cluster, LEADER, FOLLOWER):
         terminal.shows("NO QUORUM")
         terminal.press("o")
         return terminal.picture("peers.json", "srv-1")
 
 
-def console(cluster: Cluster) -> str:
+def console(cluster: Shop) -> str:
     """Records in real time how the leader of `console demo` is killed, replaced and started again."""
     with Terminal(cluster.directory, cluster.env, ["env", "console", "demo"], 37) as terminal:
         terminal.shows("K kills the leader")
@@ -231,7 +231,7 @@ def console(cluster: Cluster) -> str:
         return terminal.animation()
 
 
-SCENES: dict[str, Callable[[Cluster], str]] = {
+SCENES: dict[str, Callable[[Shop], str]] = {
     scene.__name__.replace("_", "-"): scene
     for scene in (
         *(overview, attach, failing_check, drain, log, edit_key, key_history, backup, changes, who_may, tokens),

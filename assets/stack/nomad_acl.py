@@ -1,6 +1,6 @@
 """Nomad with access control: services and tasks get their tokens by logging in with their identities."""
 
-from stack.cluster import ADDRESS, MANAGEMENT_TOKEN, WITH_ACL, api, create_token, healthy_ports, put_key, start_cluster
+from stack.agents import ADDRESS, MANAGEMENT_TOKEN, WITH_ACL, api, create_token, healthy_ports, put_key, start_cluster
 from stack.nomad import NOMAD, SERVICE, TEMPLATE, rendered, run_job, start_nomad
 from stack.steps import command, expect, step, wait
 

@@ -4,7 +4,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
-from stack.cluster import ADDRESS, CLIENT, SERVER, WITH_ACL, api, create_token, start_cluster
+from stack.agents import ADDRESS, CLIENT, SERVER, WITH_ACL, api, create_token, start_cluster
 from stack.steps import expect, http, start, step, wait, write
 
 PROMETHEUS = f"{CLIENT}:9090"

@@ -6,7 +6,7 @@ import secrets
 from functools import partial
 from pathlib import Path
 
-from stack.cluster import ADDRESS, WITH_ACL, api, create_token, read_key, start_cluster
+from stack.agents import ADDRESS, WITH_ACL, api, create_token, read_key, start_cluster
 from stack.steps import command, expect, kill, start, step, wait, write
 
 RULES = """

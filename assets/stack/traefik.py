@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from lab.http_client import fetch
-from stack.cluster import ADDRESS, CLIENT, WITH_ACL, api, create_token, put_key, start_cluster
+from stack.agents import ADDRESS, CLIENT, WITH_ACL, api, create_token, put_key, start_cluster
 from stack.steps import WAIT_SECONDS, expect, http, start, step, wait, write
 
 RULES = """

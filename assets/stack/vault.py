@@ -4,7 +4,7 @@ import json
 import os
 from typing import Any
 
-from stack.cluster import ADDRESS, CLIENT, WITH_ACL, api, create_token, healthy_ports, start_cluster
+from stack.agents import ADDRESS, CLIENT, WITH_ACL, api, create_token, healthy_ports, start_cluster
 from stack.steps import command, expect, http, kill, start, step, wait, write
 
 FIRST, SECOND = 8200, 8210

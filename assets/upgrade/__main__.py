@@ -12,8 +12,8 @@ from lab import programs
 from lab.isolation import isolate
 from lab.launcher import ExitedError
 from upgrade import storage
-from upgrade.cluster import FIRST_RELEASE
 from upgrade.interfaces import interfaces, lost
+from upgrade.state import FIRST_RELEASE
 
 DATA = Path(__file__).resolve().parent / "data"
 

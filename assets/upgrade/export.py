@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from upgrade.cluster import HOSTS, ROOT, Cluster, strip
+from upgrade.state import HOSTS, ROOT, ReleaseCluster, strip
 
 # Releases before 0.5.0 have no such file.
 ARCHIVE = "export.tar.xz"
@@ -40,11 +40,11 @@ def record(console: str, out: Path) -> None:
         tar.add(f"{root}/export", "export")
 
 
-def read(cluster: Cluster, path: str) -> Any:
+def read(cluster: ReleaseCluster, path: str) -> Any:
     return json.loads(cluster.ask("one", f"/v1/{path}"))
 
 
-def contents(cluster: Cluster) -> dict[str, Any]:
+def contents(cluster: ReleaseCluster) -> dict[str, Any]:
     """Reads the exported objects without the console, whose plan would miss what it fails to read from the files."""
     lists = {path: read(cluster, path) for path in ("kv/?recurse", *LISTS)}
     # The list of policies lacks their rules.
@@ -55,7 +55,7 @@ def contents(cluster: Cluster) -> dict[str, Any]:
     return {name: strip(rows, NOT_EXPORTED) for name, rows in lists.items()}
 
 
-def delete_exported(cluster: Cluster) -> None:
+def delete_exported(cluster: ReleaseCluster) -> None:
     cluster.ask("one", "/v1/kv/?recurse", "DELETE")
     for path, of_one in LISTS.items():
         for row in read(cluster, path):
@@ -64,7 +64,7 @@ def delete_exported(cluster: Cluster) -> None:
                 cluster.ask("one", f"/v1/{of_one}/{row['ID']}", "DELETE")
 
 
-def check(console: str, cluster: Cluster, release: Path) -> Iterator[str | None]:
+def check(console: str, cluster: ReleaseCluster, release: Path) -> Iterator[str | None]:
     """Plans the directory against the release's restored backup. Then deletes its objects, and applies it."""
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["tar", "--no-same-owner", "-xf", release / ARCHIVE, "-C", root], check=True)

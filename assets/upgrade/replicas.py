@@ -2,15 +2,15 @@
 
 import re
 
-from upgrade.cluster import SERVERS, Cluster
+from upgrade.state import SERVERS, ReleaseCluster
 
 
-def counts(cluster: Cluster, counter: str) -> list[int]:
+def counts(cluster: ReleaseCluster, counter: str) -> list[int]:
     texts = (cluster.ask(name, "/v1/agent/metrics?format=prometheus").decode() for name in SERVERS)
     return [sum(map(int, re.findall(rf"^quorate_raft_digest_{counter} (\d+)", text, re.M))) for text in texts]
 
 
-def mismatches(cluster: Cluster) -> str | None:
+def mismatches(cluster: ReleaseCluster) -> str | None:
     """Returns a message if the servers' states differ.
 
     Waits for two more rounds of their comparison, since the first may be about an earlier state.

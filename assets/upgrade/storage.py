@@ -16,8 +16,8 @@ from typing import Any
 
 from lab.http_client import StatusError
 from upgrade import export
-from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
 from upgrade.replicas import mismatches
+from upgrade.state import FIRST_RELEASE, HOSTS, ROOT, SERVERS, ReleaseCluster, fill
 
 # The limit of each wait for a started program: checks and anti-entropy need a moment after a start.
 SETTLE_S = 20
@@ -26,7 +26,7 @@ REPLICATED = ("/v1/kv", "/v1/acl", "/v1/session", "/v1/query", "/v1/connect")
 
 def record(agent: str, console: str, out: Path) -> None:
     with tempfile.TemporaryDirectory() as root:
-        with Cluster(root, agent) as cluster:
+        with ReleaseCluster(root, agent) as cluster:
             flags = ["--addr", f"{HOSTS['one']}:8500", "--token", ROOT, "--recording", str(out / "recording")]
             with subprocess.Popen([console, "record", *flags]) as recorder:
                 try:
@@ -102,7 +102,7 @@ def check(agent: str, console: str, release: Path) -> Iterator[str | None]:
     before = json.loads((release / "answers.json").read_text())
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["tar", "--no-same-owner", "-xf", release / "data.tar.xz", "-C", root], check=True)
-        with Cluster(root, agent, release.name) as cluster:
+        with ReleaseCluster(root, agent, release.name) as cluster:
             deadline = time.monotonic() + SETTLE_S
             while any(found := list(differences(before, cluster.until("answers", cluster.answers)))):
                 if time.monotonic() > deadline:
@@ -112,7 +112,7 @@ def check(agent: str, console: str, release: Path) -> Iterator[str | None]:
     yield from found
     if release.name != FIRST_RELEASE:
         replicated = {request: was for request, was in before.items() if request.split()[1].startswith(REPLICATED)}
-        with tempfile.TemporaryDirectory() as root, Cluster(root, agent, release.name) as cluster:
+        with tempfile.TemporaryDirectory() as root, ReleaseCluster(root, agent, release.name) as cluster:
             cluster.ask("one", "/v1/snapshot", "PUT", (release / "backup.snap").read_bytes())
             after = cluster.until("answers", cluster.answers)
             yield mismatches(cluster)
@@ -145,7 +145,7 @@ def replay(console: str, recording: Path) -> str | None:
 class Writer(threading.Thread):
     """Writes numbered keys at the first server that takes them."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ReleaseCluster) -> None:
         super().__init__(daemon=True)
         self.cluster, self.stop, self.refused = cluster, threading.Event(), 0
         self.acknowledged: list[int] = []
@@ -167,7 +167,7 @@ class Writer(threading.Thread):
         self.cluster.until("more writes", lambda: len(self.acknowledged) > count + 50)
 
 
-def enables_history(cluster: Cluster) -> bool:
+def enables_history(cluster: ReleaseCluster) -> bool:
     try:
         cluster.ask("one", "/v1/kv-history/roll/", "PUT")
     except StatusError:
@@ -177,7 +177,7 @@ def enables_history(cluster: Cluster) -> bool:
 
 def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
     """Moves a cluster from the old program to the new one, an agent at a time, under writes."""
-    with tempfile.TemporaryDirectory() as root, Cluster(root, old, release) as cluster:
+    with tempfile.TemporaryDirectory() as root, ReleaseCluster(root, old, release) as cluster:
         fill(cluster)
         old_has_history = enables_history(cluster)
         before, writer = cluster.answers(), Writer(cluster)

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from conformance import later, normalise
-from conformance.sequence.cluster import Observation
 from conformance.sequence.generate import EXTERNAL_NODES, Case
+from conformance.sequence.side import Observation
 
 HERE = Path(__file__).resolve().parent
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from subprocess import TimeoutExpired
 
 from conformance.compare import READ_RETRY_S
-from conformance.sequence.cluster import Cluster, Observation
 from conformance.sequence.generate import Case
 from conformance.sequence.judge import Judge
+from conformance.sequence.side import Observation, SequenceSide
 from lab.http_client import HTTP_ERRORS
 from lab.isolation import isolate_thread
 from lab.launcher import ExitedError
@@ -59,10 +59,10 @@ class Pair:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="sequence-")))
         self.sides = {}
         for name, program in programs.items():
-            cluster = stack.enter_context(contextlib.closing(Cluster(program, directory / name, has_acls)))
+            cluster = stack.enter_context(contextlib.closing(SequenceSide(program, directory / name, has_acls)))
             self.sides[name] = cluster, stack.enter_context(ThreadPoolExecutor(1, initializer=isolate_thread))
 
-    def both(self, call: Callable[[Cluster], Observation]) -> tuple[Observation, Observation]:
+    def both(self, call: Callable[[SequenceSide], Observation]) -> tuple[Observation, Observation]:
         calls = {name: thread.submit(call, cluster) for name, (cluster, thread) in self.sides.items()}
         for name, running in calls.items():
             if isinstance(error := running.exception(), (*HTTP_ERRORS, ExitedError, TimeoutExpired)):

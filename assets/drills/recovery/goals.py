@@ -4,7 +4,8 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from ..credentials import secret
+from lab.credentials import secret
+
 from .model import Agent, hosts_of
 from .site import Site
 

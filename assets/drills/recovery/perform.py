@@ -13,9 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
+from lab.credentials import RULES, secret
 from lab.launcher import STOP_LIMIT_S, Settings
 
-from ..credentials import RULES, secret
 from .goals import GOALS, reachable
 from .judge import Checkpoint, Exit, Record, duration
 from .model import PRIMARY, SECONDARY, Agent, Step, Steps, goals_of, hosts_of

@@ -8,11 +8,11 @@ import uuid
 from pathlib import Path
 from typing import Any
 
+from lab.credentials import TOKEN, secret
 from lab.hosts import address
 from lab.launcher import Settings
 
-from ..cluster import Cluster
-from ..credentials import TOKEN, secret
+from ..testbed import Testbed
 from .model import PRIMARY, SECONDARY, Agent, Steps, World
 
 REQUEST_S = 2
@@ -22,7 +22,7 @@ FIREWALL = "table inet firewall { chain input { type filter hook input priority 
 LAB_NUMBERS = itertools.count()
 
 
-class Site(Cluster):
+class Site(Testbed):
     """A cluster whose methods take the host names of a sequence, such as s1, instead of the lab's, such as n1."""
 
     def __init__(self, steps: Steps, agent: str, consul: str) -> None:

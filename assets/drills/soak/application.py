@@ -8,8 +8,8 @@ from typing import Any
 from lab.http_client import HTTP_ERRORS, Client
 from lab.launcher import wait_for
 
-from ..cluster import TOKEN, Cluster
 from ..resolver import query
+from ..testbed import TOKEN, Testbed
 
 # The limit of each wait, in real seconds. It is far above what a busy machine needs.
 PATIENCE_S = 300
@@ -20,7 +20,7 @@ class RefusedError(Exception):
 
 
 class Application:
-    def __init__(self, cluster: Cluster, host: str) -> None:
+    def __init__(self, cluster: Testbed, host: str) -> None:
         self.cluster = cluster
         self.host = host
         self.client = Client("127.0.0.1", timeout_s=30, connect=self.connect)

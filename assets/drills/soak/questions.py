@@ -3,8 +3,8 @@
 import re
 from collections.abc import Callable, Iterable
 
-from ..cluster import SERVERS
 from ..screen import Screen
+from ..testbed import SERVERS
 from .application import Application
 from .churn import Round, round_of
 

@@ -14,8 +14,8 @@ from pathlib import Path
 from lab import programs
 from lab.launcher import Settings, wait_for
 
-from ..cluster import CLIENT, OPERATOR, SERVERS, TOKEN, Cluster
 from ..screen import Screen
+from ..testbed import CLIENT, OPERATOR, SERVERS, TOKEN, Testbed
 from . import churn, curves, questions, warm_up
 from .application import PATIENCE_S, Application
 from .churn import Round
@@ -37,7 +37,7 @@ SETTINGS: Settings = {"raft_snapshot_threshold": 256, "raft_trailing_logs": 256}
 ALLOWANCES = {"memory, MiB": 6, "descriptors": 8, "threads": 4, "files, MiB": 1, "Raft log, MiB": 64}
 
 
-class Site(Cluster):
+class Site(Testbed):
     """The cluster of the drills, on a clock that jumps."""
 
     def __init__(self, agent: str, console: str, days: float) -> None:

@@ -52,7 +52,7 @@ QUESTIONS = (
 Observation = dict[str, Any]
 
 
-class Cluster:
+class SequenceSide:
     """All methods but `close` must be called in the thread that has the loopback."""
 
     def __init__(self, program: str, directory: Path, has_acls: bool) -> None:

@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from drills.credentials import GOSSIP_KEY, TOKEN, agent_rules, certify, grant, secret
+from lab.credentials import GOSSIP_KEY, TOKEN, agent_rules, certify, grant, secret
 from lab.http_client import fetch
 from lab.launcher import Launcher, Settings, wait_for
 
@@ -65,7 +65,7 @@ class Health(BaseHTTPRequestHandler):
         pass
 
 
-class Cluster(Launcher):
+class Shop(Launcher):
     def __init__(self, directory: Path, agent: str, console: str) -> None:
         (directory / "bin").mkdir()
         (directory / "bin/console").symlink_to(console)

@@ -68,7 +68,7 @@ BEFORE_CLUSTER_ID = BEFORE_HISTORY | {"4ff89a7"}
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
 
-class Cluster(Launcher):
+class ReleaseCluster(Launcher):
     """Three servers and a client; each may run another program."""
 
     def __init__(self, root: str, program: str, release: str | None = None) -> None:
@@ -317,7 +317,7 @@ def fill_history(ask: Callable[..., bytes], part: str) -> None:
     ask("one", "/v1/kv-purge/kept/secret", "PUT")
 
 
-def fill(cluster: Cluster) -> None:
+def fill(cluster: ReleaseCluster) -> None:
     """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
     ask = cluster.ask
     # The leader registers a node without its addresses, and its agent may take until the next full sync to add them.

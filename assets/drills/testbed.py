@@ -15,12 +15,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
+from lab import credentials
+from lab.credentials import GOSSIP_KEY, ROTATED_KEY, RULES, agent_rules, certify, secret
 from lab.hosts import SUBNET, Lab, address, ip
 from lab.http_client import HTTP_ERRORS, Client, embedded_in
 from lab.launcher import Launcher, Settings, merged, wait_for
 
-from . import credentials, gateways
-from .credentials import GOSSIP_KEY, ROTATED_KEY, RULES, agent_rules, certify, secret
+from . import gateways
 
 SERVERS = ("n1", "n2", "n3")
 CLIENT = "n4"
@@ -62,7 +63,7 @@ def until(what: str, probe: Callable[[], T | None], seconds: float = 90) -> T:
     return wait_for(what, probe, seconds, every_s=0.3)
 
 
-class Cluster(Launcher):
+class Testbed(Launcher):
     def __init__(self, name: str, agent: str, console: str, is_open: bool = False) -> None:
         directory = Path(tempfile.mkdtemp(prefix="drill-"))
         super().__init__(directory, {"PATH": f"{directory}/bin:{os.environ['PATH']}", "HOME": str(directory)})
@@ -329,4 +330,4 @@ class Cluster(Launcher):
 
 
 # Makes a cluster of one of the programs, from its name and whether it is open.
-Maker = Callable[[str, bool], Cluster]
+Maker = Callable[[str, bool], Testbed]
