@@ -6,7 +6,6 @@ import json
 import os
 import re
 import subprocess
-import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,8 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from lab.cluster import Cluster
 from lab.http_client import HTTP_ERRORS, Client
-from lab.launcher import ExitedError, Launcher, Process, merged, wait_for
+from lab.launcher import ExitedError, Process, wait_for
 
 now = time.perf_counter
 
@@ -70,10 +70,10 @@ class Http:
 class Agent:
     """A process of a launcher, with its meters. `launch` starts it under `name`."""
 
-    def __init__(self, launcher: Launcher, name: str, address: str, launch: Callable[[], Process]) -> None:
+    def __init__(self, launcher: Cluster, name: str, launch: Callable[[], Process]) -> None:
         self.launcher = launcher
         self.name = name
-        self.address = address
+        self.address = launcher.addresses[name]
         self.launch = launch
         self.data_dir = launcher.directory / name
         self.start()
@@ -140,12 +140,6 @@ def compile_c(name: str, directory: Path) -> str:
     return program
 
 
-@contextlib.contextmanager
-def temporary_launcher() -> Iterator[Launcher]:
-    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Launcher(Path(directory), os.environ) as launcher:
-        yield launcher
-
-
 @dataclass
 class Run:
     """One program in one benchmark."""
@@ -170,14 +164,11 @@ class Run:
         self, number: int, *flags: str, config: Mapping[str, Any] | None = None, servers: Sequence[str] = ()
     ) -> Iterator[Agent]:
         name = f"n{number}"
-        address = self.address(number)
-        with temporary_launcher() as launcher:
-            settings = launcher.agent_settings(name, address, servers) | {"retry_interval": "1s"}
-            if "-dev" in flags:
-                del settings["data_dir"]
-            launcher.write_config(name, merged(settings, dict(config or {})))
+        # Each agent is a cluster of its own for the lab, so that its process and its files end with this block.
+        with Cluster(self.program, {name: self.address(number)}, servers) as launcher:
+            launcher.configure(name, ({"data_dir": None} if "-dev" in flags else {}) | dict(config or {}))
             launch = partial(launcher.start_agent, name, self.program, *flags, wrapper=self.wrapper)
-            yield Agent(launcher, name, address, launch)
+            yield Agent(launcher, name, launch)
 
     @contextlib.contextmanager
     def starting(self, count: int, config: Mapping[str, Any] | None = None) -> Iterator[list[Agent]]:
@@ -206,8 +197,7 @@ def settled(servers: Sequence[Agent], hold_s: float = 0) -> list[Agent]:
             named, since = leaders, now()
         if len(named) != 1 or "" in named or now() - since < hold_s:
             return False
-        raft = json.loads(servers[0].http.probe("/v1/operator/raft/configuration") or '{"Servers": []}')
-        return sum(bool(server["Voter"]) for server in raft["Servers"]) == len(servers)
+        return len(servers[0].launcher.raft_voters(servers[0].name, "Address")) == len(servers)
 
     wait_for("a leader and all voters", is_settled, every_s=0.05)
     return sorted(servers, key=lambda server: server.address not in named)

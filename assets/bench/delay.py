@@ -6,8 +6,8 @@ import statistics
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from bench.agents import compile_c, ip, now, routing_rules, temporary_launcher
-from lab.launcher import wait_for
+from bench.agents import compile_c, ip, now, routing_rules
+from lab.launcher import Launcher, wait_for
 
 DEVICE = "delay"
 ONE_WAY_US = 1000
@@ -17,7 +17,7 @@ PORTS = (8300, 2380)
 
 @contextlib.contextmanager
 def between_servers(one_way_us: int = ONE_WAY_US, ports: Sequence[int] = PORTS) -> Iterator[None]:
-    with temporary_launcher() as launcher:
+    with Launcher() as launcher:
 
         def device_index() -> int:
             launcher.check_running()

@@ -9,8 +9,9 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from bench.agents import Agent, BenchError, Run, Samples, cpu_s, temporary_launcher
+from bench.agents import Agent, BenchError, Run, Samples, cpu_s
 from bench.throughput import Load
+from lab.cluster import Cluster
 from lab.launcher import wait_for
 
 NAME = "etcd"
@@ -25,14 +26,14 @@ def servers(run: Run) -> Iterator[list[Agent]]:
     """Starts three servers, and returns them with the leader first."""
     addresses = {f"n{number}": run.address(number) for number in (1, 2, 3)}
     peers = ",".join(f"{name}=http://{address}:2380" for name, address in addresses.items())
-    with temporary_launcher() as launcher:
+    with Cluster(run.program, addresses) as launcher:
         started = []
         for name, address in addresses.items():
             argv = [run.program, f"--name={name}", f"--data-dir={launcher.directory / name}"]
             argv.append(f"--initial-cluster={peers}")
             argv += [f"--{flag}-client-urls=http://{address}:8500" for flag in ("listen", "advertise")]
             argv += [f"--{flag}-peer-urls=http://{address}:2380" for flag in ("listen", "initial-advertise")]
-            started.append(Agent(launcher, name, address, partial(launcher.launch, name, argv)))
+            started.append(Agent(launcher, name, partial(launcher.launch, name, argv)))
         wait_for("a healthy etcd", lambda: all(b"true" in it.http.probe("/health") for it in started), every_s=0.1)
         yield sorted(started, key=is_leader, reverse=True)
 

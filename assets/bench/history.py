@@ -10,6 +10,7 @@ from typing import Any
 
 from bench.agents import Agent, BenchError, Run, Samples, cpu_s
 from bench.throughput import wrk
+from lab.credentials import acl
 from lab.launcher import wait_for
 
 CONNECTIONS = 64
@@ -22,8 +23,7 @@ STATUS = "/v1/kv-history/?recurse&limit=0"
 def cluster(run: Run, size: int, has_history: bool, config: dict[str, Any]) -> Iterator[list[Agent]]:
     """Starts servers with ACLs, so that the history and the audit log record a token for each write."""
     tokens = dict.fromkeys(("initial_management", "default"), str(uuid.uuid4()))
-    acl = {"enabled": True, "default_policy": "deny", "tokens": tokens}
-    with run.servers(size, {"acl": acl, **config}) as servers:
+    with run.servers(size, {"acl": acl(**tokens), **config}) as servers:
         wait_for("a write", lambda: servers[0].http.writes("ready"))
         if has_history:
             servers[0].http.send("PUT", "/v1/kv-history/bench/")

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from bench.agents import Agent, Run, routing_rules, settled
-from lab.credentials import GOSSIP_KEY, TOKEN, certify, grant, secret
+from lab.credentials import ENCRYPTION, TOKEN, acl, certify, grant, secret
 from lab.launcher import Settings, merged, wait_for
 
 DATACENTER = "east"
@@ -43,24 +43,17 @@ class SecuredAgents:
 def secured_config(run: Run, directory: Path, datacenter: str = "dc1") -> Settings:
     """Returns the settings of a server at which requests without a token have the management token."""
     certify(directory, "ca")
-    return {
+    encryption = ENCRYPTION | certificate(run, directory, f"server.{datacenter}.consul")
+    return encryption | {
         "datacenter": datacenter,
         "primary_datacenter": datacenter,
-        # Consul 1.8.7 knows `initial_management` only by its old name.
-        "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": TOKEN, "default": TOKEN}},
-        "encrypt": GOSSIP_KEY,
-        "ca_file": f"{directory}/ca.pem",
-        **certificate(run, directory, f"server.{datacenter}.consul"),
+        "acl": acl(master=TOKEN, default=TOKEN),
         "verify_incoming_rpc": True,
-        "verify_outgoing": True,
-        "verify_server_hostname": True,
-        "ports": {"https": 8501},
     }
 
 
 def certificate(run: Run, directory: Path, name: str) -> Settings:
-    certify(directory, name, [f"IP:{run.address(number)}" for number in range(1, 5)])
-    return {"cert_file": f"{directory}/{name}.pem", "key_file": f"{directory}/{name}.pem.key"}
+    return certify(directory, name, [f"IP:{run.address(number)}" for number in range(1, 5)])
 
 
 def audit_config(folder: Path) -> Settings:
@@ -119,6 +112,4 @@ def create_token(leader: Agent, name: str, denials: Sequence[str] = ()) -> str:
     for number in range(RULE_COUNT - len(rules)):
         resource = "service" if number % 2 else "key"
         rules.append(f'{resource}_prefix "{name}-{number}" {{ policy = "write" }}')
-    leader.http.send("PUT", "/v1/acl/policy", {"Name": name, "Rules": "\n".join(rules)})
-    leader.http.send("PUT", "/v1/acl/token", {"SecretID": secret(name), "Policies": [{"Name": name}]})
-    return secret(name)
+    return leader.launcher.create_token(name, "\n".join(rules), SecretID=secret(name))

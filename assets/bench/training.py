@@ -79,9 +79,7 @@ def train(run: Run, config: Settings, tls: ssl.SSLContext | None) -> None:
 
 def application_token(leader: Agent) -> str:
     rules = RULES["application"] + 'node_prefix "node-" { policy = "write" }'
-    leader.http.send("PUT", "/v1/acl/policy", {"Name": "application", "Rules": rules})
-    token = leader.http.send("PUT", "/v1/acl/token", {"Policies": [{"Name": "application"}]})
-    return str(json.loads(token)["SecretID"])
+    return leader.launcher.create_token("application", rules)
 
 
 def get(path: str) -> Request:

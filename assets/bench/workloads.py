@@ -12,10 +12,11 @@ from bench.agents import Agent, BenchError, Http, Run, Samples, now, proc_number
 from bench.identity import ROOT
 from bench.throughput import run_wrk
 from bench.timing import TIMINGS
+from lab.credentials import acl
 from lab.launcher import wait_for
 
 CONFIG = TIMINGS["raft_multiplier 1"]
-ACL = {"primary_datacenter": "dc1", "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": ROOT}}}
+ACL = {"primary_datacenter": "dc1", "acl": acl(master=ROOT)}
 # Consul 1.8.7 accepts at most this many operations in a transaction.
 OPERATIONS = 64
 # The CPU time of the first requests over HTTPS does not count: it includes the handshakes.

@@ -267,7 +267,7 @@ class MockedSequences(unittest.TestCase):
             if isinstance(behaviour, Exception):
                 mocked.perform.side_effect = behaviour
             if crash and program == "agent":
-                mocked.launcher.check_crashes.side_effect = ExitedError("server exited with -6")
+                mocked.check_crashes.side_effect = ExitedError("server exited with -6")
             return mocked
 
         run = partial(lockstep.run, consul="consul", agent="agent", judge=Judge())
@@ -362,7 +362,7 @@ class RandomHosts(unittest.TestCase):
 class Crashes(unittest.TestCase):
     @contextlib.contextmanager
     def launcher(self) -> Iterator[Launcher]:
-        with tempfile.TemporaryDirectory() as directory, Launcher(Path(directory), {}) as launcher:
+        with Launcher(env={}) as launcher:
             yield launcher
 
     def test_restart_does_not_hide_a_crash(self) -> None:

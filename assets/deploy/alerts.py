@@ -4,19 +4,18 @@ As scraped they must raise no alert. With the values of a fault in place of thei
 """
 
 import json
-import os
 import re
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
 from lab import programs
-from lab.credentials import TOKEN, certify
+from lab.cluster import Cluster
+from lab.credentials import TOKEN, acl, certify
 from lab.http_client import fetch
 from lab.isolation import isolate
-from lab.launcher import Launcher, Settings, wait_for
+from lab.launcher import Settings, wait_for
 
 RULES = Path(__file__).resolve().with_name("alerts.yml")
 # The address and the datacenter of each agent.
@@ -75,27 +74,23 @@ Sample = tuple[str, str, str]
 AFTER_A_FAULT: list[Sample] = [("quorate_raft_digest_differs", '{job="fra",server="server",table="kv"}', "0")]
 
 
-def settings(launcher: Launcher, name: str) -> Settings:
-    address, datacenter = AGENTS[name]
-    server = AGENTS["server"][0]
-    tokens = dict.fromkeys(("initial_management", "agent", "replication"), TOKEN)
-    common = launcher.agent_settings(name, address, [server if name == "client" else address]) | {
+def settings(directory: Path, name: str) -> Settings:
+    _, datacenter = AGENTS[name]
+    common = {
         "datacenter": datacenter,
         "primary_datacenter": "fra",
-        "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
-        "ca_file": f"{launcher.directory}/ca.pem",
+        "acl": acl(initial_management=TOKEN, agent=TOKEN, replication=TOKEN),
         "verify_server_hostname": True,
-        "retry_interval": "1s",
     }
     if name == "client":
-        return common | {"auto_encrypt": {"tls": True}}
-    certify(launcher.directory, name, [f"DNS:server.{datacenter}.consul"])
-    common |= {"cert_file": f"{launcher.directory}/{name}.pem", "key_file": f"{launcher.directory}/{name}.pem.key"}
+        return common | {"ca_file": f"{directory}/ca.pem", "auto_encrypt": {"tls": True}}
+    common |= certify(directory, name, [f"DNS:server.{datacenter}.consul"])
     if name == "server":
-        common["backup"] = {"directory": f"{launcher.directory}/backups"}
-        common["audit"] = {"enabled": True, "sink": {"main": {"path": f"{launcher.directory}/audit.json"}}}
+        common["backup"] = {"directory": f"{directory}/backups"}
+        common["audit"] = {"enabled": True, "sink": {"main": {"path": f"{directory}/audit.json"}}}
         return common | {"auto_encrypt": {"allow_tls": True}}
-    return common | {"retry_join_wan": [server], "retry_interval_wan": "1s"}
+    alone = {"server": True, "bootstrap_expect": 1, "retry_join": None}
+    return common | alone | {"retry_join_wan": [AGENTS["server"][0]], "retry_interval_wan": "1s"}
 
 
 def scrape(names: set[str]) -> list[Sample]:
@@ -144,18 +139,19 @@ def main() -> None:
     if untested := set(re.findall(r"alert: (?:Quorate)?(\w+)", rules)) - FAULTS.keys():
         sys.exit(f"add {', '.join(untested)} to FAULTS")
     names = {"up", *re.findall(r"\b(?:consul|quorate|process)_\w+", rules), *DASHBOARD_SERIES}
-    with tempfile.TemporaryDirectory(prefix="alerts-") as temporary, Launcher(Path(temporary), os.environ) as launcher:
-        certify(launcher.directory, "ca")
+    addresses = {name: address for name, (address, _) in AGENTS.items()}
+    with Cluster(agent, addresses, [addresses["server"]]) as cluster:
+        certify(cluster.directory, "ca")
         for name in AGENTS:
-            launcher.write_config(name, settings(launcher, name))
-            launcher.start_agent(name, agent)
+            cluster.configure(name, settings(cluster.directory, name))
+            cluster.start(name)
 
         def healthy() -> list[Sample]:
-            launcher.check_running()
-            return evaluate(scrape(names), [(None, {})], launcher.directory)
+            cluster.check_running()
+            return evaluate(scrape(names), [(None, {})], cluster.directory)
 
         samples = wait_for("no alert fires", healthy, every_s=1, retry_on=(OSError, LookupError, ValueError))
-        evaluate(samples, [*FAULTS.items(), *BORDERLINE], launcher.directory)
+        evaluate(samples, [*FAULTS.items(), *BORDERLINE], cluster.directory)
     print(f"healthy agents raise no alert, and each of {len(FAULTS)} faults raises its own")
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import programs
+from lab.cluster import until
 
 from . import (
     actions,
@@ -37,7 +38,7 @@ from .recovery import run as recovery
 from .reported_faults import REPORTED_FAULTS
 from .soak import run as soak
 from .supervisor import Supervisor
-from .testbed import ROUTES, Maker, Testbed, until
+from .testbed import ROUTES, Maker, Testbed
 
 DRILLS = (
     "console",

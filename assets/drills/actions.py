@@ -3,9 +3,11 @@
 import time
 from collections.abc import Callable
 
+from lab.cluster import until
+
 from .screen import Screen
 from .supervisor import Supervisor
-from .testbed import CLIENT, SERVERS, until
+from .testbed import CLIENT, SERVERS
 from .trials import USUAL, Done, Drill, Trial, expect
 
 # A change that the console sent to the wrong agent becomes visible within this time.

@@ -9,12 +9,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
+from lab.cluster import until
 from lab.hosts import address
 from lab.launcher import Settings
 
 from . import applications, fleet
 from .dependents import HOSTS, Nomad, Patroni, Vault
-from .testbed import CLIENT, OPERATOR, Testbed, until
+from .testbed import CLIENT, OPERATOR, Testbed
 
 USE_PAUSE_S = 10
 # Vault's secrets and Nomad's variables are overwritten, so that their number stays the same.

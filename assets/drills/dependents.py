@@ -13,6 +13,7 @@ from itertools import count, pairwise
 from pathlib import Path
 from typing import Any
 
+from lab.cluster import until
 from lab.credentials import grant
 from lab.hosts import SUBNET, address
 from lab.http_client import HTTP_ERRORS, Client
@@ -22,7 +23,7 @@ from stack.install import install
 from .migration import OTHER, Site
 from .reader import expect
 from .supervisor import Supervisor
-from .testbed import CLIENT, OPERATOR, Testbed, until
+from .testbed import CLIENT, OPERATOR, Testbed
 
 HOSTS = (CLIENT, OPERATOR)
 PATRONI = "patroni[consul,psycopg2-binary]==4.1.5"

@@ -5,9 +5,10 @@ import zlib
 from collections.abc import Mapping
 from pathlib import Path
 
+from lab.cluster import until
 from lab.launcher import Settings
 
-from .testbed import Testbed, until
+from .testbed import Testbed
 
 FREQUENT_SNAPSHOTS: Settings = {"raft_snapshot_threshold": 1, "raft_snapshot_interval": "2s"}
 PLANTED_KEY = "kv/planted"

@@ -9,12 +9,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from lab.credentials import certify, secret
+from lab.cluster import until
+from lab.credentials import TOKEN, acl, certify, secret
 from lab.hosts import address
 from lab.issuer import Issuer
 
 from .differences import FREQUENT_SNAPSHOTS, plant_difference
-from .testbed import ACL, CLIENT, FAR_SERVERS, OPERATOR, SERVERS, TOKEN, Testbed, until
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Testbed
 
 KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
 # Settings with which an election of Consul's servers takes a second instead of ten.
@@ -484,7 +485,7 @@ def requests_in_blocked(cluster: Testbed) -> str:
 @fault("two-primaries", "dc1, dc2", is_open=True)
 def each_its_own_primary(cluster: Testbed) -> str:
     cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
-    cluster.federate(QUICK | ACL | {"primary_datacenter": "dc1"}, {"primary_datacenter": "dc2"})
+    cluster.federate(QUICK | {"acl": acl(master=TOKEN), "primary_datacenter": "dc1"}, {"primary_datacenter": "dc2"})
     return "n1"
 
 
@@ -506,8 +507,7 @@ fault("unprotected", "no ACLs, no gossip key, no TLS", is_open=True)(open_lab)
 @fault("large-value", "app/blob")
 def large_value(cluster: Testbed) -> str:
     cluster.form()
-    (cluster.directory / "blob").write_bytes(b"x" * 500_000)
-    cluster.ask("kv/app/blob", body=f"@{cluster.directory / 'blob'}")
+    cluster.ask("kv/app/blob", body="x" * 500_000)
     return "n1"
 
 

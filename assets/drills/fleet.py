@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from functools import partial
 from ipaddress import IPv4Address
 
+from lab.cluster import until
 from lab.launcher import Settings
 
 from .rehearsal import TRANSACTION_MAX
-from .testbed import Testbed, until
+from .testbed import Testbed
 
 TEAMS = """search checkout catalog payments accounts orders ads media inventory shipping billing pricing reviews fraud
 mail chat geo analytics loyalty returns support tax identity recommend partners"""

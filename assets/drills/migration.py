@@ -8,12 +8,13 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from lab.cluster import until
 from lab.credentials import secret
 from lab.launcher import Settings, merged
 
 from .reader import expect
 from .supervisor import Supervisor
-from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Testbed, until
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Testbed
 from .workload import Workload
 
 OTHER = {"quorate": "consul", "consul": "quorate"}
@@ -123,12 +124,7 @@ class Site(Testbed):
 
     def whole_program(self) -> str:
         """Returns the one program that all servers run, once they all vote."""
-
-        def voters(host: str) -> set[str]:
-            raft = self.ask("operator/raft/configuration", host)
-            return {it["Node"] for it in raft["Servers"] if it["Voter"]} if raft else set()
-
-        until("all servers vote", lambda: all(voters(host) == set(self.servers) for host in self.servers))
+        until("all servers vote", lambda: all(self.raft_voters(host) == set(self.servers) for host in self.servers))
         units = {self.unit(host) for host in self.servers}
         expect(len(units) == 1, "the servers run both programs")
         return units.pop()

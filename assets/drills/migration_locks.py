@@ -4,12 +4,13 @@ import itertools
 import time
 from collections import Counter
 
+from lab.cluster import until
 from lab.credentials import TOKEN
 
 from .migration import OTHER, Site
 from .reader import expect
 from .supervisor import Supervisor
-from .testbed import CLIENT, OPERATOR, SERVERS, until
+from .testbed import CLIENT, OPERATOR, SERVERS
 
 # The host and the flags of each `consul lock`. The client on `OPERATOR` runs Quorate, the other one Consul.
 HOLDERS = {

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from lab.cluster import until
 from lab.credentials import GOSSIP_KEY, ROTATED_KEY, TOKEN, secret
 from lab.hosts import address
 from lab.issuer import Issuer
@@ -17,7 +18,7 @@ from lab.launcher import Settings
 from .differences import FREQUENT_SNAPSHOTS, PLANTED_KEY, RIGHT_VALUE, plant_difference
 from .installation import DATA_DIR, TLS_FILES
 from .reader import Reader, expect
-from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, until
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS
 
 AGENTS = (*SERVERS, CLIENT)
 NO_MANAGEMENT_TOKEN = {"acl": {"tokens": {"master": None}}}
@@ -120,11 +121,6 @@ def restore_behind_fence(reader: Reader, first: str = "") -> None:
     # A person is slower than a script, so the applications get time to find the empty cluster.
     time.sleep(3)
     reader.follow(EARLIER_VERSION, "snapshot restore")
-
-
-def voters(reader: Reader, host: str = CLIENT) -> set[str]:
-    raft = reader.cluster.ask("operator/raft/configuration", host) or {"Servers": []}
-    return {it["Node"] for it in raft["Servers"] if it["Voter"]}
 
 
 def expect_replication(reader: Reader, primary: str = "n1", secondary: Sequence[str] = FAR_SERVERS) -> None:
@@ -350,7 +346,7 @@ def upgrade(reader: Reader) -> None:
     reader.follow(DOWNGRADE_ONE)
     cluster.units["quorate"] = cluster.agent
     restart_in_turn(reader)
-    until("each server has a vote", lambda: voters(reader) == set(SERVERS))
+    until("each server has a vote", lambda: cluster.raft_voters(CLIENT) == set(SERVERS))
 
 
 @procedure(EARLIER_VERSION)
@@ -372,11 +368,12 @@ def replace_server(reader: Reader) -> None:
     stays, dies = cluster.followers()
     reader.places |= {"the new server": [OPERATOR], "the server that goes": [leader]}
     reader.follow(ADD)
-    expect(voters(reader) == {stays, dies, OPERATOR}, "the server was not replaced")
+    expect(cluster.raft_voters(CLIENT) == {stays, dies, OPERATOR}, "the server was not replaced")
     cluster.stop(dies)
     reader.words["NODE"] = dies
     reader.quote(ADD, "agent force-leave", stays)
-    until("the dead server is removed before autopilot does it", lambda: voters(reader) == {stays, OPERATOR}, 25)
+    left = {stays, OPERATOR}
+    until("the dead server is removed before autopilot does it", lambda: cluster.raft_voters(CLIENT) == left, 25)
 
 
 def form_with_differences(reader: Reader, hosts: Sequence[str]) -> None:
@@ -444,7 +441,7 @@ def recover_quorum(reader: Reader) -> None:
         reader.cluster.lose(SERVERS[1:])
     reader.places |= {"each remaining server": ["n1"], "one remaining server": ["n1"]}
     reader.follow(RECOVER)
-    expect(voters(reader, "n1") == {"n1"}, "a lost server has a vote")
+    expect(reader.cluster.raft_voters("n1") == {"n1"}, "a lost server has a vote")
 
 
 @procedure(SECURE, restarts_client=True)

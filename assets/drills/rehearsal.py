@@ -12,10 +12,11 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from lab.cluster import until
 from lab.credentials import GOSSIP_KEY, RULES, TOKEN, secret
 from lab.launcher import Settings
 
-from .testbed import CLIENT, ROUTES, SERVERS, Maker, Testbed, until
+from .testbed import CLIENT, ROUTES, SERVERS, Maker, Testbed
 
 SETTINGS: Settings = {"connect": {"enabled": True}, "dns_config": {"service_ttl": {"*": "5s"}, "node_ttl": "10s"}}
 SECRETS = [TOKEN, GOSSIP_KEY, *map(secret, [*RULES, *SERVERS, CLIENT])]

@@ -10,13 +10,14 @@ import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from lab.cluster import until
 from lab.credentials import certify, secret
 from lab.hosts import SUBNET, ip
 from lab.http_client import embedded_in
 from lab.launcher import Settings
 
 from .faults import KEYS, QUICK, SLOW_SYNC, Fault, collector
-from .testbed import CLIENT, OPERATOR, SERVERS, Testbed, until
+from .testbed import CLIENT, OPERATOR, SERVERS, Testbed
 
 REPORTED_FAULTS: list[Fault] = []
 reported = collector(REPORTED_FAULTS)

@@ -4,9 +4,10 @@ import re
 import time
 from collections.abc import Sequence
 
+from lab.cluster import until
 from lab.tmux import Tmux
 
-from .testbed import Testbed, until
+from .testbed import Testbed
 
 
 class Screen(Tmux):

@@ -5,10 +5,11 @@ import re
 import signal
 import time
 
+from lab.cluster import until
 from lab.hosts import address, send
 
 from .screen import Screen
-from .testbed import FAR_SERVERS, ROUTES, SERVERS, until
+from .testbed import FAR_SERVERS, ROUTES, SERVERS
 from .trials import USUAL, Drill, Trial, expect
 
 

@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from lab.credentials import TOKEN
 from lab.hosts import address
 from lab.launcher import Settings, wait_for
 
-from .testbed import CLIENT, OPERATOR, SERVERS, TOKEN, Maker, Testbed
+from .testbed import CLIENT, OPERATOR, SERVERS, Maker, Testbed
 
 HOST = OPERATOR
 CONSUL_CLIENT = "n6"

@@ -4,22 +4,18 @@ The set-up is that of production, unless the cluster is open. README.md describe
 """
 
 import contextlib
-import json
 import os
-import shutil
 import subprocess
-import tempfile
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Self
 
-from lab import credentials
-from lab.credentials import GOSSIP_KEY, ROTATED_KEY, RULES, agent_rules, certify, secret
-from lab.hosts import SUBNET, Lab, address, ip
-from lab.http_client import HTTP_ERRORS, Client, embedded_in
-from lab.launcher import Launcher, Settings, merged, wait_for
+from lab.cluster import Cluster, until
+from lab.credentials import ENCRYPTION, GOSSIP_KEY, ROTATED_KEY, RULES, TOKEN, acl, agent_rules, certify, secret
+from lab.hosts import HOSTS_MAX, SUBNET, Lab, address, ip
+from lab.http_client import Client, embedded_in
+from lab.launcher import Settings, merged, wait_for
 
 from . import gateways
 
@@ -28,8 +24,6 @@ CLIENT = "n4"
 OPERATOR = "n5"
 FAR_SERVERS = ("n6", "n7", "n8")
 BALANCER = "n9"
-TOKEN = credentials.TOKEN
-ACL = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": TOKEN}}}
 TUNNEL_PORT = 18500
 
 # For each route by which the console reaches the cluster: the console's host, and the one address it is given.
@@ -56,19 +50,13 @@ while True:
     time.sleep(float(sys.argv[2]))
 """
 
-T = TypeVar("T")
 
-
-def until(what: str, probe: Callable[[], T | None], seconds: float = 90) -> T:
-    return wait_for(what, probe, seconds, every_s=0.3)
-
-
-class Testbed(Launcher):
+class Testbed(Cluster):
     def __init__(self, name: str, agent: str, console: str, is_open: bool = False) -> None:
-        directory = Path(tempfile.mkdtemp(prefix="drill-"))
-        super().__init__(directory, {"PATH": f"{directory}/bin:{os.environ['PATH']}", "HOME": str(directory)})
+        addresses = {f"n{number}": address(f"n{number}") for number in range(1, HOSTS_MAX + 1)}
+        super().__init__(agent, addresses, [address(it) for it in SERVERS], env={})
+        self.env.update(PATH=f"{self.directory}/bin:{os.environ['PATH']}", HOME=str(self.directory))
         self.lab = Lab(f"{name}-{os.getpid()}")
-        self.agent = agent
         self.console = console
         self.is_open = is_open
         self.datacenter = "dc1" if is_open else "fra"
@@ -87,7 +75,6 @@ class Testbed(Launcher):
     def __exit__(self, *_: object) -> None:
         self.lab.down()
         super().__exit__()
-        shutil.rmtree(self.directory)
 
     def spawn(self, name: str, host: str, argv: Sequence[str]) -> None:
         self.launch(name, self.lab.command(host, argv))
@@ -97,10 +84,10 @@ class Testbed(Launcher):
         return subprocess.run(command, capture_output=True, text=True, env=self.env, timeout=seconds, check=False)
 
     def configure(self, host: str, settings: Settings) -> None:
-        own = self.agent_settings(host, address(host), [address(it) for it in SERVERS])
+        own = self.agent_settings(host)
         # As in production, the node is named after its host and serves HTTP on loopback.
         del own["node_name"], own["client_addr"]
-        own |= {"datacenter": self.datacenter, "retry_interval": "1s"}
+        own["datacenter"] = self.datacenter
         own |= {"client_addr": "0.0.0.0"} if self.is_open else self.protection(host, own | settings)
         whole = merged(own, settings)
         if "services" in whole and not self.is_open:
@@ -111,21 +98,14 @@ class Testbed(Launcher):
         """Issues the certificate of an agent, and returns its settings for ACLs, TLS and gossip."""
         role = "server" if own.get("server") else "client"
         names = [f"DNS:{role}.{own['datacenter']}.consul", f"IP:{address(host)}", "IP:127.0.0.1"]
-        certify(self.directory, host, names, self.certificate_days)
         tokens = {"agent": secret(host), "default": secret("dns")}
         tokens |= {"master": TOKEN} if host in SERVERS else {}
         tokens |= {"replication": secret("replication")} if host in FAR_SERVERS else {}
-        return {
-            "acl": ACL["acl"] | {"tokens": tokens, "enable_token_replication": host in FAR_SERVERS},
+        encryption = ENCRYPTION | certify(self.directory, host, names, self.certificate_days)
+        return encryption | {
+            "acl": acl(**tokens) | {"enable_token_replication": host in FAR_SERVERS},
             "primary_datacenter": self.datacenter,
-            "encrypt": GOSSIP_KEY,
-            "ca_file": f"{self.directory}/ca.pem",
-            "cert_file": f"{self.directory}/{host}.pem",
-            "key_file": f"{self.directory}/{host}.pem.key",
             "verify_incoming": True,
-            "verify_outgoing": True,
-            "verify_server_hostname": True,
-            "ports": {"https": 8501},
             "addresses": {"https": "0.0.0.0" if host in SERVERS else "127.0.0.1"},
         }
 
@@ -209,46 +189,13 @@ class Testbed(Launcher):
         lines = self.log("writer").split("\n")[:-1]
         return [(float(at), int(status), text) for at, status, text in (line.split(" ", 2) for line in lines)]
 
-    def settle(self, host: str = "n1") -> None:
-        def has_spare() -> bool:
-            health = self.ask("operator/autopilot/health", host)
-            return bool(health and health["Healthy"] and health["FailureTolerance"] >= 1)
-
-        until("the servers are healthy", has_spare)
-
     def management_token(self) -> str:
         """Returns the token for the drill's own requests: the one that a procedure has exported, or the default."""
         return self.env.get("CONSUL_HTTP_TOKEN", "" if self.is_open else TOKEN)
 
-    def ask(self, path: str, host: str = "n1", body: object = None) -> Any:
-        """Reads a path below /v1, or with a body or @FILE writes it. Returns None after an error."""
-        text = body if body is None or isinstance(body, str) else json.dumps(body)
-        if text and text.startswith("@"):
-            text = Path(text[1:]).read_text()
-        status, answer = self.request(path, host, text, self.management_token())
-        return json.loads(answer or "true") if status == 200 else None
-
     def client(self, host: str, seconds: float) -> Client:
         """Returns an HTTP client for the agent on a host's loopback."""
         return Client("127.0.0.1", timeout_s=seconds, connect=partial(self.lab.connect, host, 8500))
-
-    def request(
-        self, path: str, host: str, body: str | bytes | None, token: str, seconds: float = 5
-    ) -> tuple[int, bytes]:
-        """Returns the status and the body, or 0 and the error of the connection."""
-        try:
-            with self.client(host, seconds) as client:
-                answer = client.request("GET" if body is None else "PUT", f"/v1/{path}", body, token=token)
-            return answer.status, answer.body
-        except HTTP_ERRORS as error:
-            return 0, str(error).encode()
-
-    def leader(self, servers: Sequence[str] = SERVERS) -> str:
-        def named() -> str | None:
-            answers = [self.ask("status/leader", host) for host in servers]
-            return next((host for host in servers if answers.count(f"{address(host)}:8300") >= 2), None)
-
-        return until("there is a leader", named)
 
     def stopped(self) -> list[str]:
         return [host for host in (*SERVERS, CLIENT) if not self.is_running(host)]
@@ -258,8 +205,7 @@ class Testbed(Launcher):
         mark = time.monotonic_ns()
         running = [host for host in SERVERS if self.is_running(host)]
         writer = next((host for host in running if self.ask("kv/mark", host, mark)), None)
-        raft = self.ask("operator/raft/configuration", writer) if writer else None
-        seats = [it["Address"] for it in raft["Servers"] if it["Voter"]] if raft else []
+        seats = self.raft_voters(writer, "Address") if writer else set()
         voters = {host for host in running if f"{address(host)}:8300" in seats}
 
         def having_it() -> set[str]:

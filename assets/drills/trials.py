@@ -10,10 +10,11 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from lab.cluster import until
 from lab.launcher import ExitedError
 
 from .screen import Screen
-from .testbed import CLIENT, FAR_SERVERS, SERVERS, Maker, Testbed, until
+from .testbed import CLIENT, FAR_SERVERS, SERVERS, Maker, Testbed
 
 USUAL = ("client", "balancer", "tunnel")
 # Shortens two waits of production that no drill depends on.

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
+from lab.cluster import until
 from lab.http_client import embedded_in
 from lab.launcher import Settings
 
 from .installation import as_user
-from .testbed import CLIENT, Testbed, until
+from .testbed import CLIENT, Testbed
 
 
 @dataclass(frozen=True)

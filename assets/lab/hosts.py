@@ -28,6 +28,7 @@ from pathlib import Path
 
 SUBNET = "172.20.20."
 SWITCH = "switch"
+HOSTS_MAX = 200
 
 
 class LabError(Exception):
@@ -78,8 +79,8 @@ class Lab:
         return [name.removeprefix(prefix) for name in namespaces() if name.startswith(prefix) and name != self.switch]
 
     def up(self, count: int) -> None:
-        if not 1 <= count <= 200:
-            raise LabError("a lab has 1 to 200 hosts")
+        if not 1 <= count <= HOSTS_MAX:
+            raise LabError(f"a lab has 1 to {HOSTS_MAX} hosts")
         hosts = [f"n{number}" for number in range(1, count + 1)]
         # This command fails if the lab exists. It is outside the `try`, so that the existing lab is not removed.
         ip("netns", "add", self.switch)

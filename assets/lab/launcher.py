@@ -1,17 +1,21 @@
-"""Configures, starts, watches and stops the agents of a cluster and the programs around them.
+"""Starts, watches and stops agents and the programs around them.
 
-Benchmarks, conformance, drills, stack and upgrade all use it. The network is the caller's: see hosts and isolation.
+The network is the caller's: see hosts and isolation.
 """
 
+import contextlib
 import json
+import os
 import signal
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, MutableMapping, Sequence
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
-STOP_LIMIT_S = 60
+# The limits are far above what a busy machine needs.
+WAIT_LIMIT_S, STOP_LIMIT_S = 90, 60
 LOG_TAIL_LINES = 12
 # An agent exits with 0 after a leave and with 1 without one, unless the signal ends it first.
 CODES_AFTER_SIGNAL = (0, 1, -signal.SIGINT, -signal.SIGTERM, -signal.SIGKILL)
@@ -28,9 +32,10 @@ class ExitedError(Exception):
 class Launcher:
     """Runs processes by name. The directory has NAME.log for each, and for an agent NAME.json and the data in NAME."""
 
-    def __init__(self, directory: Path, env: MutableMapping[str, str]) -> None:
-        """`env` is not copied: a process gets it as it is when the process starts."""
-        self.directory = directory
+    def __init__(self, directory: Path | None = None, env: MutableMapping[str, str] = os.environ) -> None:
+        """The default directory lasts until the exit. A process gets `env` as it is when the process starts."""
+        self._cleanup = contextlib.ExitStack()
+        self.directory = directory or Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="lab-")))
         self.env = env
         # HashiCorp's programs must not check for updates.
         self.env["CHECKPOINT_DISABLE"] = "1"
@@ -44,30 +49,12 @@ class Launcher:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for name in self.processes:
-            self.stop(name)
-
-    def agent_settings(self, name: str, address: str, servers: Sequence[str] = ()) -> Settings:
-        """Returns the settings of an agent that joins the addresses in `servers`, as a server if it is among them."""
-        settings: Settings = {
-            "node_name": name,
-            "bind_addr": address,
-            "client_addr": address,
-            "data_dir": str(self.directory / name),
-            "disable_update_check": True,
-        }
-        if address in servers:
-            settings |= {"server": True, "bootstrap_expect": len(servers)}
-        if any(server != address for server in servers):
-            settings["retry_join"] = list(servers)
-        return settings
+        with self._cleanup:
+            for name in self.processes:
+                self.stop(name)
 
     def write_config(self, name: str, settings: Settings) -> None:
         self.config_file(name).write_text(json.dumps(settings))
-
-    def start_agent(self, name: str, program: str, *flags: str, wrapper: Sequence[str] = ()) -> Process:
-        """Starts an agent with the file of `write_config`. `wrapper` precedes its command, as `Lab.command` does."""
-        return self.launch(name, [*wrapper, program, "agent", "-config-file", str(self.config_file(name)), *flags])
 
     def launch(self, name: str, argv: Sequence[str], **options: Any) -> Process:
         """Starts any program, and appends its output to its log. `options` are those of `Popen`."""
@@ -130,7 +117,7 @@ class Launcher:
 def wait_for(
     what: str,
     probe: Callable[[], T | None],
-    limit_s: float = 90,
+    limit_s: float = WAIT_LIMIT_S,
     every_s: float = 0.005,
     retry_on: tuple[type[Exception], ...] = (),
 ) -> T:

@@ -2,7 +2,6 @@
 
 import argparse
 import sys
-import tempfile
 from pathlib import Path
 
 from lab.isolation import isolate
@@ -29,7 +28,7 @@ def main() -> None:
     isolate()
     arguments.out.mkdir(parents=True, exist_ok=True)
     failed = []
-    with tempfile.TemporaryDirectory(prefix="pictures-") as path, Shop(Path(path), agent, console) as cluster:
+    with Shop(agent, console) as cluster:
         cluster.form()
         for name in arguments.names or SCENES:
             try:

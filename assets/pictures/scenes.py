@@ -40,12 +40,12 @@ def killed(cluster: Shop, *nodes: str) -> Iterator[None]:
 
 @contextmanager
 def without_features(cluster: Shop) -> Iterator[None]:
-    cluster.request("kv/shop/features/?recurse", token=DEPLOY, method="DELETE")
+    cluster.call("DELETE", "kv/shop/features/?recurse", token=DEPLOY)
     try:
         yield
     finally:
         for key in (key for key in KEYS if key.startswith("shop/features/")):
-            cluster.request(f"kv/{key}", KEYS[key], DEPLOY)
+            cluster.deploy(key, KEYS[key])
 
 
 def attach(cluster: Shop) -> str:
@@ -108,7 +108,7 @@ def edit_key(cluster: Shop) -> str:
 
 
 def key_history(cluster: Shop) -> str:
-    cluster.request("kv/shop/config.json", json.dumps(CONFIG | {"pool": 20}, indent=2), DEPLOY)
+    cluster.deploy("shop/config.json", json.dumps(CONFIG | {"pool": 20}, indent=2))
     with without_features(cluster), connected(cluster, 22) as terminal:
         terminal.run("shop/config.json")
         terminal.shows('"pool"')
@@ -121,7 +121,7 @@ def key_history(cluster: Shop) -> str:
 def backup(cluster: Shop) -> str:
     cluster.console("backup", "backups")
     max((cluster.directory / "backups").glob("*.snap")).rename(cluster.directory / "monday.snap")
-    cluster.request("kv/shop/motd", "Free shipping until Monday", DEPLOY)
+    cluster.deploy("shop/motd", "Free shipping until Monday")
     with without_features(cluster), connected(cluster, 16, "--snapshot", "monday.snap") as terminal:
         terminal.shows("IN CLUSTER")
         terminal.press("/")
@@ -130,8 +130,8 @@ def backup(cluster: Shop) -> str:
 
 
 def changes(cluster: Shop) -> str:
-    cluster.request("kv/shop/features/coupons", "on", DEPLOY)
-    cluster.request("acl/policy", {"Name": "reports", "Rules": 'key_prefix "reports/" { policy = "read" }'})
+    cluster.deploy("shop/features/coupons", "on")
+    cluster.put("acl/policy", {"Name": "reports", "Rules": 'key_prefix "reports/" { policy = "read" }'})
     with connected(cluster, 16) as terminal:
         terminal.run("changes")
         return terminal.picture("shop/features/coupons .*deploy pipeline", "policy +reports")
@@ -186,7 +186,7 @@ def restart(cluster: Shop) -> str:
 
 
 def election(cluster: Shop) -> str:
-    cluster.settle()
+    cluster.restore_leader()
     with connected(cluster, 34) as terminal:
         terminal.press("3")
         # The recording runs for a while, so that the timeline fills.
@@ -199,7 +199,7 @@ def election(cluster: Shop) -> str:
 def replay(cluster: Shop) -> str:
     cluster.launch("recorder", ["env", "console", "record", "--recording", "recording"], **cluster.console_options())
     wait_for("the recording begins", lambda: any((cluster.directory / "recording").glob("*")), every_s=0.3)
-    cluster.settle()
+    cluster.restore_leader()
     with killed(cluster, LEADER):
         cluster.console("wait", "--leader", "--timeout", "60s")
     cluster.stop("recorder", signal.SIGTERM)

@@ -8,12 +8,12 @@ import os
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import Any
 
-from lab.credentials import GOSSIP_KEY, TOKEN, agent_rules, certify, grant, secret
-from lab.http_client import fetch
-from lab.launcher import Launcher, Settings, wait_for
+from lab.cluster import Cluster, until
+from lab.credentials import GOSSIP_KEY, TOKEN, acl, agent_rules, certify, grant, secret
+from lab.http_client import Client
+from lab.launcher import Settings
 
 from .terminal import Terminal
 
@@ -29,17 +29,12 @@ SERVICES = {
 }
 # The one instance whose check fails.
 FAILING = "10.0.1.2:9090"
-POLICIES = {
-    "shop-deploy": 'key_prefix "shop/" { policy = "write" }\n' + grant("read", "service", "node"),
-    "payments": 'key_prefix "shop/" { policy = "read" }\nservice "payments-api" { policy = "write" }',
-    "services": grant("write", "service"),
-    "dns": grant("read", "node", "service"),
-}
+# The description of each token, with the name and the rules of its policy.
 TOKENS = {
-    "deploy pipeline": "shop-deploy",
-    "payments-api": "payments",
-    "service registration": "services",
-    "DNS": "dns",
+    "deploy pipeline": ("shop-deploy", 'key_prefix "shop/" { policy = "write" }\n' + grant("read", "service", "node")),
+    "payments-api": ("payments", 'key_prefix "shop/" { policy = "read" }\nservice "payments-api" { policy = "write" }'),
+    "service registration": ("services", grant("write", "service")),
+    "DNS": ("dns", grant("read", "node", "service")),
 }
 CONFIG = {"database": "db-1:5432", "pool": 10, "timeout": "5s", "currency": "EUR"}
 KEYS = {
@@ -65,16 +60,16 @@ class Health(BaseHTTPRequestHandler):
         pass
 
 
-class Shop(Launcher):
-    def __init__(self, directory: Path, agent: str, console: str) -> None:
+class Shop(Cluster):
+    def __init__(self, agent: str, console: str) -> None:
+        super().__init__(agent, ADDRESSES, list(SERVERS.values()), env={"LANG": "C.UTF-8", "TZ": "UTC"})
+        directory = self.directory
         (directory / "bin").mkdir()
         (directory / "bin/console").symlink_to(console)
-        path = f"{directory}/bin:{os.environ['PATH']}"
-        env = {"PATH": path, "HOME": str(directory), "TMPDIR": str(directory), "LANG": "C.UTF-8", "TZ": "UTC"}
-        super().__init__(directory, env)
-        self.agent = agent
+        self.env.update(PATH=f"{directory}/bin:{os.environ['PATH']}", HOME=str(directory), TMPDIR=str(directory))
+        self.token = TOKEN
         # The console gets its cluster from the environment, as from the file that `agent secure init` writes.
-        self.console_env = env | {
+        self.console_env = dict(self.env) | {
             "CONSUL_HTTP_ADDR": f"https://{SERVERS['srv-1']}:8501",
             "EDITOR": f"{directory}/bin/editor",
             "CONSUL_HTTP_TOKEN": TOKEN,
@@ -92,76 +87,62 @@ class Shop(Launcher):
         certify(self.directory, "ca")
         certify(self.directory, "operator")
         for node in SERVERS:
-            self.configure(node)
-            self.start(node)
+            self.add(node)
         # Waits for a leader: another request before the first election would log an error, which the doctor reports.
-        self.eventually("status/leader")
-        self.eventually("acl/tokens")
+        self.eventually("a leader", lambda: self.get("status/leader"))
+        self.eventually("the ACL system", lambda: self.get("acl/tokens"))
         self.issue_tokens()
         for node in CLIENTS:
-            self.configure(node)
-            self.start(node)
-        self.request("kv-history/shop/", "")
+            self.add(node)
+        self.put("kv-history/shop/")
         for key, value in KEYS.items():
-            self.request(f"kv/{key}", value, secret("deploy pipeline"))
+            self.deploy(key, value)
         instances = sum(map(len, SERVICES.values()))
         passing = len(ADDRESSES) + instances - 1
-        wait_for("the checks pass", lambda: len(self.request("health/state/passing")) == passing, every_s=0.3)
-        session = self.request("session/create", {"Name": "payments-settlement", "Node": "web-1"})
-        self.request(f"kv/service/payments-api/leader?acquire={session['ID']}", "web-1")
-        self.settle()
+        until("the checks pass", lambda: len(self.get("health/state/passing")) == passing)
+        session = self.put("session/create", {"Name": "payments-settlement", "Node": "web-1"})
+        self.put(f"kv/service/payments-api/leader?acquire={session['ID']}", "web-1")
+        self.restore_leader()
 
-    def configure(self, node: str) -> None:
+    def add(self, node: str) -> None:
         address = ADDRESSES[node]
         role = "server" if node in SERVERS else "client"
-        certify(self.directory, node, [f"DNS:{role}.dc1.consul", f"IP:{address}"])
+        tls = certify(self.directory, node, [f"DNS:{role}.dc1.consul", f"IP:{address}"])
+        tls |= {"verify_incoming": True, "verify_outgoing": True}
         tokens = {"agent": secret(node), "dns": secret("DNS")}
         tokens |= {"initial_management": TOKEN} if node in SERVERS else {}
-        files = {"ca_file": "ca.pem", "cert_file": f"{node}.pem", "key_file": f"{node}.pem.key"}
-        tls: Settings = {key: str(self.directory / name) for key, name in files.items()}
-        tls |= {"verify_incoming": True, "verify_outgoing": True}
-        settings = self.agent_settings(node, address, list(SERVERS.values())) | {
-            "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
+        settings = {
+            "acl": acl(**tokens),
             "encrypt": GOSSIP_KEY,
             "tls": {"defaults": tls, "internal_rpc": {"verify_server_hostname": True}},
             "ports": {"https": 8501},
             "addresses": {"http": loopback(node)},
-            "retry_interval": "1s",
             # The default of 5 minutes would delay the output of checks.
             "check_update_interval": "1s",
             "services": [service(address, *it) for it in SERVICES.get(node, [])],
         }
-        self.write_config(node, settings)
-
-    def start(self, node: str) -> None:
-        self.start_agent(node, self.agent)
+        self.configure(node, settings)
+        self.start(node)
 
     def issue_tokens(self) -> None:
-        for name, rules in (POLICIES | {node: agent_rules(node) for node in ADDRESSES}).items():
-            self.request("acl/policy", {"Name": name, "Rules": rules})
-        for description, policy in TOKENS.items():
-            token = {"Description": description, "SecretID": secret(description), "Policies": [{"Name": policy}]}
-            self.request("acl/token", token)
+        for description, (policy, rules) in TOKENS.items():
+            self.create_token(policy, rules, Description=description, SecretID=secret(description))
         for node in ADDRESSES:
-            token = {"Description": f"agent {node}", "SecretID": secret(node), "Policies": [{"Name": node}]}
-            self.request("acl/token", token)
+            self.create_token(node, agent_rules(node), Description=f"agent {node}", SecretID=secret(node))
 
-    def request(self, path: str, body: object = None, token: str = TOKEN, method: str | None = None) -> Any:
-        """Sends a GET to srv-1, or a PUT if there is a body."""
-        url = f"http://{loopback('srv-1')}:8500/v1/{path}"
-        method = method or ("GET" if body is None else "PUT")
-        return fetch(method, url, body, token=token, timeout_s=30).checked().json()
+    def client(self, host: str, seconds: float) -> Client:
+        return Client(loopback(host), timeout_s=seconds)
 
-    def eventually(self, path: str, body: object = None) -> Any:
-        return wait_for(path, lambda: self.request(path, body), every_s=0.3, retry_on=(OSError,))
+    def deploy(self, key: str, value: str) -> None:
+        self.call("PUT", f"kv/{key}", value, token=secret("deploy pipeline"))
 
-    def settle(self) -> None:
+    def restore_leader(self) -> None:
         """Waits until all servers are healthy, and makes `LEADER` lead."""
         self.await_health()
-        servers = self.request("operator/raft/configuration")["Servers"]
+        servers = self.get("operator/raft/configuration")["Servers"]
         wanted = next(server for server in servers if server["Node"] == LEADER)
         if not wanted["Leader"]:
-            self.request(f"operator/raft/transfer-leader?id={wanted['ID']}", "", method="POST")
+            self.call("POST", f"operator/raft/transfer-leader?id={wanted['ID']}")
             self.await_health()
 
     def await_health(self) -> None:

@@ -4,8 +4,9 @@ import json
 import os
 from typing import Any
 
-from stack.agents import ACL, CLIENT, MANAGEMENT_TOKEN, api, read_key, start_agents
-from stack.steps import command, expect, step, wait
+from lab.credentials import ACL
+from stack.agents import MANAGEMENT_TOKEN, api, read_key, start_agents
+from stack.steps import CLIENT, command, expect, step, wait
 
 ACCESSOR, SECRET = "3b9e1a70-52c4-4d1f-a6e8-90f7c2d45b18", "c48a2f96-0d71-4e35-b9c2-6a1e8f3d7054"
 RULES = 'key_prefix "app/" { policy = "write" }'

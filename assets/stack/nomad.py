@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from stack.agents import CLIENT, SERVER, api, healthy_ports, put_key, start_cluster
-from stack.steps import certificate, command, expect, http, start, step, wait, write
+from stack.agents import api, healthy_ports, put_key, start_cluster
+from stack.steps import CLIENT, SERVER, certificate, command, expect, http, start, step, wait, write
 
 NOMAD = f"http://{SERVER}:4646"
 AGENT = """

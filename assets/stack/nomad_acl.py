@@ -1,8 +1,8 @@
 """Nomad with access control: services and tasks get their tokens by logging in with their identities."""
 
-from stack.agents import ADDRESS, MANAGEMENT_TOKEN, WITH_ACL, api, create_token, healthy_ports, put_key, start_cluster
+from stack.agents import ADDRESS, MANAGEMENT_TOKEN, WITH_ACL, api, healthy_ports, put_key, start_cluster
 from stack.nomad import NOMAD, SERVICE, TEMPLATE, rendered, run_job, start_nomad
-from stack.steps import command, expect, step, wait
+from stack.steps import CLUSTER, command, expect, step, wait
 
 RULES = """
 agent_prefix "" { policy = "read" }
@@ -46,7 +46,7 @@ def run_web(name: str, port: int) -> None:
 def run() -> None:
     start_cluster(WITH_ACL)
     put_key("web/greeting", "hello")
-    start_nomad(IDENTITIES % create_token("nomad", RULES))
+    start_nomad(IDENTITIES % CLUSTER.create_token("nomad", RULES))
 
     with step("`nomad setup consul` creates the auth method and its rules, and runs again", is_needed=True):
         as_operator(*SETUP)

@@ -4,8 +4,8 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
-from stack.agents import ADDRESS, CLIENT, SERVER, WITH_ACL, api, create_token, start_cluster
-from stack.steps import expect, http, start, step, wait, write
+from stack.agents import ADDRESS, WITH_ACL, api, start_cluster
+from stack.steps import CLIENT, CLUSTER, SERVER, expect, http, start, step, wait, write
 
 PROMETHEUS = f"{CLIENT}:9090"
 RULES = """
@@ -69,7 +69,7 @@ def run() -> None:
         api(
             "PUT", "catalog/register", {"Node": "far", "Address": SERVER, "NodeMeta": {"rack": "b"}, "Service": service}
         )
-        file = write("prometheus.yml", configuration(create_token("prometheus", RULES)))
+        file = write("prometheus.yml", configuration(CLUSTER.create_token("prometheus", RULES)))
         start("prometheus", "prometheus", f"--config.file={file}", f"--web.listen-address={PROMETHEUS}")
         wait(lambda: labels("instance"), [f"{CLIENT}:8081"])
 

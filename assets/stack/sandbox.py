@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from stack import steps
-from stack.agents import CLIENT, SERVER
+from stack.steps import CLIENT, SERVER
 
 # The kernel ends all processes of the PID namespace with its first process, which ends with `unshare`.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]

@@ -2,21 +2,22 @@
 
 import contextlib
 import json
-import os
 import subprocess
 from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
+from lab.cluster import Cluster
 from lab.http_client import fetch
-from lab.launcher import ExitedError, Launcher, wait_for
+from lab.launcher import ExitedError, wait_for
 
 WAIT_SECONDS = 60
 COMMAND_SECONDS = 180
 COUNTS: Counter[str] = Counter()
-# The sandbox has set the directory and the environment.
-LAUNCHER = Launcher(Path.cwd(), os.environ)
+SERVER, CLIENT = "172.20.20.10", "172.20.20.11"
+# The sandbox has set the directory and the environment. Requests go to the client agent, as those of the programs do.
+CLUSTER = Cluster("consul", {"client": CLIENT, "server": SERVER}, [SERVER], Path.cwd())
 
 
 class StepError(Exception):
@@ -66,7 +67,7 @@ def wait(read: Callable[[], object], expected: object) -> None:
         try:
             expect(read(), expected)
         except transient:
-            LAUNCHER.check_running()
+            CLUSTER.check_running()
             raise
         return True
 
@@ -84,12 +85,12 @@ def command(*words: str, code: int = 0) -> str:
 
 def start(name: str, *words: str) -> None:
     """Starts a process that runs until `kill` or the end of the namespace. Its input stays open and empty."""
-    LAUNCHER.launch(name, words, stdin=subprocess.PIPE)
+    CLUSTER.launch(name, words, stdin=subprocess.PIPE)
 
 
 def kill(name: str) -> None:
-    LAUNCHER.stop(name)
-    del LAUNCHER.processes[name]
+    CLUSTER.stop(name)
+    del CLUSTER.processes[name]
 
 
 def write(name: str, content: object) -> str:

@@ -6,8 +6,8 @@ import secrets
 from functools import partial
 from pathlib import Path
 
-from stack.agents import ADDRESS, WITH_ACL, api, create_token, read_key, start_cluster
-from stack.steps import command, expect, kill, start, step, wait, write
+from stack.agents import ADDRESS, WITH_ACL, api, read_key, start_cluster
+from stack.steps import CLUSTER, command, expect, kill, start, step, wait, write
 
 RULES = """
 key_prefix "state/" { policy = "write" }
@@ -44,7 +44,7 @@ def run() -> None:
     start_cluster(WITH_ACL)
 
     with step("apply stores the state and releases the lock", is_needed=True):
-        os.environ["CONSUL_HTTP_TOKEN"] = create_token("terraform", RULES)
+        os.environ["CONSUL_HTTP_TOKEN"] = CLUSTER.create_token("terraform", RULES)
         write("main.tf", MODULE % ADDRESS)
         terraform("init")
         apply("first")

@@ -5,8 +5,8 @@ from functools import partial
 from typing import Any
 
 from lab.http_client import fetch
-from stack.agents import ADDRESS, CLIENT, WITH_ACL, api, create_token, put_key, start_cluster
-from stack.steps import WAIT_SECONDS, expect, http, start, step, wait, write
+from stack.agents import ADDRESS, WITH_ACL, api, put_key, start_cluster
+from stack.steps import CLIENT, CLUSTER, WAIT_SECONDS, expect, http, start, step, wait, write
 
 RULES = """
 key_prefix "traefik" { policy = "read" }
@@ -37,7 +37,7 @@ def run() -> None:
     start_cluster(WITH_ACL | {"connect": {"enabled": True}})
 
     with step("two instances of a service are registered", is_needed=True):
-        token = create_token("traefik", RULES)
+        token = CLUSTER.create_token("traefik", RULES)
         tags = ["traefik.enable=true", "traefik.http.routers.web.rule=Host(`web.test`)"]
         for name, port in BACKENDS.items():
             write(f"{name}/name", name)
@@ -93,7 +93,10 @@ def run() -> None:
         api(
             "PUT", "agent/service/register", {"Name": "native", "Port": 8443, "Tags": tags, "Connect": {"Native": True}}
         )
-        endpoint = {"address": ADDRESS, "token": create_token("mesh", RULES + 'service "traefik" { policy = "write" }')}
+        endpoint = {
+            "address": ADDRESS,
+            "token": CLUSTER.create_token("mesh", RULES + 'service "traefik" { policy = "write" }'),
+        }
         start_traefik(
             CONNECT, {"consulCatalog": catalog | {"endpoint": endpoint, "connectAware": True, "refreshInterval": "1s"}}
         )

@@ -4,8 +4,8 @@ import json
 import os
 from typing import Any
 
-from stack.agents import ADDRESS, CLIENT, WITH_ACL, api, create_token, healthy_ports, start_cluster
-from stack.steps import command, expect, http, kill, start, step, wait, write
+from stack.agents import ADDRESS, WITH_ACL, api, healthy_ports, start_cluster
+from stack.steps import CLIENT, CLUSTER, command, expect, http, kill, start, step, wait, write
 
 FIRST, SECOND = 8200, 8210
 RULES = """
@@ -47,7 +47,7 @@ def run() -> None:
     start_cluster(WITH_ACL)
 
     with step("two sealed servers register as critical", is_needed=True):
-        token = create_token("vault", RULES)
+        token = CLUSTER.create_token("vault", RULES)
         start_vault(FIRST, token)
         start_vault(SECOND, token)
         wait(lambda: [check["Status"] for check in api("GET", "health/checks/vault")], ["critical"] * 2)

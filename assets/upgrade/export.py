@@ -3,7 +3,6 @@
 import json
 import subprocess
 import tarfile
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -33,22 +32,18 @@ def failure(what: str, done: subprocess.CompletedProcess[str]) -> str | None:
     return f"{what} exits with {done.returncode}\n{done.stdout[-600:]}{done.stderr}" if done.returncode else None
 
 
-def record(console: str, out: Path) -> None:
-    with tempfile.TemporaryDirectory() as root, tarfile.open(out / ARCHIVE, "w:xz") as tar:
-        if text := failure("console export", run(console, "export", f"{root}/export")):
-            raise ChildProcessError(text)
-        tar.add(f"{root}/export", "export")
-
-
-def read(cluster: ReleaseCluster, path: str) -> Any:
-    return json.loads(cluster.ask("one", f"/v1/{path}"))
+def record(console: str, cluster: ReleaseCluster, out: Path) -> None:
+    if text := failure("console export", run(console, "export", cluster.directory / "export")):
+        raise ChildProcessError(text)
+    with tarfile.open(out / ARCHIVE, "w:xz") as tar:
+        tar.add(cluster.directory / "export", "export")
 
 
 def contents(cluster: ReleaseCluster) -> dict[str, Any]:
     """Reads the exported objects without the console, whose plan would miss what it fails to read from the files."""
-    lists = {path: read(cluster, path) for path in ("kv/?recurse", *LISTS)}
+    lists = {path: cluster.get(path) for path in ("kv/?recurse", *LISTS)}
     # The list of policies lacks their rules.
-    lists["acl/policies"] = [read(cluster, f"acl/policy/{policy['ID']}") for policy in lists["acl/policies"]]
+    lists["acl/policies"] = [cluster.get(f"acl/policy/{policy['ID']}") for policy in lists["acl/policies"]]
     for policy in lists["acl/policies"]:
         # An export ends each file of rules with a newline.
         policy["Rules"] = policy["Rules"].rstrip("\n")
@@ -56,26 +51,25 @@ def contents(cluster: ReleaseCluster) -> dict[str, Any]:
 
 
 def delete_exported(cluster: ReleaseCluster) -> None:
-    cluster.ask("one", "/v1/kv/?recurse", "DELETE")
+    cluster.call("DELETE", "kv/?recurse")
     for path, of_one in LISTS.items():
-        for row in read(cluster, path):
+        for row in cluster.get(path):
             is_built_in = row["ID"].startswith("00000000-0000-0000-0000-")
             if not is_built_in and not row.get("Session"):
-                cluster.ask("one", f"/v1/{of_one}/{row['ID']}", "DELETE")
+                cluster.call("DELETE", f"{of_one}/{row['ID']}")
 
 
 def check(console: str, cluster: ReleaseCluster, release: Path) -> Iterator[str | None]:
     """Plans the directory against the release's restored backup. Then deletes its objects, and applies it."""
-    with tempfile.TemporaryDirectory() as root:
-        subprocess.run(["tar", "--no-same-owner", "-xf", release / ARCHIVE, "-C", root], check=True)
-        directory = Path(root, "export")
-        yield failure("the plan of the restored data", run(console, "plan", directory, "--prune"))
-        before = contents(cluster)
-        delete_exported(cluster)
-        if text := failure("apply", run(console, "apply", directory, "--yes")):
-            yield text
-            return
-        yield failure("the plan after apply", run(console, "plan", directory, "--prune"))
+    subprocess.run(["tar", "--no-same-owner", "-xf", release / ARCHIVE, "-C", cluster.directory], check=True)
+    directory = cluster.directory / "export"
+    yield failure("the plan of the restored data", run(console, "plan", directory, "--prune"))
+    before = contents(cluster)
+    delete_exported(cluster)
+    if text := failure("apply", run(console, "apply", directory, "--yes")):
+        yield text
+        return
+    yield failure("the plan after apply", run(console, "plan", directory, "--prune"))
     for name, rows in contents(cluster).items():
         changed = [row for row in before[name] if row not in rows] + [row for row in rows if row not in before[name]]
         yield f"apply has changed {name}: {json.dumps(changed):.600}" if changed else None

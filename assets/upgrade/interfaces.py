@@ -4,15 +4,14 @@ import json
 import os
 import re
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
-from lab.http_client import Client, StatusError, fetch
-from lab.launcher import Launcher, wait_for
+from lab.cluster import Cluster
+from lab.http_client import Client, StatusError
+from lab.launcher import wait_for
 
 ADDR = "127.0.31.9"
 PATHS = """
@@ -92,18 +91,15 @@ def events() -> dict[str, list[str]]:
 
 def interfaces(agent: str, console: str) -> dict[str, Any]:
     def has_leader() -> bool:
-        launcher.check_running()
+        cluster.check_running()
         return run(console, "status", "--addr", f"{ADDR}:8500")[0] in (0, 2)
 
-    with tempfile.TemporaryDirectory() as directory, Launcher(Path(directory), os.environ) as launcher:
-        launcher.write_config("one", launcher.agent_settings("one", ADDR))
-        launcher.start_agent("one", agent, "-server", "-bootstrap")
-        wait_for("a leader", has_leader, 30, every_s=0.1, retry_on=(subprocess.TimeoutExpired,))
-        for path, body in (
-            ("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}}),
-            ("kv/key", "value"),
-        ):
-            fetch("PUT", f"http://{ADDR}:8500/v1/{path}", json.dumps(body), timeout_s=5).checked()
+    with Cluster(agent, {"one": ADDR}) as cluster:
+        cluster.configure("one", {})
+        cluster.start_agent("one", agent, "-server", "-bootstrap")
+        wait_for("a leader", has_leader, every_s=0.1, retry_on=(subprocess.TimeoutExpired,))
+        cluster.put("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}})
+        cluster.put("kv/key", json.dumps("value"))
         # A metrics report has the last complete interval, and only a request samples the queues of gossip. This request
         # makes the queues appear in the next report.
         ask("agent/metrics")
@@ -113,7 +109,7 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
         fields = events()
         later.join()
         paths = {path: ask(path) for path in PATHS.split()}
-        export = Path(directory, "export")
+        export = cluster.directory / "export"
         run(console, "export", str(export), "--kind", "keys", "--addr", f"{ADDR}:8500")
         (export / "keys/key").write_text("edited")
         return {

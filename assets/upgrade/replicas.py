@@ -6,7 +6,7 @@ from upgrade.state import SERVERS, ReleaseCluster
 
 
 def counts(cluster: ReleaseCluster, counter: str) -> list[int]:
-    texts = (cluster.ask(name, "/v1/agent/metrics?format=prometheus").decode() for name in SERVERS)
+    texts = (cluster.call("GET", "agent/metrics?format=prometheus", host=name).text for name in SERVERS)
     return [sum(map(int, re.findall(rf"^quorate_raft_digest_{counter} (\d+)", text, re.M))) for text in texts]
 
 
@@ -20,5 +20,5 @@ def mismatches(cluster: ReleaseCluster) -> str | None:
     def have_compared() -> bool:
         return all(count >= least for count, least in zip(counts(cluster, "comparisons"), wanted, strict=True))
 
-    cluster.until("the servers to compare their states", have_compared)
+    cluster.eventually("the servers to compare their states", have_compared)
     return "the states of the servers differ" if any(counts(cluster, "mismatches")) else None

@@ -1,19 +1,15 @@
-"""Three servers and a client on loopback addresses, and the state that they are filled with."""
+"""The state that the cluster of a release is filled with, and the answers that show it."""
 
-import base64
 import itertools
 import json
-import os
 import subprocess
 import time
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
-from lab.http_client import Client, fetch
-from lab.launcher import Launcher, wait_for
+from lab.cluster import CALL_LIMIT_S, Cluster
+from lab.credentials import GOSSIP_KEY, acl
+from lab.launcher import Settings
 
-KEY = base64.b64encode(bytes(range(32))).decode()
 HOSTS = {"one": "127.0.31.1", "two": "127.0.31.2", "three": "127.0.31.3", "edge": "127.0.31.4"}
 SERVERS = ["one", "two", "three"]
 # The requests whose answers must be the same before and after an upgrade, each with the agent to ask.
@@ -35,8 +31,7 @@ REQUESTS = [
 # Releases after the first also hold ACLs, sessions, locks, prepared queries and proxies, and run with default deny.
 FIRST_RELEASE = "a8fd702"
 ROOT, READER = "0a0a0a0a-1111-4222-8333-444444444444", "0b0b0b0b-1111-4222-8333-444444444444"
-TOKENS = {"master": ROOT, "agent": ROOT}
-ACL = {"enabled": True, "default_policy": "deny", "enable_token_persistence": True, "tokens": TOKENS}
+ACL = acl(master=ROOT, agent=ROOT) | {"enable_token_persistence": True}
 LATER_REQUESTS = [
     ("one", "/v1/acl/tokens"),
     ("one", "/v1/acl/policies"),
@@ -68,60 +63,39 @@ BEFORE_CLUSTER_ID = BEFORE_HISTORY | {"4ff89a7"}
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
 
-class ReleaseCluster(Launcher):
-    """Three servers and a client; each may run another program."""
+class ReleaseCluster(Cluster):
+    """Three servers and a client on loopback addresses; each may run another program."""
 
-    def __init__(self, root: str, program: str, release: str | None = None) -> None:
+    def __init__(self, program: str, release: str | None = None) -> None:
         """`release` limits the state to the kinds that this release has."""
-        super().__init__(Path(root), os.environ)
+        super().__init__(program, HOSTS, [HOSTS[server] for server in SERVERS])
         self.programs = dict.fromkeys(HOSTS, program)
         self.is_first_release = release == FIRST_RELEASE
+        self.token = None if self.is_first_release else ROOT
         self.has_login = release not in BEFORE_LOGIN
         self.has_history = release not in BEFORE_HISTORY
         self.has_cluster_id = release not in BEFORE_CLUSTER_ID
 
-    def __enter__(self) -> Self:
-        try:
-            for name in HOSTS:
-                self.start(name)
-            self.ready()
-        except BaseException:
-            self.__exit__()
-            raise
-        return self
+    def form(self) -> None:
+        for name in HOSTS:
+            self.start(name)
+        self.ready()
 
-    def start(self, name: str) -> None:
-        settings = self.agent_settings(name, HOSTS[name], [HOSTS[server] for server in SERVERS])
-        settings |= {"raft_snapshot_threshold": 200, "raft_snapshot_interval": "1s", "raft_trailing_logs": 50}
-        settings["retry_join"] = [address for other, address in HOSTS.items() if other != name]
-        settings["encrypt"] = KEY
-        if not self.is_first_release:
-            settings["acl"] = ACL
-        self.write_config(name, settings)
-        self.start_agent(name, self.programs[name])
-
-    def ask(self, name: str, path: str, method: str = "GET", body: object = None, timeout: float = 10) -> bytes:
-        """Returns the body of the response, or raises `StatusError`."""
-        token = None if self.is_first_release or "token=" in path else ROOT
-        return fetch(method, f"http://{HOSTS[name]}:8500{path}", body, token=token, timeout_s=timeout).checked().body
-
-    def until(self, what: str, test: Callable[[], Any], seconds: float = 60) -> Any:
-        def probe() -> Any:
-            self.check_running()
-            self.check_crashes()
-            return test()
-
-        return wait_for(what, probe, seconds, every_s=0.1, retry_on=(OSError, ValueError))
+    def start(self, host: str) -> None:
+        settings: Settings = {"raft_snapshot_threshold": 200, "raft_snapshot_interval": "1s", "raft_trailing_logs": 50}
+        settings["retry_join"] = [address for other, address in HOSTS.items() if other != host]
+        self.configure(host, settings | {"encrypt": GOSSIP_KEY, "acl": None if self.is_first_release else ACL})
+        self.start_agent(host, self.programs[host])
 
     def ready(self) -> None:
         def all_pass() -> bool:
-            checks = json.loads(self.ask("one", "/v1/health/state/passing"))
+            checks = self.get("health/state/passing")
             return {c["Node"] for c in checks if c["CheckID"] == "serfHealth"} >= set(HOSTS)
 
-        self.until("a leader and four healthy nodes", all_pass)
+        self.eventually("a leader and four healthy nodes", all_pass)
 
     def has_synced_nodes(self) -> bool:
-        nodes = json.loads(self.ask("one", "/v1/catalog/nodes"))
+        nodes = self.get("catalog/nodes")
         return {node["Node"] for node in nodes if node["TaggedAddresses"]} >= set(HOSTS)
 
     def answers(self) -> dict[str, Any]:
@@ -130,14 +104,17 @@ class ReleaseCluster(Launcher):
             requests = requests + LOGIN_REQUESTS
         if self.has_history:
             requests = requests + HISTORY_REQUESTS
-        answers = {f"{name} {path}": strip(json.loads(self.ask(name, path))) for name, path in requests}
+        answers = {f"{name} {path}": strip(self.answer(name, path)) for name, path in requests}
         if self.has_cluster_id:
             answers |= {f"{name} cluster-id": self.cluster_ids(name) for name in HOSTS}
         return answers
 
+    def answer(self, name: str, path: str) -> Any:
+        return self.call("GET", path.removeprefix("/v1/"), host=name, token="" if "token=" in path else None).json()
+
     def lan_members(self, name: str) -> list[Any]:
         """Reads the snapshot of the event stream, because `/v1/agent/members` omits the tags that Quorate adds."""
-        with Client(HOSTS[name], timeout_s=10).stream("GET", "/v1/agent/events?kind=member", token=ROOT) as lines:
+        with self.client(name, CALL_LIMIT_S).stream("GET", "/v1/agent/events?kind=member", token=ROOT) as lines:
             snapshot = itertools.takewhile(lambda line: line.strip() != b"event: snapshot-end", lines)
             events = [json.loads(line.removeprefix(b"data:")) for line in snapshot if line.startswith(b"data:")]
         return [event for event in events if event.get("Pool") == "lan"]
@@ -162,129 +139,93 @@ def strip(value: Any, fields: set[str] = VOLATILE) -> Any:
     return value
 
 
-def fill_later_kinds(ask: Callable[..., bytes], part: str) -> None:
-    """Writes ACLs, a proxy, a session with a lock, a prepared query and a transaction.
-
-    Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log.
-    """
+def fill_later_kinds(cluster: Cluster, part: str) -> None:
+    """Writes ACLs, a proxy, a session with a lock, a prepared query and a transaction."""
     first = part == "snapshot"
-    policy = json.loads(
-        ask(
-            "one",
-            "/v1/acl/policy",
-            "PUT",
-            {
-                "Name": "read-many" if first else "read-late",
-                "Description": "für Leser",
-                "Datacenters": ["dc1"],
-                "Rules": 'key_prefix "many/00" { policy = "read" }\nkey "many/0001" { policy = "deny" }',
+    policy = {
+        "Name": "read-many" if first else "read-late",
+        "Description": "für Leser",
+        "Datacenters": ["dc1"],
+        "Rules": 'key_prefix "many/00" { policy = "read" }\nkey "many/0001" { policy = "deny" }',
+    }
+    policy_id = cluster.put("acl/policy", policy)["ID"]
+    role = {
+        "Name": f"role-{part}",
+        "Policies": [{"ID": policy_id}],
+        "ServiceIdentities": [{"ServiceName": "web", "Datacenters": ["dc1"]}],
+        "NodeIdentities": [{"NodeName": "edge", "Datacenter": "dc1"}],
+    }
+    role_id = cluster.put("acl/role", role)["ID"]
+    token = {
+        "Description": part,
+        "Roles": [{"ID": role_id}],
+        "Local": not first,
+        **({"SecretID": READER} if first else {}),
+    }
+    cluster.put("acl/token", token)
+    proxy = {
+        "Node": "outside",
+        "Address": "192.0.2.1",
+        "NodeMeta": {"external-node": "true"},
+        "Service": {
+            "ID": f"proxy-{part}",
+            "Service": "batch-proxy",
+            "Kind": "connect-proxy",
+            "Port": 21000,
+            "Tags": [],
+            "Meta": {},
+            "TaggedAddresses": {"wan": {"Address": "192.0.2.8", "Port": 443}},
+            "Proxy": {
+                "DestinationServiceName": "batch",
+                "Config": {"protocol": "http"},
+                "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}],
             },
-        )
-    )
-    role = json.loads(
-        ask(
-            "one",
-            "/v1/acl/role",
-            "PUT",
-            {
-                "Name": f"role-{part}",
-                "Policies": [{"ID": policy["ID"]}],
-                "ServiceIdentities": [{"ServiceName": "web", "Datacenters": ["dc1"]}],
-                "NodeIdentities": [{"NodeName": "edge", "Datacenter": "dc1"}],
-            },
-        )
-    )
-    ask(
-        "one",
-        "/v1/acl/token",
-        "PUT",
-        {
-            "Description": part,
-            "Roles": [{"ID": role["ID"]}],
-            "Local": not first,
-            **({"SecretID": READER} if first else {}),
         },
-    )
-    ask(
-        "one",
-        "/v1/catalog/register",
-        "PUT",
-        {
-            "Node": "outside",
-            "Address": "192.0.2.1",
-            "NodeMeta": {"external-node": "true"},
-            "Service": {
-                "ID": f"proxy-{part}",
-                "Service": "batch-proxy",
-                "Kind": "connect-proxy",
-                "Port": 21000,
-                "Tags": [],
-                "Meta": {},
-                "TaggedAddresses": {"wan": {"Address": "192.0.2.8", "Port": 443}},
-                "Proxy": {
-                    "DestinationServiceName": "batch",
-                    "Config": {"protocol": "http"},
-                    "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}],
+        "Checks": [
+            {
+                "CheckID": f"probe-{part}",
+                "Name": "probe",
+                "Status": "passing",
+                "Type": "http",
+                "Definition": {
+                    "HTTP": "http://192.0.2.1/",
+                    "Interval": "10s",
+                    "Timeout": "2s",
+                    "Header": {"X-A": ["b"]},
                 },
-            },
-            "Checks": [
-                {
-                    "CheckID": f"probe-{part}",
-                    "Name": "probe",
-                    "Status": "passing",
-                    "Type": "http",
-                    "Definition": {
-                        "HTTP": "http://192.0.2.1/",
-                        "Interval": "10s",
-                        "Timeout": "2s",
-                        "Header": {"X-A": ["b"]},
-                    },
-                }
-            ],
-        },
-    )
-    session = json.loads(
-        ask(
-            "one",
-            "/v1/session/create",
-            "PUT",
-            {
-                "Name": part,
-                "Node": "outside",
-                "NodeChecks": [f"probe-{part}"],
-                "LockDelay": "7s",
-                "Behavior": "release" if first else "delete",
-            },
-        )
-    )["ID"]
+            }
+        ],
+    }
+    cluster.put("catalog/register", proxy)
+    lock_holder = {
+        "Name": part,
+        "Node": "outside",
+        "NodeChecks": [f"probe-{part}"],
+        "LockDelay": "7s",
+        "Behavior": "release" if first else "delete",
+    }
+    session = cluster.put("session/create", lock_holder)["ID"]
     key = "locks/held" if first else "locks/late"
     for step in ("acquire", "release", "acquire"):
-        ask("one", f"/v1/kv/{key}?{step}={session}&flags=7", "PUT", b"holder")
-    ask(
-        "one",
-        "/v1/query",
-        "POST",
-        {
-            "Name": "geo-" if first else "plain",
-            "Token": READER,
-            "DNS": {"TTL": "9s"},
-            **({"Template": {"Type": "name_prefix_match", "Regexp": "^geo-(.*)$"}} if first else {"Session": session}),
-            "Service": {
-                "Service": "${match(1)}" if first else "web",
-                "Tags": ["!old"],
-                "OnlyPassing": True,
-                "Failover": {"NearestN": 2, "Datacenters": ["dc2"]},
-            },
+        cluster.put(f"kv/{key}?{step}={session}&flags=7", b"holder")
+    query = {
+        "Name": "geo-" if first else "plain",
+        "Token": READER,
+        "DNS": {"TTL": "9s"},
+        **({"Template": {"Type": "name_prefix_match", "Regexp": "^geo-(.*)$"}} if first else {"Session": session}),
+        "Service": {
+            "Service": "${match(1)}" if first else "web",
+            "Tags": ["!old"],
+            "OnlyPassing": True,
+            "Failover": {"NearestN": 2, "Datacenters": ["dc2"]},
         },
-    )
-    ask("one", "/v1/txn", "PUT", [{"KV": {"Verb": "set", "Key": f"txn/{part}/{n}", "Value": "eA=="}} for n in range(3)])
+    }
+    cluster.call("POST", "query", query)
+    cluster.put("txn", [{"KV": {"Verb": "set", "Key": f"txn/{part}/{n}", "Value": "eA=="}} for n in range(3)])
 
 
-def fill_login(ask: Callable[..., bytes], part: str) -> None:
-    """Writes an auth method, a binding rule, a templated token, the CA and a service with several ports.
-
-    Runs before and after the Raft snapshot, so that the records are in the snapshot and in the log.
-    """
+def fill_login(cluster: Cluster, part: str) -> None:
+    """Writes an auth method, a binding rule, a templated token, the CA and a service with several ports."""
     private_key = subprocess.check_output(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout"])
     public_key = subprocess.check_output(["openssl", "pkey", "-pubout"], input=private_key).decode()
     config = {
@@ -294,103 +235,90 @@ def fill_login(ask: Callable[..., bytes], part: str) -> None:
         "ClaimMappings": {"job": "job"},
     }
     method = f"jobs-{part}"
-    ask("one", "/v1/acl/auth-method", "PUT", {"Name": method, "Type": "jwt", "MaxTokenTTL": "1h", "Config": config})
+    cluster.put("acl/auth-method", {"Name": method, "Type": "jwt", "MaxTokenTTL": "1h", "Config": config})
     rule = {"AuthMethod": method, "BindType": "service", "BindName": "${value.job}", "Selector": 'value.job != "x"'}
-    ask("one", "/v1/acl/binding-rule", "PUT", rule)
+    cluster.put("acl/binding-rule", rule)
     token = {"Description": f"templated {part}", "TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}
-    ask("one", "/v1/acl/token", "PUT", token)
-    ask("one", f"/v1/agent/connect/ca/leaf/web-{part}")
+    cluster.put("acl/token", token)
+    cluster.call("GET", f"agent/connect/ca/leaf/web-{part}")
     ports = [{"Name": "http", "Port": 80, "Default": True}, {"Name": "admin", "Port": 81}]
     service = {"ID": part, "Service": "ported", "Locality": {"Region": "r", "Zone": "z"}, "Ports": ports}
-    ask("one", "/v1/catalog/register", "PUT", {"Node": "ports", "Address": "192.0.2.2", "Service": service})
+    cluster.put("catalog/register", {"Node": "ports", "Address": "192.0.2.2", "Service": service})
 
 
-def fill_history(ask: Callable[..., bytes], part: str) -> None:
-    """Changes, deletes and purges keys that have a history, once before and once after the Raft snapshot."""
+def fill_history(cluster: Cluster, part: str) -> None:
+    """Changes, deletes and purges keys that have a history."""
     if part == "snapshot":
-        ask("one", "/v1/kv/kept/earlier", "PUT", b"before the history")
-        ask("one", "/v1/kv-history/kept/?max-age=876000h", "PUT")
+        cluster.put("kv/kept/earlier", b"before the history")
+        cluster.put("kv-history/kept/?max-age=876000h")
     for key in ("earlier", f"{part}/a", f"{part}/b", "secret"):
         for value in (b"one", "zwölf".encode(), bytes(range(256))):
-            ask("two", f"/v1/kv/kept/{key}?flags=3", "PUT", value)
-    ask("edge", f"/v1/kv/kept/{part}/?recurse", "DELETE")
-    ask("one", "/v1/kv-purge/kept/secret", "PUT")
+            cluster.put(f"kv/kept/{key}?flags=3", value, host="two")
+    cluster.call("DELETE", f"kv/kept/{part}/?recurse", host="edge")
+    cluster.put("kv-purge/kept/secret")
+
+
+def fill_by_release(cluster: ReleaseCluster, part: str) -> None:
+    """Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log."""
+    if not cluster.is_first_release:
+        fill_later_kinds(cluster, part)
+    if cluster.has_login:
+        fill_login(cluster, part)
+    if cluster.has_history:
+        fill_history(cluster, part)
 
 
 def fill(cluster: ReleaseCluster) -> None:
     """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
-    ask = cluster.ask
     # The leader registers a node without its addresses, and its agent may take until the next full sync to add them.
-    cluster.until("each agent to write its node", cluster.has_synced_nodes, 150)
+    cluster.eventually("each agent to write its node", cluster.has_synced_nodes, 150)
     if cluster.has_cluster_id:
-        cluster.until("one cluster ID", cluster.agreed_cluster_id)
-    if not cluster.is_first_release:
-        fill_later_kinds(ask, "snapshot")
-    if cluster.has_login:
-        fill_login(ask, "snapshot")
-    if cluster.has_history:
-        fill_history(ask, "snapshot")
+        cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
+    fill_by_release(cluster, "snapshot")
     for n in range(600):  # 600 writes are above `raft_snapshot_threshold`, so that the servers take a snapshot.
-        ask("one", f"/v1/kv/many/{n:04d}?flags={n}", "PUT", f"value {n}".encode())
+        cluster.put(f"kv/many/{n:04d}?flags={n}", f"value {n}".encode())
     for n in range(0, 600, 7):
-        ask("one", f"/v1/kv/many/{n:04d}", "DELETE")
-    ask("one", "/v1/kv/odd/%E9%92%A5%20%2Fslash?flags=18446744073709551615", "PUT", bytes(range(256)))
-    ask("one", "/v1/kv/empty", "PUT", b"")
-    ask(
-        "edge",
-        "/v1/agent/service/register",
-        "PUT",
-        {
-            "ID": "web-1",
-            "Name": "web",
-            "Tags": ["v1", "Öffentlich"],
-            "Port": 8080,
-            "Address": "127.0.31.4",
-            "Meta": {"owner": "team a"},
-            "Weights": {"Passing": 5, "Warning": 2},
-            "TaggedAddresses": {"wan": {"Address": "192.0.2.7", "Port": 80}},
-            "Checks": [
-                {"CheckID": "beat", "Name": "beat", "TTL": "87600h", "Status": "passing"},
-                {"CheckID": "slow", "Name": "slow", "TTL": "87600h"},
-            ],
-        },
-    )
-    ask("edge", "/v1/agent/check/pass/beat", "PUT")
-    ask("edge", "/v1/agent/check/warn/slow?note=getting%20slower", "PUT")
-    ask("edge", "/v1/agent/service/register", "PUT", {"Name": "batch", "EnableTagOverride": True})
-    ask("edge", "/v1/agent/service/maintenance/batch?enable=true&reason=upgrade", "PUT")
-    ask("edge", "/v1/agent/check/register", "PUT", {"Name": "disk", "TTL": "87600h"})
-    ask("edge", "/v1/agent/check/warn/disk", "PUT")
-    ask(
-        "one",
-        "/v1/catalog/register",
-        "PUT",
-        {
-            "Node": "outside",
-            "Address": "192.0.2.1",
-            "NodeMeta": {"external-node": "true"},
-            "Service": {"Service": "printer", "Port": 631, "Tags": ["floor-2"]},
-            "Check": {"Name": "paper", "Status": "critical", "ServiceID": "printer"},
-        },
-    )
-    ask(
-        "one",
-        "/v1/operator/autopilot/configuration",
-        "PUT",
-        {
-            "CleanupDeadServers": True,
-            "LastContactThreshold": "333ms",
-            "MaxTrailingLogs": 444,
-            "ServerStabilizationTime": "5s",
-        },
-    )
-    cluster.until("the catalog to have the services", lambda: json.loads(ask("one", "/v1/catalog/service/web")))
+        cluster.call("DELETE", f"kv/many/{n:04d}")
+    cluster.put("kv/odd/%E9%92%A5%20%2Fslash?flags=18446744073709551615", bytes(range(256)))
+    cluster.put("kv/empty", b"")
+    web = {
+        "ID": "web-1",
+        "Name": "web",
+        "Tags": ["v1", "Öffentlich"],
+        "Port": 8080,
+        "Address": "127.0.31.4",
+        "Meta": {"owner": "team a"},
+        "Weights": {"Passing": 5, "Warning": 2},
+        "TaggedAddresses": {"wan": {"Address": "192.0.2.7", "Port": 80}},
+        "Checks": [
+            {"CheckID": "beat", "Name": "beat", "TTL": "87600h", "Status": "passing"},
+            {"CheckID": "slow", "Name": "slow", "TTL": "87600h"},
+        ],
+    }
+    cluster.put("agent/service/register", web, host="edge")
+    cluster.put("agent/check/pass/beat", host="edge")
+    cluster.put("agent/check/warn/slow?note=getting%20slower", host="edge")
+    cluster.put("agent/service/register", {"Name": "batch", "EnableTagOverride": True}, host="edge")
+    cluster.put("agent/service/maintenance/batch?enable=true&reason=upgrade", host="edge")
+    cluster.put("agent/check/register", {"Name": "disk", "TTL": "87600h"}, host="edge")
+    cluster.put("agent/check/warn/disk", host="edge")
+    printer = {
+        "Node": "outside",
+        "Address": "192.0.2.1",
+        "NodeMeta": {"external-node": "true"},
+        "Service": {"Service": "printer", "Port": 631, "Tags": ["floor-2"]},
+        "Check": {"Name": "paper", "Status": "critical", "ServiceID": "printer"},
+    }
+    cluster.put("catalog/register", printer)
+    autopilot = {
+        "CleanupDeadServers": True,
+        "LastContactThreshold": "333ms",
+        "MaxTrailingLogs": 444,
+        "ServerStabilizationTime": "5s",
+    }
+    cluster.put("operator/autopilot/configuration", autopilot)
+    cluster.eventually("the catalog to have the services", lambda: cluster.get("catalog/service/web"))
     time.sleep(3)  # The servers take a snapshot in this time, so that the writes below are only in the log.
     for n in range(40):
-        ask("two", f"/v1/kv/late/{n}", "PUT", b"late")
-    if not cluster.is_first_release:
-        fill_later_kinds(ask, "log")
-    if cluster.has_login:
-        fill_login(ask, "log")
-    if cluster.has_history:
-        fill_history(ask, "log")
+        cluster.put(f"kv/late/{n}", b"late", host="two")
+    fill_by_release(cluster, "log")

@@ -6,7 +6,6 @@ import select
 import signal
 import subprocess
 import tarfile
-import tempfile
 import termios
 import threading
 import time
@@ -25,23 +24,25 @@ REPLICATED = ("/v1/kv", "/v1/acl", "/v1/session", "/v1/query", "/v1/connect")
 
 
 def record(agent: str, console: str, out: Path) -> None:
-    with tempfile.TemporaryDirectory() as root:
-        with ReleaseCluster(root, agent) as cluster:
-            flags = ["--addr", f"{HOSTS['one']}:8500", "--token", ROOT, "--recording", str(out / "recording")]
-            with subprocess.Popen([console, "record", *flags]) as recorder:
-                try:
-                    fill(cluster)
-                    answers = cluster.answers()
-                    (out / "backup.snap").write_bytes(cluster.ask("one", "/v1/snapshot"))
-                    export.record(console, out)
-                    time.sleep(1)
-                finally:
-                    recorder.terminate()
+    with ReleaseCluster(agent) as cluster:
+        cluster.form()
+        flags = ["--addr", f"{HOSTS['one']}:8500", "--token", ROOT, "--recording", str(out / "recording")]
+        with subprocess.Popen([console, "record", *flags]) as recorder:
+            try:
+                fill(cluster)
+                answers = cluster.answers()
+                (out / "backup.snap").write_bytes(cluster.call("GET", "snapshot").body)
+                export.record(console, cluster, out)
+                time.sleep(1)
+            finally:
+                recorder.terminate()
+        for name in HOSTS:
+            cluster.stop(name)
         (out / "recording/lock").unlink()
         (out / "answers.json").write_text(json.dumps(answers, indent=1, sort_keys=True, ensure_ascii=False) + "\n")
         with tarfile.open(out / "data.tar.xz", "w:xz") as tar:
             for name in HOSTS:
-                tar.add(Path(root) / name, name)
+                tar.add(cluster.directory / name, name)
 
 
 def is_kept(was: Any, now: Any) -> bool:
@@ -100,21 +101,22 @@ def differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str |
 def check(agent: str, console: str, release: Path) -> Iterator[str | None]:
     """Compares the answers from the data directories of a release and from its backup, and checks its export."""
     before = json.loads((release / "answers.json").read_text())
-    with tempfile.TemporaryDirectory() as root:
-        subprocess.run(["tar", "--no-same-owner", "-xf", release / "data.tar.xz", "-C", root], check=True)
-        with ReleaseCluster(root, agent, release.name) as cluster:
-            deadline = time.monotonic() + SETTLE_S
-            while any(found := list(differences(before, cluster.until("answers", cluster.answers)))):
-                if time.monotonic() > deadline:
-                    break
-                time.sleep(0.5)
-            yield mismatches(cluster)
+    with ReleaseCluster(agent, release.name) as cluster:
+        subprocess.run(["tar", "--no-same-owner", "-xf", release / "data.tar.xz", "-C", cluster.directory], check=True)
+        cluster.form()
+        deadline = time.monotonic() + SETTLE_S
+        while any(found := list(differences(before, cluster.eventually("answers", cluster.answers)))):
+            if time.monotonic() > deadline:
+                break
+            time.sleep(0.5)
+        yield mismatches(cluster)
     yield from found
     if release.name != FIRST_RELEASE:
         replicated = {request: was for request, was in before.items() if request.split()[1].startswith(REPLICATED)}
-        with tempfile.TemporaryDirectory() as root, ReleaseCluster(root, agent, release.name) as cluster:
-            cluster.ask("one", "/v1/snapshot", "PUT", (release / "backup.snap").read_bytes())
-            after = cluster.until("answers", cluster.answers)
+        with ReleaseCluster(agent, release.name) as cluster:
+            cluster.form()
+            cluster.put("snapshot", (release / "backup.snap").read_bytes())
+            after = cluster.eventually("answers", cluster.answers)
             yield mismatches(cluster)
             if (release / export.ARCHIVE).exists():
                 yield from (text and f"{export.ARCHIVE}: {text}" for text in export.check(console, cluster, release))
@@ -155,7 +157,7 @@ class Writer(threading.Thread):
         while not self.stop.wait(0.005):
             for name in SERVERS:
                 try:
-                    if self.cluster.ask(name, f"/v1/kv/roll/{number}", "PUT", number, timeout=5).strip() == b"true":
+                    if self.cluster.call("PUT", f"kv/roll/{number}", number, host=name, seconds=5).json() is True:
                         self.acknowledged.append(number)
                     break
                 except OSError:
@@ -164,12 +166,12 @@ class Writer(threading.Thread):
 
     def wait_for_more(self) -> None:
         count = len(self.acknowledged)
-        self.cluster.until("more writes", lambda: len(self.acknowledged) > count + 50)
+        self.cluster.eventually("more writes", lambda: len(self.acknowledged) > count + 50)
 
 
 def enables_history(cluster: ReleaseCluster) -> bool:
     try:
-        cluster.ask("one", "/v1/kv-history/roll/", "PUT")
+        cluster.put("kv-history/roll/")
     except StatusError:
         return False
     return True
@@ -177,7 +179,8 @@ def enables_history(cluster: ReleaseCluster) -> bool:
 
 def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
     """Moves a cluster from the old program to the new one, an agent at a time, under writes."""
-    with tempfile.TemporaryDirectory() as root, ReleaseCluster(root, old, release) as cluster:
+    with ReleaseCluster(old, release) as cluster:
+        cluster.form()
         fill(cluster)
         old_has_history = enables_history(cluster)
         before, writer = cluster.answers(), Writer(cluster)
@@ -191,17 +194,17 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
             writer.wait_for_more()
             print(f"{name} is upgraded; {len(writer.acknowledged)} writes acknowledged, {writer.refused} refused")
             if old_id:
-                new_id = cluster.until("one cluster ID", cluster.agreed_cluster_id)
+                new_id = cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
                 yield None if new_id == old_id else f"the cluster ID {old_id} became {new_id} with {name}"
             has_old_server = any(cluster.programs[server] == old for server in SERVERS)
             if has_old_server and not old_has_history:
                 yield "the history of keys was enabled beside an old server" if enables_history(cluster) else None
-        cluster.until("the history of keys", lambda: enables_history(cluster))
+        cluster.eventually("the history of keys", lambda: enables_history(cluster))
         writer.wait_for_more()
         yield mismatches(cluster)
         writer.stop.set()
         writer.join(30)
-        kept = {int(key.rsplit("/", 1)[1]) for key in json.loads(cluster.ask("one", "/v1/kv/roll/?keys"))}
+        kept = {int(key.rsplit("/", 1)[1]) for key in cluster.get("kv/roll/?keys")}
         after = cluster.answers()
     missing = set(writer.acknowledged) - kept
     yield f"{len(missing)} acknowledged writes are missing" if missing else None

@@ -1,7 +1,6 @@
 """Runs a case on Consul and on Quorate in lockstep, up to the first step after which they differ."""
 
 import contextlib
-import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -9,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from operator import methodcaller
-from pathlib import Path
 from subprocess import TimeoutExpired
 
 from conformance.compare import READ_RETRY_S
@@ -56,10 +54,9 @@ class Outcome:
 
 class Pair:
     def __init__(self, stack: contextlib.ExitStack, programs: dict[str, str], has_acls: bool) -> None:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="sequence-")))
         self.sides = {}
         for name, program in programs.items():
-            cluster = stack.enter_context(contextlib.closing(SequenceSide(program, directory / name, has_acls)))
+            cluster = stack.enter_context(contextlib.closing(SequenceSide(program, has_acls)))
             self.sides[name] = cluster, stack.enter_context(ThreadPoolExecutor(1, initializer=isolate_thread))
 
     def both(self, call: Callable[[SequenceSide], Observation]) -> tuple[Observation, Observation]:
@@ -72,7 +69,7 @@ class Pair:
     def check_crashes(self, side: str) -> None:
         cluster, _ = self.sides[side]
         try:
-            cluster.launcher.check_crashes()
+            cluster.check_crashes()
         except ExitedError as error:
             raise SideError(side, error) from error
 

@@ -11,28 +11,23 @@ from typing import Any
 
 from conformance import normalise
 from conformance.sequence.generate import EXTERNAL_NODES, HOSTS, SECRETS, SERVICE_NAMES, TAGS, Step
-from lab.http_client import Client
-from lab.launcher import Launcher, Settings, wait_for
+from lab.cluster import Cluster
+from lab.credentials import acl
+from lab.launcher import Settings, wait_for
 
 ADDRESSES = {"server": "127.0.0.1", "client": "127.0.0.2"}
 DATACENTER = "fra"
 UNKNOWN_ID = "cccccccc-0000-4000-8000-000000000001"
+# An agent that takes longer counts as hanging.
 LIMIT_S = 40
 SETTINGS: Settings = {
     "datacenter": DATACENTER,
     "primary_datacenter": DATACENTER,
     "check_update_interval": "0s",
-    "retry_interval": "1s",
     "performance": {"raft_multiplier": 1},
     "gossip_lan": {"probe_interval": "500ms", "probe_timeout": "400ms"},
 }
-ACL: Settings = {
-    "enabled": True,
-    "default_policy": "deny",
-    "token_ttl": "1ns",
-    "policy_ttl": "1ns",
-    "tokens": dict.fromkeys(["master", "agent", "default"], SECRETS["root"]),
-}
+ACL = acl(**dict.fromkeys(["master", "agent", "default"], SECRETS["root"])) | {"token_ttl": "1ns", "policy_ttl": "1ns"}
 AGENT_READS = ("agent/services", "agent/checks")
 STATE_READS = (
     "catalog/services",
@@ -52,15 +47,13 @@ QUESTIONS = (
 Observation = dict[str, Any]
 
 
-class SequenceSide:
+class SequenceSide(Cluster):
     """All methods but `close` must be called in the thread that has the loopback."""
 
-    def __init__(self, program: str, directory: Path, has_acls: bool) -> None:
-        directory.mkdir()
-        self.program = program
+    def __init__(self, program: str, has_acls: bool) -> None:
+        super().__init__(program, ADDRESSES, [ADDRESSES["server"]], env={"PATH": os.environ["PATH"]})
         self.has_acls = has_acls
-        self.launcher = Launcher(directory, {"PATH": os.environ["PATH"]})
-        self.connections = {it: Client(ADDRESSES[it], timeout_s=LIMIT_S) for it in HOSTS}
+        self.connections = {it: self.client(it, LIMIT_S) for it in HOSTS}
         # The IDs that the servers have chosen: the latest for each name, and a label for each that both sides share.
         self.ids: dict[str, str] = {}
         self.labels: dict[str, str] = {}
@@ -72,40 +65,37 @@ class SequenceSide:
             self.start(host)
 
     def close(self) -> None:
-        self.launcher.__exit__()
+        self.__exit__()
         for connection in self.connections.values():
             connection.close()
 
     def definitions(self, host: str) -> Path:
-        return self.launcher.directory / f"{host}-definitions.json"
+        return self.directory / f"{host}-definitions.json"
 
     def start(self, host: str) -> None:
         """Returns once the new process has written its node, and the running agents reach the server."""
         self.starts[host] += 1
-        settings = self.launcher.agent_settings(host, ADDRESSES[host], [ADDRESSES["server"]]) | SETTINGS
-        settings["node_meta"] = {"start": str(self.starts[host])}
-        self.launcher.write_config(host, settings | ({"acl": ACL} if self.has_acls else {}))
-        self.launcher.start_agent(host, self.program, "-config-file", str(self.definitions(host)))
+        settings = SETTINGS | {"node_meta": {"start": str(self.starts[host])}, "acl": ACL if self.has_acls else None}
+        self.configure(host, settings)
+        self.start_agent(host, self.agent, "-config-file", str(self.definitions(host)))
 
         def is_ready(name: str) -> bool:
-            self.launcher.check_running()
-            status, nodes = self.ask(name, "GET", f"catalog/nodes?node-meta=start:{self.starts[name]}")
+            self.check_running()
+            status, nodes = self.send(name, "GET", f"catalog/nodes?node-meta=start:{self.starts[name]}")
             is_written = status == 200 and any(it["Node"] == name for it in nodes)
-            has_acls = self.ask(name, "GET", "acl/token/self")[0] == 200
+            has_acls = self.send(name, "GET", "acl/token/self")[0] == 200
             return is_written and has_acls == self.has_acls and self.is_healthy(name)
 
         # A request that times out is a hang, and is not repeated.
-        wait_for(
-            f"{host} is back", lambda: all(map(is_ready, self.launcher.processes)), LIMIT_S, 0.1, (ConnectionError,)
-        )
+        wait_for(f"{host} is back", lambda: all(map(is_ready, self.processes)), LIMIT_S, 0.1, (ConnectionError,))
 
     def is_healthy(self, host: str) -> bool:
-        status, checks = self.ask("server", "GET", f"health/node/{host}")
+        status, checks = self.send("server", "GET", f"health/node/{host}")
         return status == 200 and any((it["CheckID"], it["Status"]) == ("serfHealth", "passing") for it in checks)
 
     def restart(self, host: str, how: signal.Signals) -> None:
-        self.launcher.check_running(host)
-        self.launcher.stop(host, how)
+        self.check_running(host)
+        self.stop(host, how)
         self.connections[host].close()
         if host == "client":
             # The server must see the client as failed before the client returns. Otherwise the speed of failure
@@ -113,7 +103,9 @@ class SequenceSide:
             wait_for("the server sees the client as failed", lambda: not self.is_healthy(host), LIMIT_S, 0.1)
         self.start(host)
 
-    def ask(self, host: str, method: str, target: str, body: str | None = None, token: str = "root") -> tuple[int, Any]:
+    def send(
+        self, host: str, method: str, target: str, body: str | None = None, token: str = "root"
+    ) -> tuple[int, Any]:
         response = self.connections[host].request(method, f"/v1/{target}", body, token=SECRETS[token])
         text = normalise.UUID.sub(lambda it: self.labels.get(it[0], it[0]), response.body.decode())
         with contextlib.suppress(ValueError):
@@ -122,7 +114,7 @@ class SequenceSide:
 
     def fill(self, text: str) -> str:
         if "{index}" in text:
-            status, found = self.ask("server", "GET", text.partition("?")[0])
+            status, found = self.send("server", "GET", text.partition("?")[0])
             text = text.replace("{index}", str(found[0]["ModifyIndex"] if status == 200 else 1))
         return re.sub(r"\{(\w+)\}", lambda it: self.ids.get(it[1], UNKNOWN_ID), text)
 
@@ -134,7 +126,7 @@ class SequenceSide:
             self.definitions(step.host).write_text(json.dumps(step.body))
             return self.perform(Step(step.host, "PUT", "agent/reload"))
         body = None if step.body is None else self.fill(json.dumps(step.body))
-        status, answer = self.ask(step.host, step.verb, self.fill(step.target), body, step.token)
+        status, answer = self.send(step.host, step.verb, self.fill(step.target), body, step.token)
         if status == 200 and step.target in ("session/create", "acl/policy"):
             name = step.body.get("Name", "")
             self.ids[name] = answer["ID"]
@@ -145,7 +137,7 @@ class SequenceSide:
         """Reads the view of each agent, and the catalog and DNS through one of them."""
 
         def read(at: str, path: str, token: str = "root") -> dict[str, Any]:
-            status, body = self.ask(at, "GET", path, token=token)
+            status, body = self.send(at, "GET", path, token=token)
             if status == 200 and path == "session/list":
                 # Sessions are compared by ID: in a list, one missing session would make all later ones differ.
                 body = {session["ID"]: session for session in body}

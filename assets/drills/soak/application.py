@@ -5,11 +5,12 @@ import json
 import socket
 from typing import Any
 
+from lab.credentials import TOKEN
 from lab.http_client import HTTP_ERRORS, Client
 from lab.launcher import wait_for
 
 from ..resolver import query
-from ..testbed import TOKEN, Testbed
+from ..testbed import Testbed
 
 # The limit of each wait, in real seconds. It is far above what a busy machine needs.
 PATIENCE_S = 300

@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lab import programs
+from lab.credentials import TOKEN
 from lab.launcher import Settings, wait_for
 
 from ..screen import Screen
-from ..testbed import CLIENT, OPERATOR, SERVERS, TOKEN, Testbed
+from ..testbed import CLIENT, OPERATOR, SERVERS, Testbed
 from . import churn, curves, questions, warm_up
 from .application import PATIENCE_S, Application
 from .churn import Round
