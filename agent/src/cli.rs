@@ -7,6 +7,8 @@ use std::process::ExitCode;
 
 use agent_commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, print_error, version_text};
 
+use crate::agent::signals::{self, Subscribe};
+
 /// The exit code for an unknown command, as in shells and in Consul.
 const UNKNOWN_COMMAND: u8 = 127;
 
@@ -39,13 +41,20 @@ const FLAGS_FIRST: &str =
 /// Without a command, or with the command `agent`, it runs the agent.
 pub fn main(program: &str, arguments: Vec<OsString>) -> ExitCode {
     crate::panic_hook::install();
+    ExitCode::from(run(program, arguments, &signals::of_process))
+}
+
+/// Like [`main`], for an agent that gets its signals from the caller.
+pub fn run(program: &str, arguments: Vec<OsString>, signals: Subscribe) -> u8 {
     let words: Vec<String> = match arguments.into_iter().map(OsString::into_string).collect() {
         Ok(words) => words,
         // Refuse an argument that is not UTF-8, because a lossy conversion could write to another key or directory.
         Err(word) => return refuse(&format!("argument is not valid UTF-8: {}", word.to_string_lossy()).into()),
     };
     let output = match parse(program, &words) {
-        Choice::Agent(arguments) => return crate::agent::run(arguments).unwrap_or_else(|refusal| refuse(&refusal)),
+        Choice::Agent(arguments) => {
+            return crate::agent::run(arguments, signals).unwrap_or_else(|refusal| refuse(&refusal));
+        }
         Choice::Output(output) => output,
         Choice::Command(command, arguments) => match tokio::runtime::Builder::new_current_thread().enable_all().build()
         {
@@ -130,21 +139,21 @@ fn usage(program: &str) -> String {
     )
 }
 
-fn refuse(refusal: &crate::agent::Refusal) -> ExitCode {
+fn refuse(refusal: &crate::agent::Refusal) -> u8 {
     print_error(&refusal.text);
-    ExitCode::from(refusal.code)
+    refusal.code
 }
 
 /// Prints the output and returns the exit code.
-fn finish(output: &Output) -> ExitCode {
+fn finish(output: &Output) -> u8 {
     let printed = print(&output.stdout);
     if !output.stderr.is_empty() {
         print_error(&output.stderr);
     }
     // A reader that closed the pipe has what it needs. Any other error means that output is missing.
     match printed {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe && output.code == 0 => ExitCode::FAILURE,
-        _ => ExitCode::from(output.code),
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe && output.code == 0 => 1,
+        _ => output.code,
     }
 }
 

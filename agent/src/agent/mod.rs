@@ -1,6 +1,6 @@
 //! Runs the agent: loads the configuration, builds the agent, handles signals and requests, and shuts down.
 //!
-//! Called by `cli`. Only this module reads the host name, network interfaces and signals.
+//! Called by `cli`. Only this module reads the host name and network interfaces.
 
 mod auto_encrypt;
 mod auto_reload;
@@ -28,6 +28,7 @@ mod sampler;
 pub mod sandbox;
 mod servers;
 mod shutdown;
+pub mod signals;
 mod start_context;
 mod systemd;
 mod tags;
@@ -37,7 +38,6 @@ mod web_ui;
 
 use std::io::Write;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use agent_audit::Audit;
@@ -50,14 +50,15 @@ use agent_raft::Raft;
 use agent_raft::bootstrap::Seed;
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::scope::Scope;
 use agent_runtime::tasks::Tasks;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::{self, Logs};
 use agent_tls::Certificates;
 use agent_tls::settings::Tls;
+use futures_util::StreamExt;
 use shared_events::{AgentEvent, Pool};
 use shared_files::{Access, IfExists};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use self::build::{Running, build};
@@ -66,6 +67,7 @@ use self::cluster_search::ClusterSearch;
 use self::control::{Refused, Request};
 use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
+use self::signals::{Signals, Subscribe};
 use self::start_context::StartContext;
 use self::systemd::Systemd;
 
@@ -82,11 +84,7 @@ impl From<String> for Refusal {
 }
 
 /// Runs an agent until it ends and returns its exit code.
-pub fn run(arguments: &[String]) -> Result<ExitCode, Refusal> {
-    load_and_serve(arguments).map(ExitCode::from)
-}
-
-fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
+pub fn run(arguments: &[String], signals: Subscribe) -> Result<u8, Refusal> {
     let loaded = agent_config::load(arguments, &agent_config::host())
         .map_err(|errors| Refusal { code: systemd::refusal_code(errors.is_temporary()), text: errors.to_string() })?;
     let mut config = loaded.config.clone();
@@ -108,7 +106,8 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         Some(data) => data.node_id(),
         None => config.node_id.unwrap_or_else(|| agent_datadir::new_node_id(&config)),
     };
-    let (logs, _) = Logs::install(level(&config));
+    let logs = Logs::new(level(&config));
+    logs.install();
     logs.open(log_settings(&config)).map_err(|error| format!("==> Failed to setup logging: {error}"))?;
     logs.print_banner(agent_config::banner(&config, &node_id.to_string(), VERSION).trim_end_matches('\n'));
     logs.print_banner("");
@@ -142,21 +141,28 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         config_paths: loaded.paths,
         config_stamps: loaded.stamps,
     };
-    let code = run_to_end(start, snapshot.map(|snapshot| snapshot.seed), arguments)?;
+    let code = run_to_end(start, snapshot.map(|snapshot| snapshot.seed), arguments, signals)?;
     drop(data);
     Ok(code)
 }
 
 /// Runs the agent on a new Tokio runtime, then flushes the audit log and the log. Returns the exit code.
-fn run_to_end(start: StartContext, seed: Option<Seed>, arguments: &[String]) -> Result<u8, Refusal> {
+fn run_to_end(
+    start: StartContext,
+    seed: Option<Seed>,
+    arguments: &[String],
+    signals: Subscribe<'_>,
+) -> Result<u8, Refusal> {
     let audit = start.audit.clone();
     let log = start.logs.clone();
+    let scope = Scope::current();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("agent")
+        .on_thread_start(move || scope.enter())
         .build()
         .map_err(|error| format!("==> start the runtime: {error}"))?;
-    let code = runtime.block_on(serve(start, seed, arguments));
+    let code = runtime.block_on(serve(start, seed, arguments, signals));
     // Do not wait for threads that are blocked by a failing disk.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     if let Some(audit) = audit {
@@ -241,9 +247,9 @@ fn level(config: &Config) -> shared_events::Level {
     config.log.level.parse().unwrap_or(shared_events::Level::Info)
 }
 
-async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String]) -> u8 {
+async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String], signals: Subscribe<'_>) -> u8 {
     match PidFile::write(&start.config) {
-        Ok(_pid_file) => match try_serve(start, seed, arguments).await {
+        Ok(_pid_file) => match try_serve(start, seed, arguments, signals).await {
             Ok(code) => return code,
             Err(error) => log_start_error(&error),
         },
@@ -294,8 +300,13 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     Ok(running)
 }
 
-async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[String]) -> Result<u8, StartError> {
-    let mut signals = Signals::listen()?;
+async fn try_serve(
+    mut start: StartContext,
+    seed: Option<Seed>,
+    arguments: &[String],
+    signals: Subscribe<'_>,
+) -> Result<u8, StartError> {
+    let mut signals = Signals::listen(signals).map_err(StartError::Signals)?;
     let tasks = Tasks::new();
     let mut running = launch(&start, seed, &tasks).await?;
     let mut was_reloaded = false;
@@ -381,13 +392,13 @@ async fn wait(running: &mut Running, signals: &mut Signals, tasks: &Tasks) -> Ne
         () = fatal.cancelled() => {
             Next::End(Cause::Failure(tasks.failure().unwrap_or_else(|| "a task failed".to_owned())))
         }
-        _ = signals.interrupt.recv() => Next::End(Cause::Interrupt),
-        _ = signals.terminate.recv() => Next::End(Cause::Terminate),
-        _ = signals.hangup.recv() => {
+        _ = signals.interrupt.next() => Next::End(Cause::Interrupt),
+        _ = signals.terminate.next() => Next::End(Cause::Terminate),
+        _ = signals.hangup.next() => {
             tracing::info!(target: "agent", signal = "hangup", "Caught");
             Next::Reload(None)
         }
-        _ = signals.user_defined1.recv() => Next::PrintMetrics,
+        _ = signals.user_defined1.next() => Next::PrintMetrics,
         Some(request) = running.requests.recv() => match request {
             Request::Leave { lose_quorum, answer } => Next::End(Cause::Leave { lose_quorum, answer }),
             Request::Reload { answer } => Next::Reload(Some(answer)),
@@ -487,36 +498,6 @@ fn watch_definitions(
         tracing::warn!(name: EXPLAINED, target: "agent", "{}", agent_config::watch::DEPRECATED_HANDLER);
     }
     Ok(definitions)
-}
-
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-    user_defined1: Signal,
-}
-
-impl Signals {
-    fn listen() -> Result<Self, StartError> {
-        let on = |kind| signal(kind).map_err(StartError::Signals);
-        // Consul ignores SIGUSR2. Tokio's handler stays installed after the stream is dropped, so the signal is ignored
-        // here too.
-        drop(on(SignalKind::user_defined2())?);
-        Ok(Self {
-            interrupt: on(SignalKind::interrupt())?,
-            terminate: on(SignalKind::terminate())?,
-            hangup: on(SignalKind::hangup())?,
-            user_defined1: on(SignalKind::user_defined1())?,
-        })
-    }
-
-    /// Waits for SIGINT or SIGTERM.
-    async fn any(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-    }
 }
 
 /// The file with the process ID. Removed when the agent exits normally.

@@ -5,12 +5,11 @@ use std::time::Duration;
 use agent_backend::ReadOptions;
 use agent_backend::operations::ca::{SignIntermediate, SignLeaf};
 use agent_rpc::msgpack::{StructWriter, encode};
-use agent_runtime::clock;
+use agent_runtime::log_throttle::LogThrottle;
+use agent_runtime::scope::PerAgent;
 use agent_tls::ca::Request;
-use parking_lot::Mutex;
 use serde::Deserialize;
 use shared_api::ca::Configuration;
-use shared_time::Moment;
 
 use super::Context;
 use crate::incoming::{Answered, Incoming, MethodError};
@@ -65,13 +64,10 @@ pub(super) fn wrong_datacenter(context: &Context, incoming: &Incoming) -> Method
 /// Logs a refused request so that the doctor, which seldom reaches the client itself, can find it. Logs at most once a
 /// second, because anybody can send such requests.
 fn log_refusal(request: &str, error: &agent_backend::Error) {
-    static LAST: Mutex<Option<Moment>> = Mutex::new(None);
-    let mut last = LAST.lock();
-    if last.is_some_and(|last| clock::now().since(last) < Duration::from_secs(1)) {
+    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
+    if !THROTTLE.admits_every(Duration::from_secs(1)) {
         return;
     }
-    *last = Some(clock::now());
-    drop(last);
     let node = Request::parse(request, "").map(|it| format!("{:.128}", it.subject.name)).unwrap_or_default();
     let error = format!("{:.512}", error.to_string());
     tracing::warn!(target: "agent.server.connect", node, error, "refused the certificate request of a client");

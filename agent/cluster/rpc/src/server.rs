@@ -11,6 +11,7 @@ use std::time::Duration;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
 use agent_runtime::log_throttle::LogThrottle;
+use agent_runtime::scope::PerAgent;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{bulk, clock, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
@@ -107,7 +108,7 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             let evidence = || format!("connections to the RPC port are closed at the limit {limit}");
             conditions::hold(Kind::ConnectionLimit, &peer.ip().to_string(), REFUSAL_TIME, evidence);
-            static THROTTLE: LogThrottle = LogThrottle::new();
+            static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
             if THROTTLE.admits() {
                 tracing::error!(name: EXPLAINED, target: "agent.server.rpc", %peer, limit, "connection closed: too many connections");
             }
@@ -202,7 +203,7 @@ async fn negotiate(
 ) -> Option<(u8, Priority)> {
     if byte != PROTOCOL {
         metrics::counter!("quorate.rpc.unknown_protocol").increment(1);
-        static THROTTLE: LogThrottle = LogThrottle::new();
+        static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
         if THROTTLE.admits() {
             tracing::error!(target: "agent.server.rpc", byte, %peer, "unrecognized RPC byte");
         }
@@ -324,7 +325,7 @@ async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerCon
             Ok(Frame::Reply { .. } | Frame::Refusal { .. }) | Err(_) => {
                 metrics::counter!("quorate.rpc.garbage").increment(1);
                 let peer = connection.peer;
-                static THROTTLE: LogThrottle = LogThrottle::new();
+                static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
                 if THROTTLE.admits() {
                     tracing::error!(target: "agent.server.rpc", %peer, "connection closed: invalid frame");
                 }

@@ -4,7 +4,6 @@
 //! The caller gives a weight: about the bytes of JSON that could be rendered in the same time. Light work runs in
 //! place.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -12,6 +11,8 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
+
+use crate::scope::PerAgent;
 
 /// The heaviest work that runs in place: about a millisecond. A change of threads takes a tenth of that.
 const LIGHT_WEIGHT_MAX: usize = 512 << 10;
@@ -24,8 +25,8 @@ const FREE_DELAY: Duration = Duration::from_millis(100);
 const URGENT_THREADS_PER_CORE: usize = 4;
 
 /// One permit for each core to run heavy work. More threads than cores would only take time from the workers.
-static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(cores()));
-static URGENT_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(cores() * URGENT_THREADS_PER_CORE));
+static PERMITS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(cores()));
+static URGENT_PERMITS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(cores() * URGENT_THREADS_PER_CORE));
 
 /// The error for heavy work that got no core in time, and has not begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -130,13 +131,14 @@ mod tests {
     use std::thread::ThreadId;
 
     use super::*;
+    use crate::scope::Scope;
     use crate::tasks::Tasks;
 
     const LIMIT: Duration = Duration::from_secs(20);
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn other_tasks_run_while_heavy_work_occupies_the_only_worker() {
-        let _alone = ONE_AT_A_TIME.lock().await;
+        Scope::enter_new();
         let tasks = Tasks::new();
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let others = tasks.clone();
@@ -151,12 +153,9 @@ mod tests {
         assert_eq!(receiver.await.unwrap(), Ok(Ok(())));
     }
 
-    /// Serializes the tests, which share the process's permits.
-    static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
     #[tokio::test(start_paused = true)]
     async fn with_all_cores_taken_a_read_is_refused_and_other_work_runs() {
-        let _alone = ONE_AT_A_TIME.lock().await;
+        Scope::enter_new();
         let _taken = PERMITS.try_acquire_many(cores() as u32).unwrap();
         let began = tokio::time::Instant::now();
         assert_eq!(try_run(LIGHT_WEIGHT_MAX, || began.elapsed()).await, Ok(Duration::ZERO));
@@ -166,7 +165,7 @@ mod tests {
 
     #[tokio::test]
     async fn urgent_work_takes_a_permit_and_runs_without_one_too() {
-        let _alone = ONE_AT_A_TIME.lock().await;
+        Scope::enter_new();
         let all = cores() * URGENT_THREADS_PER_CORE;
         assert_eq!(run_now(usize::MAX, || URGENT_PERMITS.available_permits()), all - 1);
         let _taken = URGENT_PERMITS.try_acquire_many(all as u32).unwrap();

@@ -2,21 +2,21 @@
 
 #[cfg(feature = "simulation")]
 use std::cell::Cell;
-use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use shared_time::{Moment, WallTime};
 
-/// The current time on the monotonic clock, counted from the first call in this process.
+use crate::scope::PerAgent;
+
+/// The current time on the monotonic clock, counted from the agent's first call.
 #[expect(clippy::disallowed_methods, reason = "the one file that reads the clock")]
 pub fn now() -> Moment {
     #[cfg(feature = "simulation")]
     if let Some(run) = simulated() {
         return Moment::from_micros(run);
     }
-    static ZERO: OnceLock<Instant> = OnceLock::new();
-    let zero = ZERO.get_or_init(Instant::now);
-    Moment::from_micros(u64::try_from(zero.elapsed().as_micros()).unwrap_or(u64::MAX))
+    static ZERO: PerAgent<Instant> = PerAgent::new(Instant::now);
+    Moment::from_micros(u64::try_from(ZERO.elapsed().as_micros()).unwrap_or(u64::MAX))
 }
 
 /// `CLOCK_MONOTONIC` in microseconds. Comparable with other processes on this machine.

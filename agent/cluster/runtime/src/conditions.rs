@@ -1,8 +1,9 @@
 //! The table of this agent's conditions: what it knows to be wrong with itself. The code that meets a problem sets a
 //! condition here, and clears it afterwards.
 //!
-//! There is one table in the process, as there is one log and one registry of metrics. A condition is identified by its
-//! kind and its subject. Its evidence is formatted at most once a second, so a call is cheap even for each request.
+//! There is one table in each [scope](crate::scope), as there is one log and one registry of metrics.
+//! A condition is identified by its kind and its subject. Its evidence is formatted at most once a second, so a call is
+//! cheap even for each request.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +15,7 @@ use shared_text::stray_tokens;
 use shared_time::{Moment, Recurrence, WallTime};
 
 use crate::clock;
+use crate::scope::PerAgent;
 
 /// The `name:` that keeps a warning or an error in the log from raising a [`Kind::RepeatedError`]. It is for lines that
 /// another condition covers, or that healthy agents log too.
@@ -29,11 +31,12 @@ pub const SUBJECT_BYTES_MAX: usize = 200;
 pub const EVIDENCE_BYTES_MAX: usize = 400;
 const EVIDENCE_REFRESH: Duration = Duration::from_secs(1);
 
-static TABLE: Mutex<Table> = Mutex::new(Table(BTreeMap::new()));
+static TABLE: PerAgent<Mutex<Table>> = PerAgent::new(|| Mutex::new(Table(BTreeMap::new())));
 /// Whether the table has entries of each kind. These flags are outside the table's lock, because every successful
 /// request clears conditions, and requests must not contend for a lock to do so.
-static IS_PRESENT: [AtomicBool; Kind::ALL.len() + 1] = [const { AtomicBool::new(false) }; _];
-static ARE_NAMES_WITHHELD: AtomicBool = AtomicBool::new(false);
+static IS_PRESENT: PerAgent<[AtomicBool; Kind::ALL.len() + 1]> =
+    PerAgent::new(|| [const { AtomicBool::new(false) }; _]);
+static ARE_NAMES_WITHHELD: PerAgent<AtomicBool> = PerAgent::new(AtomicBool::default);
 
 /// Sets a condition that lasts until [`clear`].
 pub fn set(kind: Kind, subject: &str, evidence: impl Fn() -> String) {

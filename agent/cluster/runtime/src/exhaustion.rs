@@ -9,12 +9,13 @@ use rustix::io::Errno;
 use shared_api::conditions::Kind;
 use shared_time::Moment;
 
+use crate::scope::PerAgent;
 use crate::{clock, conditions};
 
 /// A shortage is over when nothing has shown it for this long.
 const SHORTAGE_TIME: Duration = Duration::from_secs(10);
 
-static FULL_DISK: Mutex<Option<(Moment, io::ErrorKind)>> = Mutex::new(None);
+static FULL_DISK: PerAgent<Mutex<Option<(Moment, io::ErrorKind)>>> = PerAgent::new(Mutex::default);
 
 /// Records the error of a write to the data directory. Returns whether the disk was full.
 pub fn note_failed_write(error: &io::Error) -> bool {

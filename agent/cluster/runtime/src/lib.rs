@@ -1,8 +1,7 @@
 //! The agent's use of the operating system: tasks, clocks, sockets, files and child processes, each with its limits.
 //! Knows nothing of clusters, and has the table of [`conditions`] because every other package sets them.
 //!
-//! Each of these is reached through one module here, so that its limits are set once, and a simulation can replace the
-//! clock.
+//! Each of these is reached through one module here, so that its limits are set once.
 
 pub mod atomic_file;
 pub mod bulk;
@@ -12,6 +11,7 @@ pub mod connection_limit;
 pub mod exhaustion;
 pub mod log_throttle;
 pub mod output_tail;
+pub mod scope;
 pub mod sockets;
 pub mod subprocess;
 pub mod tasks;

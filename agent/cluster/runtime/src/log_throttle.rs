@@ -19,9 +19,13 @@ impl LogThrottle {
 
     /// Whether to log the line now: the first time, and then once in ten seconds.
     pub fn admits(&self) -> bool {
+        self.admits_every(PAUSE)
+    }
+
+    pub fn admits_every(&self, pause: Duration) -> bool {
         let now = clock::now();
         let mut logged_at = self.0.lock();
-        let is_due = logged_at.is_none_or(|at| now.since(at) >= PAUSE);
+        let is_due = logged_at.is_none_or(|at| now.since(at) >= pause);
         if is_due {
             *logged_at = Some(now);
         }

@@ -12,16 +12,16 @@ use nix::libc::{in_pktinfo, in6_pktinfo};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
 };
-use parking_lot::Mutex;
 use rustix::io::Errno;
-use shared_time::Moment;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 use tokio::io::{Interest, Ready};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::time::sleep;
 
 use crate::conditions::EXPLAINED;
-use crate::{clock, exhaustion};
+use crate::exhaustion;
+use crate::log_throttle::LogThrottle;
+use crate::scope::PerAgent;
 
 /// Connections that wait to be accepted. Equal to the default of `net.core.somaxconn`.
 const BACKLOG: i32 = 4_096;
@@ -29,8 +29,6 @@ const BACKLOG: i32 = 4_096;
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, for example when no file descriptor is left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Shortest time between two log lines about failed accepts, for all listeners together.
-const ACCEPT_LOG_PAUSE: Duration = Duration::from_secs(10);
 
 /// Removes addresses that the unspecified one already covers. All must have the same port.
 pub fn without_redundant(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
@@ -132,14 +130,10 @@ pub async fn pause_after_failed_accept(address: &str, error: &io::Error) {
 }
 
 fn log_accept_failure(address: &str, error: &io::Error) {
-    static LAST: Mutex<Option<Moment>> = Mutex::new(None);
-    let now = clock::now();
-    let mut last = LAST.lock();
-    if last.is_some_and(|last| now.since(last) < ACCEPT_LOG_PAUSE) {
+    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
+    if !THROTTLE.admits() {
         return;
     }
-    *last = Some(now);
-    drop(last);
     let text = "cannot accept connections, retrying";
     if exhaustion::lacks_descriptor(error) {
         tracing::warn!(name: EXPLAINED, target: "agent", address, %error, "{text}");

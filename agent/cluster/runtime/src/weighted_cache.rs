@@ -1,6 +1,6 @@
 //! A cache that limits its number of entries, their total weight, and the time for which an unused one stays.
 //!
-//! Its users lock it, and decide whether an entry is still valid. [`expire_all`] reaches every cache of the process, so
+//! Its users lock it, and decide whether an entry is still valid. [`expire_all`] reaches every cache of the agent, so
 //! that one which nobody uses any more is emptied too.
 
 use std::borrow::Borrow;
@@ -14,8 +14,9 @@ use parking_lot::Mutex;
 use shared_time::Moment;
 
 use crate::clock;
+use crate::scope::PerAgent;
 
-static CACHES: Mutex<Vec<Weak<dyn Expiring>>> = Mutex::new(Vec::new());
+static CACHES: PerAgent<Mutex<Vec<Weak<dyn Expiring>>>> = PerAgent::new(Mutex::default);
 
 /// Beyond `entries` or `weight`, the least recently used entry is evicted.
 #[derive(Clone, Copy, Debug)]

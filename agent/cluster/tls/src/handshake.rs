@@ -4,12 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
-use parking_lot::Mutex;
+use agent_runtime::log_throttle::LogThrottle;
+use agent_runtime::scope::PerAgent;
 use rustls::{Error, InvalidMessage, PeerIncompatible};
 use shared_api::conditions::Kind;
-use shared_time::Moment;
 use shared_x509::{explain_alert, explain_certificate};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -96,16 +95,12 @@ pub fn log_failure(purpose: Purpose, peer: SocketAddr, error: &str) {
 }
 
 fn log(purpose: Purpose, peer: SocketAddr, error: &str, is_explained: bool) {
-    static LAST: Mutex<Option<Moment>> = Mutex::new(None);
+    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
     let port = purpose.name();
-    let now = clock::now();
     metrics::counter!("quorate.tls.handshakes_failed", "port" => port).increment(1);
-    let mut last = LAST.lock();
-    if last.is_some_and(|last| now.since(last) < LOG_PAUSE) {
+    if !THROTTLE.admits_every(LOG_PAUSE) {
         return;
     }
-    *last = Some(now);
-    drop(last);
     if is_explained {
         tracing::warn!(name: EXPLAINED, target: "agent.tls", port, from = %peer, error, "TLS handshake failed");
     } else {

@@ -9,6 +9,7 @@ use std::{fs, io, thread};
 
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::scope::spawn_thread;
 use agent_telemetry::logs::{FileSettings, LogFile};
 use shared_api::conditions::Kind;
 
@@ -45,7 +46,7 @@ impl Sink {
         let state = Arc::new(State { settings, queued_bytes: 0.into(), dropped: 0.into(), is_failing: false.into() });
         let (queue, lines) = sync_channel(LINES_MAX);
         let writer = Arc::clone(&state);
-        thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&lines))?;
+        spawn_thread("audit", move || writer.run(&lines))?;
         Ok(Self { queue, state })
     }
 

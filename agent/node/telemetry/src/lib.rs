@@ -4,6 +4,7 @@
 //! Code reports with the macros of the crate `metrics`. Metrics with the same meaning as in Consul have its names
 //! (`consul.…`), all others start with `quorate.`.
 
+mod agent_recorder;
 mod derived;
 mod error;
 mod line;
@@ -12,8 +13,8 @@ mod naming;
 mod push;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_config::Config;
@@ -49,7 +50,7 @@ const ALERT_COUNTERS: [&str; 7] = [
 /// The quantiles in Consul's Prometheus format.
 pub const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
-/// The metrics of this process. Clones refer to the same ones.
+/// The metrics of an agent. Clones refer to the same ones.
 #[derive(Clone, Default)]
 pub struct Telemetry(Arc<Inner>);
 
@@ -149,21 +150,16 @@ impl Summary {
 }
 
 impl Telemetry {
-    /// Installs the metrics recorder of this process. Later calls return the recorder that the first call installed.
+    /// Installs the metrics of this agent. Called once.
     pub fn install(config: &Config, hostname: &str) -> Result<Self, Error> {
-        static INSTALLED: OnceLock<Telemetry> = OnceLock::new();
-        if let Some(first) = INSTALLED.get() {
-            return Ok(first.clone());
-        }
         let telemetry = Self::open(config, hostname)?;
-        // The error is ignored: it occurs only if a test has installed another recorder.
-        let _ = metrics::set_global_recorder(telemetry.clone());
+        agent_recorder::install(&telemetry);
         if config.server {
             for name in ALERT_COUNTERS {
                 metrics::counter!(name).increment(0);
             }
         }
-        Ok(INSTALLED.get_or_init(|| telemetry).clone())
+        Ok(telemetry)
     }
 
     fn open(config: &Config, hostname: &str) -> Result<Self, Error> {

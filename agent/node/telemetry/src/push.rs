@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::scope::spawn_thread;
 use parking_lot::Mutex;
 use shared_time::Moment;
 
@@ -94,7 +95,7 @@ pub(super) fn start(protocol: Protocol, address: String, naming: Arc<Naming>, ro
     let values = Arc::downgrade(&queue);
     let retry_at = clock::now();
     let sender = Sender { protocol, address, naming, role, connection: None, attempts: 0, retry_at, outage: None };
-    thread::Builder::new().name("metrics".to_owned()).spawn(move || sender.run(&values))?;
+    spawn_thread("metrics", move || sender.run(&values))?;
     Ok(queue)
 }
 

@@ -128,7 +128,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
         tokens: AgentTokens::new(&config.acl.tokens),
         session_timers: SessionTimers::default(),
         replies: Arc::default(),
-        logs: Logs::detached(shared_events::Level::Error),
+        logs: Logs::new(shared_events::Level::Error),
         telemetry: Telemetry::default(),
         systemd: Systemd::default(),
         config,

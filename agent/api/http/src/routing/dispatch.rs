@@ -3,12 +3,13 @@
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use ::metrics::Histogram;
 use agent_backend::SharedWatch;
 use agent_runtime::clock;
 use agent_runtime::conditions::EXPLAINED;
+use agent_runtime::scope::PerAgent;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
@@ -219,8 +220,7 @@ impl Drop for LatencyTimer {
 
 /// Consul's latency metric of an endpoint in milliseconds, such as `consul.http.GET.v1.kv._`.
 fn latency_histogram(endpoint: usize, method: usize) -> &'static Histogram {
-    static ALL: OnceLock<Vec<Vec<Histogram>>> = OnceLock::new();
-    let all = ALL.get_or_init(|| {
+    static ALL: PerAgent<Vec<Vec<Histogram>>> = PerAgent::new(|| {
         let name = |endpoint: &Endpoint, method: &Method| {
             let path = endpoint.path.trim_start_matches('/').replace('/', ".");
             let rest = if path.ends_with('.') { "_" } else { "" };
@@ -231,5 +231,5 @@ fn latency_histogram(endpoint: usize, method: usize) -> &'static Histogram {
             .map(|endpoint| endpoint.methods.iter().map(|method| name(endpoint, method)).collect())
             .collect()
     });
-    &all[endpoint][method]
+    &ALL[endpoint][method]
 }

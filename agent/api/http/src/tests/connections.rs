@@ -97,9 +97,10 @@ async fn connections_of_an_address_are_limited() {
 
 #[tokio::test]
 async fn monitor_streams_the_log_until_shutdown() {
+    agent_runtime::scope::Scope::enter_new();
     let server = TestServer::new().await;
     let address = serve(&server).await;
-    let _captured = server.api.context.monitoring.logs.capture();
+    server.api.context.monitoring.logs.install();
     let request = "GET /v1/agent/monitor?loglevel=warn HTTP/1.1\r\nHost: x\r\n\r\n";
     let mut stream = connect(address, request).await;
     let head = read_until(&mut stream, "\r\n\r\n").await;

@@ -291,7 +291,7 @@ impl TestServer {
                 telemetry: Telemetry::default(),
                 session_timers,
                 audit: None,
-                logs: Logs::detached(Level::Info),
+                logs: Logs::new(Level::Info),
                 self_test: Default::default(),
                 events: Bus::new("one", "b00"),
             },

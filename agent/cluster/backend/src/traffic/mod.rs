@@ -38,7 +38,7 @@ const REQUEST_WEIGHT: f64 = 4096.0;
 const SECRET_BYTES_MAX: usize = 128;
 
 thread_local! {
-    static RNG: RefCell<SmallRng> = RefCell::new(SmallRng::seed_from_u64(clock::monotonic_micros()));
+    static RNG: RefCell<SmallRng> = RefCell::new(SmallRng::from_os_rng());
 }
 
 tokio::task_local! {

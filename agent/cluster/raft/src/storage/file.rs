@@ -126,7 +126,7 @@ impl Disk for RealDisk {
             && file.metadata().is_ok_and(|metadata| metadata.len() > FREED_IN_PLACE_BYTES_MAX)
         {
             // If no thread can be started, the file is closed on this one.
-            let _ = std::thread::Builder::new().name("free-file".to_owned()).spawn(move || drop(file));
+            let _ = agent_runtime::scope::spawn_thread("free-file", move || drop(file));
         }
         Ok(())
     }

@@ -15,11 +15,12 @@ mod syslog;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Once, OnceLock};
 
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::scope::PerAgent;
 use jiff::tz::TimeZone;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
@@ -45,6 +46,10 @@ use self::syslog::Syslog;
 const BUFFERED_LINES_MAX: usize = 1_024;
 /// Lines that wait for one subscriber. Further ones are dropped and counted.
 const SUBSCRIBER_QUEUE: usize = 1_024;
+
+static INSTALLED: PerAgent<OnceLock<Logs>> = PerAgent::new(OnceLock::new);
+/// The number of logs that want lines below `INFO`. `tracing` has one most verbose level for the whole process.
+static VERBOSE_LOGS: AtomicUsize = AtomicUsize::new(0);
 
 /// A line of the log. `Display` has Consul's format, without the line end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,16 +175,16 @@ pub struct Subscription {
 }
 
 impl Logs {
-    /// Installs the log of this process. Call it before anything logs.
-    /// Returns false if there is one already, as in tests with several agents in one process.
-    pub fn install(level: Level) -> (Self, bool) {
-        let logs = Self::detached(level);
-        let first = tracing::subscriber::set_global_default(Registry::default().with(logs.layer())).is_ok();
-        (logs, first)
+    /// Makes this the log of the calling thread's agent. Call it once, before anything logs.
+    pub fn install(&self) {
+        static SUBSCRIBER: Once = Once::new();
+        INSTALLED.get_or_init(|| self.clone());
+        SUBSCRIBER.call_once(|| drop(tracing::subscriber::set_global_default(Registry::default().with(LogLayer))));
     }
 
-    /// A log that is not installed, for tests and the sandbox.
-    pub fn detached(level: Level) -> Self {
+    /// A log that gets no lines until it is installed.
+    pub fn new(level: Level) -> Self {
+        count_verbose(false, is_verbose(rank(level)));
         let inner = Inner {
             stdout: AtomicU8::new(rank(level)),
             lowest: AtomicU8::new(rank(level)),
@@ -211,19 +216,6 @@ impl Logs {
     /// Whether the log is in JSON. Consul: with `log_json`, standard output has only log lines, and no banner.
     fn is_json(&self) -> bool {
         self.inner.opened.get().is_some_and(|opened| opened.json)
-    }
-
-    /// Logs the events of this thread until the result is dropped, for tests.
-    pub fn capture(&self) -> impl Sized + use<> {
-        // Keep a second dispatcher alive. With only one, tracing asks the dispatcher of whichever thread updates its
-        // cache, and may silence this thread.
-        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
-        (tracing::subscriber::set_default(Registry::default().with(self.layer())), second)
-    }
-
-    /// The `tracing` layer that writes to this log.
-    fn layer<S: Subscriber>(&self) -> impl Layer<S> + use<S> {
-        LogLayer { logs: self.clone() }
     }
 
     /// Sets the level of standard output.
@@ -287,8 +279,8 @@ impl Logs {
         let stdout = self.inner.stdout.load(Ordering::Relaxed);
         let live = subscriptions.iter().filter(|l| !l.queue.is_closed());
         let lowest = live.map(|l| l.level.load(Ordering::Relaxed)).min().unwrap_or(stdout).min(stdout);
-        self.inner.lowest.store(lowest, Ordering::Relaxed);
-        tracing::callsite::rebuild_interest_cache();
+        let before = self.inner.lowest.swap(lowest, Ordering::Relaxed);
+        count_verbose(is_verbose(before), is_verbose(lowest));
     }
 
     fn write(&self, line: String) {
@@ -375,16 +367,21 @@ fn level_of(metadata: &Metadata<'_>) -> Level {
     }
 }
 
-struct LogLayer {
-    logs: Logs,
+fn is_verbose(lowest: u8) -> bool {
+    lowest < rank(Level::Info)
 }
 
-impl LogLayer {
-    fn wants(&self, metadata: &Metadata<'_>) -> bool {
-        let lowest = self.logs.inner.lowest.load(Ordering::Relaxed).min(rank(Level::Warn));
-        is_agent_event(metadata) && rank(level_of(metadata)) >= lowest
-    }
+fn count_verbose(was_verbose: bool, is_verbose: bool) {
+    match (was_verbose, is_verbose) {
+        (false, true) => VERBOSE_LOGS.fetch_add(1, Ordering::Relaxed),
+        (true, false) => VERBOSE_LOGS.fetch_sub(1, Ordering::Relaxed),
+        _ => return,
+    };
+    tracing::callsite::rebuild_interest_cache();
 }
+
+/// Writes each event to the log of the agent that the calling thread belongs to.
+struct LogLayer;
 
 fn is_agent_event(metadata: &Metadata<'_>) -> bool {
     let target = metadata.target();
@@ -394,21 +391,23 @@ fn is_agent_event(metadata: &Metadata<'_>) -> bool {
 impl<S: Subscriber> Layer<S> for LogLayer {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         // `never` disables a call site for good, which keeps the many log calls of libraries cheap.
-        if self.wants(metadata) { Interest::always() } else { Interest::never() }
+        if is_agent_event(metadata) { Interest::sometimes() } else { Interest::never() }
     }
 
     /// Tells `tracing` the most verbose level that is wanted, so that a more verbose log statement costs only one
     /// comparison. A single Raft write passes hundreds of such statements in openraft.
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        let is_verbose = self.logs.inner.lowest.load(Ordering::Relaxed) < rank(Level::Info);
+        let is_verbose = VERBOSE_LOGS.load(Ordering::Relaxed) > 0;
         Some(if is_verbose { LevelFilter::TRACE } else { LevelFilter::INFO })
     }
 
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.wants(metadata)
+        let lowest = |logs: &Logs| logs.inner.lowest.load(Ordering::Relaxed).min(rank(Level::Warn));
+        is_agent_event(metadata) && INSTALLED.get().is_some_and(|logs| rank(level_of(metadata)) >= lowest(logs))
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let Some(logs) = INSTALLED.get() else { return };
         let mut text = Text::default();
         event.record(&mut text);
         let plain_len = text.message.len();
@@ -427,9 +426,9 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             if !is_explained {
                 conditions::recur(Kind::RepeatedError, line.subject(), || recent.text.clone());
             }
-            self.logs.keep_recent(recent);
+            logs.keep_recent(recent);
         }
-        self.logs.accept(line);
+        logs.accept(line);
     }
 }
 
@@ -503,11 +502,19 @@ impl Visit for Text {
 
 #[cfg(test)]
 mod tests {
+    use agent_runtime::scope::Scope;
+
     use super::*;
 
+    fn installed() -> Logs {
+        Scope::enter_new();
+        let logs = Logs::new(Level::Error);
+        logs.install();
+        logs
+    }
+
     fn lines(level: Level, log: impl FnOnce()) -> Vec<String> {
-        let logs = Logs::detached(Level::Error);
-        let _captured = logs.capture();
+        let logs = installed();
         let mut tail = logs.subscribe(level);
         log();
         let mut seen = Vec::new();
@@ -534,8 +541,7 @@ mod tests {
 
     #[test]
     fn json_lines_have_the_fields_apart_and_sorted() {
-        let logs = Logs::detached(Level::Error);
-        let _captured = logs.capture();
+        let logs = installed();
         let mut tail = logs.subscribe(Level::Info);
         tracing::info!(target: "agent", term = 2, leader = "a <b>", "New leader");
         let json = tail.queue.try_recv().expect("a line").to_json();
@@ -557,13 +563,12 @@ mod tests {
 
     #[test]
     fn a_repeated_warning_is_a_condition_unless_it_is_explained() {
-        let logs = Logs::detached(Level::Error);
-        let _captured = logs.capture();
+        let logs = installed();
         for port in 0..100 {
             tracing::warn!(target: "agent", attempt = 1, "repeats from=a:{port}");
             tracing::warn!(name: EXPLAINED, target: "agent", "repeats harmlessly");
         }
-        let found: Vec<_> = conditions::current().into_iter().filter(|it| it.subject.starts_with("repeats")).collect();
+        let found = conditions::current();
         assert!(found.iter().map(|it| it.subject.as_str()).eq(["repeats"]), "{found:?}");
         assert!(found[0].evidence.starts_with("agent: repeats from=a:"), "{found:?}");
         assert!(logs.recent().iter().all(|line| line.is_explained == line.text.ends_with("harmlessly")));
@@ -579,8 +584,7 @@ mod tests {
 
     #[test]
     fn a_slow_subscriber_loses_lines_which_are_counted() {
-        let logs = Logs::detached(Level::Error);
-        let _captured = logs.capture();
+        let logs = installed();
         let tail = logs.subscribe(Level::Info);
         for _ in 0..SUBSCRIBER_QUEUE + 3 {
             tracing::info!(target: "agent", "again");

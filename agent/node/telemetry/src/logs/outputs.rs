@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::scope::spawn_thread;
 use shared_api::conditions::Kind;
 
 use super::LogLine;
@@ -31,7 +32,7 @@ pub(super) struct Outputs(SyncSender<Message>);
 impl Outputs {
     pub(super) fn start(file: Option<LogFile>, syslog: Option<Syslog>, as_json: bool) -> io::Result<Self> {
         let (queue, lines) = sync_channel(QUEUE);
-        thread::Builder::new().name("log".to_owned()).spawn(move || run(&lines, file, syslog, as_json))?;
+        spawn_thread("log", move || run(&lines, file, syslog, as_json))?;
         Ok(Self(queue))
     }
 

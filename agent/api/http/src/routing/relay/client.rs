@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_rpc::{Connection, Pool, Service, payload};
 use agent_runtime::clock;
+use agent_runtime::scope::PerAgent;
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
@@ -29,7 +30,7 @@ use crate::routing::api::Caller;
 /// The time for a response, beyond that for which the server may hold the request.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
-static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
+static IN_PROGRESS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(IN_PROGRESS_MAX));
 
 struct Server {
     address: SocketAddr,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use agent_rpc::{Call, Handler, HandlerResult, Refusal, RefusalCode, payload};
 use agent_runtime::clock;
+use agent_runtime::scope::PerAgent;
 use agent_runtime::tasks::Tasks;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
@@ -38,7 +39,7 @@ const PART_BYTES: usize = 256 << 10;
 /// An open response body that nobody reads is dropped after at least this time, and at most twice this time.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
-static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
+static IN_PROGRESS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(IN_PROGRESS_MAX));
 
 /// The RPC handler of relayed requests. Its streams end with `tasks`.
 pub fn handler(api: Arc<Api>, tasks: &Tasks) -> Handler {

@@ -118,11 +118,10 @@ impl Shared {
             crate::sim::seams::spawn("raft-log", writes);
             return Ok(());
         }
-        std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || {
+        agent_runtime::scope::spawn_thread("raft-log", move || {
             sync::run(&self);
             self.ended.cancel();
-        })?;
-        Ok(())
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use agent_config::check_definition::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use agent_runtime::scope::PerAgent;
 use agent_store::command::{CheckFields, CheckStatus};
 use agent_store::fold_name;
 use agent_store::query::NodeHealth;
@@ -19,7 +20,7 @@ const NAME_BYTES_MAX: usize = 256;
 const STATUS_LABELS: [&str; 4] = ["passing", "warning", "critical", "maintenance"];
 
 /// Lets one scrape count at a time, so that concurrent scrapes take one core at most.
-static COUNTING: Semaphore = Semaphore::const_new(1);
+static COUNTING: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(1));
 
 /// An instance has the greatest status among its own checks and those of its node.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

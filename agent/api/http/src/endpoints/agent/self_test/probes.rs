@@ -8,6 +8,7 @@ use agent_backend::Error;
 use agent_config::LastRead;
 use agent_gossip::Gossip;
 use agent_runtime::clock;
+use agent_runtime::scope::PerAgent;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use rand::SeedableRng;
@@ -62,7 +63,7 @@ pub(super) async fn run(context: &Context) -> SelfTest {
 /// logs a warning.
 async fn changed_files(last_read: LastRead) -> Vec<String> {
     /// Keeps a file system that hangs from blocking a further thread with each self-test.
-    static TURN: Semaphore = Semaphore::const_new(1);
+    static TURN: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(1));
 
     let paths = last_read.paths.clone();
     let comparing = async {
