@@ -14,7 +14,7 @@ use shared_cluster::inquiry::{Question, Subject};
 use shared_cluster::mark::Mark;
 
 use crate::login::{ROOT, as_root, ask, wait_for_access_control};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 
 /// The number of random binding rules. Testing each takes about twenty logins.
 const RANDOM_RULES: usize = 24;
@@ -172,16 +172,19 @@ fn compare_with_logins(default_policy: &str, key_access: &str) {
 
 #[test]
 fn who_may_lists_exactly_the_logins_that_get_a_permission() {
+    simulate!();
     compare_with_logins("deny", "write");
 }
 
 #[test]
 fn who_may_lists_exactly_the_logins_that_keep_a_permission_of_the_default_policy() {
+    simulate!();
     compare_with_logins("allow", "deny");
 }
 
 #[test]
 fn the_author_of_a_removal_at_an_agent_is_the_token_that_asked_for_it() {
+    simulate!();
     let dir = scratch();
     let server = start(dir.path(), "deny");
     let address = server.http();

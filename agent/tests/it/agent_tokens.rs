@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::dns::questions;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server_with_acls};
-use crate::support::{Agent, eventually, http_request, scratch};
+use crate::support::{Agent, eventually, http_request, scratch, simulate};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
@@ -24,6 +24,7 @@ fn count_records(agent: &Agent, question: &str) -> Option<usize> {
 
 #[test]
 fn dns_and_services_of_files_need_no_default_token() {
+    simulate!();
     let dir = scratch();
     let tokens =
         json!({ "master": MASTER, "agent": MASTER, "dns": MASTER, "config_file_service_registration": MASTER });
@@ -43,6 +44,7 @@ fn dns_and_services_of_files_need_no_default_token() {
 
 #[test]
 fn dns_at_a_client_follows_deregistrations_and_the_policy_of_its_token() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let server = server_with_acls(dir.path());
@@ -76,6 +78,7 @@ fn dns_at_a_client_follows_deregistrations_and_the_policy_of_its_token() {
 
 #[test]
 fn a_secondary_datacenter_refuses_to_bootstrap_acls() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", r#"-hcl=primary_datacenter = "other" acl { enabled = true }"#]);
     agent.wait_for_leader();
@@ -85,6 +88,7 @@ fn a_secondary_datacenter_refuses_to_bootstrap_acls() {
 
 #[test]
 fn permissions_are_reported_as_by_consul() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", "-hcl=acl { enabled = true }"]);
     agent.wait_for_leader();
@@ -110,6 +114,7 @@ fn permissions_are_reported_as_by_consul() {
 
 #[test]
 fn services_of_files_are_registered_with_the_token_for_them() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let server = server_with_acls(dir.path());

@@ -9,8 +9,8 @@ use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
-use crate::support::{Agent, eventually, scratch};
+use crate::support::Cluster;
+use crate::support::{Agent, eventually, scratch, simulate};
 
 const SERVERS: usize = 3;
 const ROUNDS: usize = 3;
@@ -140,6 +140,7 @@ impl World {
 
 #[test]
 fn catalog_equals_the_agents_state_after_leaders_and_agents_were_killed() {
+    simulate!();
     let mut world = World::new(20_261_130);
     for _ in 0..ROUNDS {
         world.lose_the_leader();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured, command};
-use crate::support::{Agent, eventually, http_request_with, scratch};
+use crate::support::{Agent, eventually, http_request_with, scratch, simulate};
 
 fn config(home: &Path) -> String {
     let fixed = r#"type = "file" format = "json" delivery_guarantee = "best-effort""#;
@@ -34,6 +34,7 @@ fn gauge(agent: &Agent, name: &str) -> Option<f64> {
 
 #[test]
 fn changes_and_refusals_are_audited_at_both_ends_without_secrets() {
+    simulate!();
     let dir = scratch();
     let Secured { server, client } = Secured::start(dir.path(), config);
     let homes = ["client", "server"].map(|name| dir.path().join(name));
@@ -72,6 +73,7 @@ fn changes_and_refusals_are_audited_at_both_ends_without_secrets() {
 
 #[test]
 fn without_rpc_enabled_a_server_audits_only_its_own_requests() {
+    simulate!();
     let dir = scratch();
     let http_only = |home: &Path| config(home).replace("enabled = true", "enabled = true rpc_enabled = false");
     let Secured { server, client } = Secured::start(dir.path(), http_only);
@@ -84,6 +86,7 @@ fn without_rpc_enabled_a_server_audits_only_its_own_requests() {
 
 #[test]
 fn pages_are_audited_with_their_keys_and_without_the_secret_of_a_token() {
+    simulate!();
     let dir = scratch();
     let cluster = Secured::start(dir.path(), config);
     let home = dir.path().join("server");
@@ -115,6 +118,7 @@ fn the_changes_of_hashicorps_client_are_audited() {
 
 #[test]
 fn full_stalled_and_unwritable_sinks_stop_neither_the_agent_nor_another_sink() {
+    simulate!();
     let dir = scratch();
     let [pipe, blocked, good] = ["pipe", "blocked", "audit"].map(|name| dir.path().join(name));
     rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("a pipe");
@@ -145,6 +149,7 @@ fn full_stalled_and_unwritable_sinks_stop_neither_the_agent_nor_another_sink() {
 
 #[test]
 fn a_sink_that_cannot_be_obeyed_is_refused() {
+    simulate!();
     let dir = scratch();
     let file = dir.path().join("audit.hcl");
     for (sinks, expected) in [
@@ -162,6 +167,7 @@ fn a_sink_that_cannot_be_obeyed_is_refused() {
 
 #[test]
 fn the_leader_names_what_its_own_callers_change() {
+    simulate!();
     let dir = scratch();
     let Secured { server, client: _client } = Secured::start(dir.path(), config);
     let home = dir.path().join("server");

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, http_request, scratch, within};
+use crate::support::{Agent, eventually, http_request, scratch, simulate, within};
 use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, succeeds, write};
 
 /// A CA configuration whose certificates expire 12 seconds after they are issued: their TTL is 72 seconds, and their
@@ -103,6 +103,7 @@ fn restart_all(servers: &mut [Agent]) {
 
 #[test]
 fn a_client_needs_only_the_ca_file_also_after_a_rotation_a_restart_and_an_outage() {
+    simulate!();
     let dir = scratch();
     let (config, of_client) = configure(dir.path(), SHORT_LIVES);
     let mut servers = start_servers(dir.path(), &config);
@@ -228,6 +229,7 @@ fn set_first_token(server: &str, client: &Agent) -> Value {
 
 #[test]
 fn a_client_without_a_valid_certificate_takes_its_token_only_from_an_operator() {
+    simulate!();
     let dir = scratch();
     let (config, of_client) = configure(dir.path(), &format!("{SHORT_LIVES} {DENY}"));
     let config = format!("-config-file={}", config.display());
@@ -292,6 +294,7 @@ fn an_rsa_root_signs_for_a_client_with_a_wildcard() {
 
 #[test]
 fn a_server_that_waits_for_its_cluster_trusts_the_ca_of_its_snapshot() {
+    simulate!();
     let dir = scratch();
     let (config, of_client) = configure(dir.path(), "");
     let servers = start_servers(dir.path(), &config);

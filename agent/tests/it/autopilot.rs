@@ -3,10 +3,11 @@
 use rustix::process::Signal;
 
 use crate::support::single_server::{ACL, ROOT, client, server_with_acls};
-use crate::support::{eventually, scratch};
+use crate::support::{eventually, scratch, simulate};
 
 #[test]
 fn a_follower_reports_the_health_with_and_without_a_leader() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let leader = server_with_acls(dir.path());

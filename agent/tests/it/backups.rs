@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, SmallDisk, eventually, scratch, throughout};
+use crate::support::{Agent, SmallDisk, eventually, scratch, simulate, throughout};
 
 const TOKEN: &str = "bac0bac0-0000-0000-0000-000000000001";
 
@@ -35,6 +35,7 @@ fn gauge(agent: &Agent, name: &str) -> Option<f64> {
 
 #[test]
 fn only_the_leader_saves_and_the_next_one_goes_on() {
+    simulate!();
     let dir = scratch();
     let directory = |at: usize| dir.path().join(format!("backups-{at}"));
     let mut servers: Vec<Agent> = Vec::new();
@@ -52,6 +53,7 @@ fn only_the_leader_saves_and_the_next_one_goes_on() {
 
 #[test]
 fn a_hanging_command_is_ended_and_its_file_is_shipped_after_a_kill() {
+    simulate!();
     let dir = scratch();
     let backups = dir.path().join("it's $here");
     let remote = dir.path().join("remote");

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::support::{Agent, Ended, scratch};
+use crate::support::{Agent, Ended, scratch, simulate};
 
 #[track_caller]
 fn check(arguments: &[&str], words: &[&str]) {
@@ -19,6 +19,7 @@ fn says(ended: &Ended, words: &[&str]) {
 
 #[test]
 fn flags_that_contradict_are_refused() {
+    simulate!();
     check(&["-server", "-bind=127.0.0.1"], &["==> data_dir cannot be empty"]);
     check(&["-bootstrap", "-data-dir=x", "-bind=127.0.0.1"], &["'bootstrap = true' requires 'server = true'"]);
     check(
@@ -31,6 +32,7 @@ fn flags_that_contradict_are_refused() {
 
 #[test]
 fn a_configuration_file_is_refused_by_name_with_the_nearest_key() {
+    simulate!();
     let dir = scratch();
     let file = dir.path().join("bad.json");
     std::fs::write(&file, r#"{"datacentre": "dc1", "server": "perhaps"}"#).expect("written");
@@ -40,6 +42,7 @@ fn a_configuration_file_is_refused_by_name_with_the_nearest_key() {
 
 #[test]
 fn a_data_directory_that_cannot_be_used_is_named() {
+    simulate!();
     let dir = scratch();
     let file = dir.path().join("file");
     std::fs::write(&file, "mine").expect("written");
@@ -50,6 +53,7 @@ fn a_data_directory_that_cannot_be_used_is_named() {
 
 #[test]
 fn a_data_directory_in_use_or_of_another_node_is_refused() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -64,6 +68,7 @@ fn a_data_directory_in_use_or_of_another_node_is_refused() {
 
 #[test]
 fn a_port_in_use_is_named_and_nothing_is_written() {
+    simulate!();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port();
     let dir = scratch();
@@ -78,6 +83,7 @@ fn a_port_in_use_is_named_and_nothing_is_written() {
 
 #[test]
 fn a_damaged_log_is_refused_and_left_as_it_is() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     for n in 0..50 {
@@ -101,6 +107,7 @@ fn a_damaged_log_is_refused_and_left_as_it_is() {
 
 #[test]
 fn whoever_sends_too_much_is_told_so_once_all_is_sent() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     for _ in 0..10 {

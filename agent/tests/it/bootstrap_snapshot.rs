@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 use crate::tls::{run, succeeds};
 
 /// A directory with the data of the stopped server `one` and two of its snapshots, `old.snap` and `new.snap`, in which
@@ -100,6 +100,7 @@ pub(crate) fn names(dir: &Path) -> Vec<String> {
 
 #[test]
 fn empty_servers_answer_with_the_snapshot_and_ignore_it_once_they_have_state() {
+    simulate!();
     let backups = Backups::new();
     let id = fs::read(backups.path("one/node-id")).unwrap();
     fs::remove_dir_all(backups.path("one")).unwrap();
@@ -121,6 +122,7 @@ fn empty_servers_answer_with_the_snapshot_and_ignore_it_once_they_have_state() {
 
 #[test]
 fn servers_that_are_killed_while_they_form_the_cluster_finish_after_a_restart() {
+    simulate!();
     let all = ["one", "two", "three"];
     let backups = Backups::new();
     for step in ["attempting bootstrap", "Consul aside", "election won"] {
@@ -143,6 +145,7 @@ fn servers_that_are_killed_while_they_form_the_cluster_finish_after_a_restart() 
 
 #[test]
 fn servers_with_other_files_or_none_form_no_cluster() {
+    simulate!();
     let backups = Backups::new();
     fs::remove_dir_all(backups.path("one")).unwrap();
     let one = backups.launch("one", "-bootstrap-expect=3 new.snap");
@@ -162,6 +165,7 @@ fn servers_with_other_files_or_none_form_no_cluster() {
 
 #[test]
 fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
+    simulate!();
     let backups = Backups::new();
     let one = backups.launch("one", "-bootstrap");
     assert_eq!(first_value(&one), "new");
@@ -177,6 +181,7 @@ fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
 
 #[test]
 fn an_unusable_file_is_refused_before_the_directory_is_made() {
+    simulate!();
     let backups = Backups::new();
     let whole = fs::read(backups.path("new.snap")).unwrap();
     fs::write(backups.path("cut.snap"), &whole[..whole.len() - 9]).unwrap();
@@ -192,6 +197,7 @@ fn an_unusable_file_is_refused_before_the_directory_is_made() {
 
 #[test]
 fn unpack_and_its_undo_can_be_repeated_and_lose_no_write() {
+    simulate!();
     let backups = Backups::new();
     let unpack = "snapshot unpack -data-dir one new.snap";
     let undo = "snapshot unpack -data-dir one -undo";
@@ -215,6 +221,7 @@ fn unpack_and_its_undo_can_be_repeated_and_lose_no_write() {
 
 #[test]
 fn an_interrupted_unpack_is_finished_or_undone() {
+    simulate!();
     for (finish, flags) in [("new.snap", "new.snap"), ("-undo", "")] {
         let backups = Backups::new();
         // Put a file where `snapshot unpack` needs a directory, so that the command fails after its first changes.
@@ -231,6 +238,7 @@ fn an_interrupted_unpack_is_finished_or_undone() {
 
 #[test]
 fn a_stray_start_of_consul_does_not_bring_an_old_file_back() {
+    simulate!();
     let backups = Backups::new();
     fs::write(backups.path("one/raft/raft.db"), "Consul has run").unwrap();
     backups.refuses_start("one", "-bootstrap old.snap", "of both");
@@ -254,6 +262,7 @@ fn root_unpacks_for_the_owner_of_the_directory() {
 
 #[test]
 fn a_leader_without_a_quorum_steps_down_and_saves_what_it_has_committed() {
+    simulate!();
     let backups = Backups::new();
     let one = backups.launch("one", "-bootstrap");
     first_value(&one);
@@ -279,6 +288,7 @@ fn a_leader_without_a_quorum_steps_down_and_saves_what_it_has_committed() {
 
 #[test]
 fn an_emptied_server_joins_although_its_file_is_deleted() {
+    simulate!();
     let backups = Backups::new();
     let _one = backups.launch("one", "-bootstrap");
     let two = backups.launch("two", "-bootstrap-expect=3 gone.snap");
@@ -289,6 +299,7 @@ fn an_emptied_server_joins_although_its_file_is_deleted() {
 
 #[test]
 fn a_check_keeps_its_status_until_its_first_run() {
+    simulate!();
     let backups = Backups::new();
     let mut one = backups.launch("one", "-bootstrap");
     first_value(&one);
@@ -310,6 +321,7 @@ fn a_check_keeps_its_status_until_its_first_run() {
 
 #[test]
 fn a_trial_start_names_what_would_stop_the_server_and_leaves_no_file() {
+    simulate!();
     let backups = Backups::new();
     let id = "11111111-2222-3333-4444-555555555555";
     let predecessors = ["one", "two", "three"].map(|node| json!({"node": node, "id": id, "expect": 3}));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 
 fn register(agent: &Agent, body: &Value) {
     let answer = agent.put("/v1/catalog/register", &body.to_string());
@@ -44,6 +44,7 @@ fn two_databases(agent: &Agent) {
 
 #[test]
 fn rows_are_chosen_by_tags_metadata_state_and_filters() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     two_databases(&agent);
@@ -72,6 +73,7 @@ fn rows_are_chosen_by_tags_metadata_state_and_filters() {
 
 #[test]
 fn weights_that_are_none_are_those_of_a_service_without_any() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let check = |weights: &str, passing: u32, warning: u32| {
@@ -90,6 +92,7 @@ fn weights_that_are_none_are_those_of_a_service_without_any() {
 
 #[test]
 fn a_registration_that_cannot_be_changes_nothing() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let own = || agent.get("/v1/health/node/one").body;
@@ -147,6 +150,7 @@ fn a_registration_that_cannot_be_changes_nothing() {
 
 #[test]
 fn how_a_check_works_is_kept_for_whoever_runs_it() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     register(
@@ -167,6 +171,7 @@ fn how_a_check_works_is_kept_for_whoever_runs_it() {
 
 #[test]
 fn all_who_wait_for_a_service_are_told_of_its_change_alike() {
+    simulate!();
     let dir = scratch();
     let agent = Arc::new(Agent::server(dir.path()));
     two_databases(&agent);
@@ -208,6 +213,7 @@ fn all_who_wait_for_a_service_are_told_of_its_change_alike() {
 
 #[test]
 fn one_connection_asks_plain_questions_and_others_in_turn() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     // Send pipelined requests, once in a single write and once in pieces of 7 bytes.
@@ -237,6 +243,7 @@ fn one_connection_asks_plain_questions_and_others_in_turn() {
 
 #[test]
 fn a_definition_that_changes_answers_who_waits_for_its_hash() {
+    simulate!();
     let dir = scratch();
     let agent = Arc::new(Agent::server(dir.path()));
     let register = |port: u16| {
@@ -258,6 +265,7 @@ fn a_definition_that_changes_answers_who_waits_for_its_hash() {
 
 #[test]
 fn a_client_registers_its_locality_and_validates_keys_if_told_to() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let server = crate::support::single_server::server(dir.path(), &[]);

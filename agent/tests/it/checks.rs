@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::single_server::{ROOT, server, server_with_acls};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 use crate::tls::{settings, succeeds};
 
 /// Registers a service with this check.
@@ -22,6 +22,7 @@ fn await_result(agent: &Agent, name: &str, status: &str, output: &str) {
 
 #[test]
 fn tls_fields_count_in_snake_case_and_take_a_wildcard_name() {
+    simulate!();
     let dir = scratch();
     succeeds(dir.path(), "tls ca create", &[]);
     succeeds(dir.path(), "tls cert create -server -additional-dnsname=*.example.com", &[]);
@@ -55,6 +56,7 @@ fn tls_fields_count_in_snake_case_and_take_a_wildcard_name() {
 
 #[test]
 fn an_alias_turns_critical_when_its_node_cannot_be_read() {
+    simulate!();
     let dir = scratch();
     let agent = server_with_acls(dir.path());
     let token = agent.put(&format!("/v1/acl/token?{ROOT}"), r#"{"ServiceIdentities":[{"ServiceName":"web"}]}"#).json();

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use crate::support::cloud::{CLOUDS, Cloud, Mock};
-use crate::support::lan::Lan;
+use crate::support::namespaces::Namespaces;
 use crate::support::{Agent, eventually, own_address, scratch};
 
 const PAGE: &str = include_str!("../../../assets/docs/install.md");
@@ -71,7 +71,7 @@ fn servers_find_each_other_in_kubernetes() {
 /// Runs a test in a network namespace with three addresses on a link that carries multicast. This is for the discovery
 /// providers that ignore loopback addresses.
 fn on_own_link(test: fn([String; 3])) {
-    let lan = Lan::new(1);
+    let lan = Namespaces::new(1);
     lan.hosts[0].within(|| {
         let ip =
             |line: &str| assert!(Command::new("ip").args(line.split(' ')).status().expect("ip").success(), "{line}");

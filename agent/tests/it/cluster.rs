@@ -1,83 +1,14 @@
-//! Clusters of real servers: elections after failures, without loss of acknowledged writes.
+//! Clusters of servers: elections after failures, without loss of acknowledged writes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::lan::{Host, Lan};
-use crate::support::{Agent, Stream, eventually, own_address, run_alone, scratch, within};
-
-/// Servers with the same arguments except for their names.
-pub(crate) struct Cluster {
-    pub(crate) servers: Vec<Agent>,
-    pub(crate) dirs: Vec<tempfile::TempDir>,
-}
-
-impl Cluster {
-    pub(crate) fn launch(expects: &[u32]) -> Self {
-        Self::launch_with(expects, &[])
-    }
-
-    pub(crate) fn launch_with(expects: &[u32], more: &[&str]) -> Self {
-        Self::launch_at(expects.iter().map(|expect| (own_address(), None, *expect)).collect(), more)
-    }
-
-    /// Starts a server on each host of a network.
-    pub(crate) fn launch_on(lan: &Lan) -> Self {
-        let expect = u32::try_from(lan.hosts.len()).expect("a few");
-        Self::launch_at(lan.hosts.iter().map(|host| (host.address.clone(), Some(host), expect)).collect(), &[])
-    }
-
-    /// Starts servers with their addresses, hosts and `bootstrap_expect`.
-    fn launch_at(places: Vec<(String, Option<&Arc<Host>>, u32)>, more: &[&str]) -> Self {
-        let addresses: Vec<String> = places.iter().map(|(address, ..)| address.clone()).collect();
-        let mut servers = Vec::new();
-        let mut dirs = Vec::new();
-        for (at, (address, host, expect)) in places.into_iter().enumerate() {
-            let dir = scratch();
-            let mut arguments = vec![
-                "-server".to_owned(),
-                format!("-node=n{at}"),
-                format!("-bootstrap-expect={expect}"),
-                format!("-data-dir={}", dir.path().join("data").display()),
-            ];
-            arguments.extend(addresses.iter().map(|address| format!("-retry-join={address}")));
-            let arguments: Vec<&str> = arguments.iter().map(String::as_str).chain(more.iter().copied()).collect();
-            servers.push(Agent::launch_at(address, host, dir.path(), &arguments));
-            dirs.push(dir);
-        }
-        servers.iter().for_each(Agent::wait_for_http);
-        Self { servers, dirs }
-    }
-
-    /// Waits until all servers except `without` agree on a leader, and returns its position.
-    #[track_caller]
-    pub(crate) fn leader(&self, without: Option<usize>) -> usize {
-        let up = || self.servers.iter().enumerate().filter(move |(at, _)| Some(*at) != without);
-        let say = || up().map(|(_, server)| server.get("/v1/status/leader").body).collect::<Vec<_>>();
-        let is_there = |said: &Vec<String>| {
-            let leads = up().any(|(_, server)| said[0].contains(&format!("{}:", server.address)));
-            leads && said.iter().all(|leader| *leader == said[0])
-        };
-        let said = eventually("one leader", say, is_there);
-        let leads = |server: &Agent| said[0].contains(&format!("{}:", server.address));
-        self.servers.iter().position(leads).expect("one of these")
-    }
-
-    #[track_caller]
-    pub(crate) fn wait_for_voters(&self, at: usize, count: usize) {
-        let voters = || {
-            let configuration = self.servers[at].get("/v1/operator/raft/configuration?stale").json();
-            let servers = configuration["Servers"].as_array().cloned().unwrap_or_default();
-            servers.iter().filter(|server| server["Voter"] == true).count()
-        };
-        eventually("the voters", voters, |seen| *seen == count);
-    }
-}
+use crate::support::{Agent, Cluster, Stream, eventually, own_address, run_alone, scratch, simulate, within};
 
 /// Acknowledged values by key.
 type Acknowledged = Mutex<BTreeMap<String, String>>;
@@ -100,6 +31,7 @@ fn write(servers: &[Agent], writer: usize, stop: &AtomicBool, acknowledged: &Ack
 
 #[test]
 fn three_servers_lose_their_leaders_and_nothing_that_was_acknowledged() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     cluster.leader(None);
     cluster.wait_for_voters(0, 3);
@@ -142,6 +74,7 @@ fn three_servers_lose_their_leaders_and_nothing_that_was_acknowledged() {
 
 #[test]
 fn a_leader_that_stops_hands_over_and_comes_back_as_a_follower() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     let ended = cluster.servers[leader].stop(Signal::TERM);
@@ -156,6 +89,7 @@ fn a_leader_that_stops_hands_over_and_comes_back_as_a_follower() {
 
 #[test]
 fn servers_that_are_terminated_end_without_a_wait_for_their_peers() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -174,6 +108,7 @@ fn servers_that_are_terminated_end_without_a_wait_for_their_peers() {
 
 #[test]
 fn a_server_leaves_where_that_is_safe_and_is_refused_with_the_arithmetic_where_not() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     let answer = cluster.servers[leader].put("/v1/agent/leave", "");
@@ -197,6 +132,7 @@ fn a_server_leaves_where_that_is_safe_and_is_refused_with_the_arithmetic_where_n
 
 #[test]
 fn a_leave_with_one_of_three_down_is_refused_unless_the_quorum_may_be_lost() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -223,6 +159,7 @@ fn a_leave_with_one_of_three_down_is_refused_unless_the_quorum_may_be_lost() {
 
 #[test]
 fn autopilots_rules_are_those_of_the_first_leader_and_then_of_whoever_sets_them() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     let path = "/v1/operator/autopilot/configuration";
@@ -243,8 +180,8 @@ fn autopilots_rules_are_those_of_the_first_leader_and_then_of_whoever_sets_them(
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_dead_server_that_autopilot_removes_has_left_both_pools() {
+    simulate!();
     /// The time limit for the removal of a dead server, for which autopilot first waits half a minute.
     const REMOVAL_LIMIT: Duration = Duration::from_secs(120);
     let cluster = Cluster::launch(&[3, 3, 3]);
@@ -265,6 +202,7 @@ fn a_dead_server_that_autopilot_removes_has_left_both_pools() {
 
 #[test]
 fn servers_with_different_expectations_are_told_so_by_name() {
+    simulate!();
     let cluster = Cluster::launch(&[3, 2]);
     for (at, words) in
         [(0, "n1 has bootstrap_expect 2, this server 3"), (1, "n0 has bootstrap_expect 3, this server 2")]
@@ -276,6 +214,7 @@ fn servers_with_different_expectations_are_told_so_by_name() {
 
 #[test]
 fn a_server_that_waits_for_others_says_which_hosts_are_missing_and_why() {
+    simulate!();
     let dir = scratch();
     let absent = own_address();
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -287,6 +226,7 @@ fn a_server_that_waits_for_others_says_which_hosts_are_missing_and_why() {
 
 #[test]
 fn an_election_is_heard_at_every_agent_as_each_server_saw_it() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(0, 3);
@@ -338,6 +278,7 @@ fn newest_snapshot(data: &Path) -> u64 {
 /// The largest value fits into a log segment, a message between servers and a snapshot record.
 #[test]
 fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all() {
+    simulate!();
     const BYTES: usize = 63 << 20;
     run_alone();
     let config = scratch();
@@ -386,6 +327,7 @@ fn last_contact_counts_from_the_last_message_of_the_leader() {
 
 #[test]
 fn a_leader_without_a_quorum_does_not_call_itself_leader() {
+    simulate!();
     let cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     let claim = || cluster.servers[leader].get("/v1/agent/self").json()["Stats"]["consul"]["leader"].clone();

@@ -12,7 +12,7 @@ use shared_api::self_test::CONSOLE_USER_AGENT;
 use crate::dns::questions;
 use crate::strangers::wait_for_id;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
-use crate::support::{Agent, SmallDisk, eventually, http_request_with, scratch, throughout};
+use crate::support::{Agent, SmallDisk, eventually, http_request_with, scratch, simulate, throughout};
 
 /// A kind, its subject, and a part of its evidence.
 type Expected<'a> = (Kind, &'a str, &'a str);
@@ -63,6 +63,7 @@ fn put(agent: &Agent, path: &str, body: &serde_json::Value) {
 
 #[test]
 fn refused_tokens_are_conditions_until_they_are_replaced() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = server_with_acls(dirs[0].path());
     run(&server, "acl set-agent-token agent root");
@@ -172,6 +173,7 @@ fn an_agent_reports_its_own_faults_as_conditions() {
 
 #[test]
 fn a_refused_join_is_a_condition_at_both_ends() {
+    simulate!();
     let dirs = [scratch(), scratch(), scratch(), scratch()];
     let first = server(dirs[0].path(), &[]);
     let join = format!("-retry-join={}", first.address);
@@ -206,6 +208,7 @@ fn a_refused_join_is_a_condition_at_both_ends() {
 
 #[test]
 fn a_client_says_what_its_limit_refuses_and_what_the_catalog_lacks() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let mut server = server(dirs[0].path(), &[]);
     let client = client(dirs[1].path(), &server, &["-hcl=limits { rpc_rate = 20 rpc_max_burst = 20 }"]);
@@ -240,6 +243,7 @@ fn the_room_of_the_data_directory_is_measured() {
 
 #[test]
 fn a_new_cluster_with_a_restart_port_checks_and_a_weak_console_has_none() {
+    simulate!();
     let dirs = [scratch(), scratch(), scratch(), scratch()];
     let root = r#"-hcl=acl { tokens { initial_management = "root" } }"#;
     let mut servers: Vec<Agent> = Vec::new();

@@ -7,7 +7,7 @@ use agent_swim::codec::{Alive, State};
 use agent_swim::member::to_meta;
 use agent_swim::stream::push_pull;
 
-use crate::support::{Agent, Stream, eventually, run_alone, scratch};
+use crate::support::{Agent, Stream, eventually, run_alone, scratch, simulate};
 
 fn is_end(event: &str, _: &serde_json::Value) -> bool {
     event == "snapshot-end"
@@ -15,6 +15,7 @@ fn is_end(event: &str, _: &serde_json::Value) -> bool {
 
 #[test]
 fn stream_starts_with_a_complete_snapshot() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let (answer, mut stream) = Stream::open(&agent.http(), "/v1/agent/events", None).expect("a stream");
@@ -30,6 +31,7 @@ fn stream_starts_with_a_complete_snapshot() {
 
 #[test]
 fn snapshot_has_all_members_of_a_large_pool_that_arrived_at_once() {
+    simulate!();
     run_alone();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-data-dir", &dir.path().join("data").to_string_lossy()]);
@@ -49,6 +51,7 @@ fn snapshot_has_all_members_of_a_large_pool_that_arrived_at_once() {
 
 #[test]
 fn stream_resumes_after_a_disconnect_and_resets_after_a_restart() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=replication", None).expect("a stream");
@@ -69,6 +72,7 @@ fn stream_resumes_after_a_disconnect_and_resets_after_a_restart() {
 
 #[test]
 fn last_event_of_an_agent_is_stopping() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=agent", None).expect("a stream");
@@ -82,6 +86,7 @@ fn last_event_of_an_agent_is_stopping() {
 
 #[test]
 fn log_lines_are_streamed_on_request() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=log", None).expect("a stream");
@@ -93,6 +98,7 @@ fn log_lines_are_streamed_on_request() {
 
 #[test]
 fn past_returns_the_last_events_and_ends() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=user", None).expect("a stream");
@@ -107,6 +113,7 @@ fn past_returns_the_last_events_and_ends() {
 
 #[test]
 fn unknown_kind_is_rejected_with_the_list_of_kinds() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let answer = agent.get("/v1/agent/events?kind=rift");

@@ -11,7 +11,7 @@ use shared_client::{Client, Settings};
 
 use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 use crate::tls::{STRICT, run, settings, start_client, succeeds};
 
 const NONE: &Value = &Value::Null;
@@ -116,6 +116,7 @@ fn follow_a_restore(dir: &Path, primary: &str, secondary: &str) {
 
 #[test]
 fn a_restore_in_a_secondary_revives_nothing_that_the_primary_has_revoked() {
+    simulate!();
     let dir = scratch();
     let mut primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
@@ -142,6 +143,7 @@ fn a_restore_in_a_secondary_revives_nothing_that_the_primary_has_revoked() {
 
 #[test]
 fn an_auth_method_is_changed_in_the_named_datacenter_and_takes_only_its_own_tokens_along() {
+    simulate!();
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
@@ -199,6 +201,7 @@ fn least_arguments(command: &str) -> &'static str {
 
 #[test]
 fn each_command_obeys_or_refuses_another_datacenter() {
+    simulate!();
     let dir = scratch();
     let server = ours(dir.path(), "dc1", None);
     std::fs::write(dir.path().join("object.json"), "{}").unwrap();
@@ -224,6 +227,7 @@ fn each_command_obeys_or_refuses_another_datacenter() {
 
 #[test]
 fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
+    simulate!();
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
@@ -269,6 +273,7 @@ fn our_secondary_follows_a_genuine_primary() {
 
 #[test]
 fn a_secondary_serves_without_its_primary_and_is_not_emptied_by_an_empty_one() {
+    simulate!();
     let dir = scratch();
     let mut primary = ours(dir.path(), "dc1", None);
     let mut secondary = ours(dir.path(), "dc2", Some(&primary.address));
@@ -292,6 +297,7 @@ fn a_secondary_serves_without_its_primary_and_is_not_emptied_by_an_empty_one() {
 
 #[test]
 fn a_logout_in_a_secondary_ends_a_global_token_everywhere() {
+    simulate!();
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
@@ -308,6 +314,7 @@ fn a_logout_in_a_secondary_ends_a_global_token_everywhere() {
 
 #[test]
 fn two_datacenters_that_name_each_other_as_primary_refuse_changes() {
+    simulate!();
     let dir = scratch();
     let start = |own: &str, other: &str, more: &str| {
         let home = dir.path().join(own);
@@ -323,6 +330,7 @@ fn two_datacenters_that_name_each_other_as_primary_refuse_changes() {
 
 #[test]
 fn a_client_of_a_secondary_gets_its_certificate_there_and_runs_commands_from_the_primary() {
+    simulate!();
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
@@ -344,6 +352,7 @@ fn a_client_of_a_secondary_gets_its_certificate_there_and_runs_commands_from_the
 
 #[test]
 fn a_query_fails_over_to_its_targets() {
+    simulate!();
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));

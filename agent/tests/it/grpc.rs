@@ -11,7 +11,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use shared_x509::verifier::{Verifier, crypto_provider};
 
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 use crate::tls::make_certificates;
 
 const NODE_ID: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
@@ -45,6 +45,7 @@ async fn a_server_lists_itself_by_its_lan_or_its_wan_address() {
 
 #[test]
 fn the_plain_port_listens_only_on_its_own_address() {
+    simulate!();
     let dir = scratch();
     let address = own_address();
     let config = format!(r#"-hcl=addresses {{ grpc = "{address}" }}"#);
@@ -56,6 +57,7 @@ fn the_plain_port_listens_only_on_its_own_address() {
 
 #[test]
 fn a_server_starts_although_its_grpc_port_is_taken() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", "-grpc-port=8301"]);
     agent.wait_for_leader();
@@ -64,6 +66,7 @@ fn a_server_starts_although_its_grpc_port_is_taken() {
 
 #[test]
 fn the_grpc_port_has_a_connection_limit_of_its_own() {
+    simulate!();
     let dir = scratch();
     let limits = r#"-hcl=limits { grpc_max_conns_per_client = 1 rpc_handshake_timeout = "1h" }"#;
     let agent = Agent::start(dir.path(), &["-dev", "-grpc-port=8502", limits]);
@@ -75,6 +78,7 @@ fn the_grpc_port_has_a_connection_limit_of_its_own() {
 
 #[test]
 fn the_keepalive_keys_end_a_connection_that_answers_no_ping() {
+    simulate!();
     let dir = scratch();
     let keys = r#"-hcl=performance { grpc_keepalive_interval = "1s" grpc_keepalive_timeout = "1s" }"#;
     let agent = Agent::start(dir.path(), &["-dev", "-grpc-port=8502", keys]);

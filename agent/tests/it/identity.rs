@@ -7,10 +7,10 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use crate::cluster::Cluster;
 use crate::recovery::{has, id, kill, write};
-use crate::support::lan::Lan;
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::Cluster;
+use crate::support::Lan;
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 
 /// Stops all servers and restarts each one at its address in `to`.
 fn move_all(cluster: &mut Cluster, to: &[String]) {
@@ -35,6 +35,7 @@ fn configured(cluster: &Cluster, asked: usize) -> Vec<String> {
 
 #[test]
 fn three_servers_with_new_addresses_and_then_with_each_others_find_a_leader() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -68,6 +69,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_server_whose_data_is_an_older_copy_catches_up_and_counts_again() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -104,6 +106,7 @@ fn a_server_whose_data_is_an_older_copy_catches_up_and_counts_again() {
 
 #[test]
 fn a_copied_server_is_refused_with_what_to_do_and_the_first_keeps_its_seat() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -134,6 +137,7 @@ fn a_copied_server_is_refused_with_what_to_do_and_the_first_keeps_its_seat() {
 
 #[test]
 fn a_server_that_has_just_been_killed_can_be_forced_out_and_is_handed_no_leadership() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -160,8 +164,8 @@ fn a_server_that_has_just_been_killed_can_be_forced_out_and_is_handed_no_leaders
 }
 
 #[test]
-#[ignore = "needs root"]
 fn a_leader_that_is_cut_off_says_so_and_answers_again_when_the_network_does() {
+    simulate!();
     let lan = Lan::new(3);
     let cluster = Cluster::launch_on(&lan);
     let leader = cluster.leader(None);

@@ -3,13 +3,14 @@
 use serde_json::json;
 
 use crate::support::single_server::{ACL, ROOT, client, run, server};
-use crate::support::{eventually, scratch};
+use crate::support::{eventually, scratch, simulate};
 
 const OLD: &str = "AAAAAAAAAAAAAAAAAAAAAA==";
 const NEW: &str = "BBBBBBBBBBBBBBBBBBBBBA==";
 
 #[test]
 fn a_client_rotates_the_key_of_both_pools() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let flags = [ACL, r#"-hcl=acl { tokens { initial_management = "root" } }"#, "-datacenter=fra", "-encrypt", OLD];
     let server = server(dirs[0].path(), &flags);

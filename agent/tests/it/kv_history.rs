@@ -5,7 +5,7 @@ use shared_api::kv_history::{RestorePlan, Version};
 
 use crate::support::real_consul::{self, RealConsul};
 use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured, command};
-use crate::support::{eventually, scratch};
+use crate::support::{eventually, scratch, simulate};
 
 impl Secured {
     #[track_caller]
@@ -26,6 +26,7 @@ impl Secured {
 
 #[test]
 fn a_deleted_folder_has_an_author_and_comes_back_after_a_restart_and_a_backup() {
+    simulate!();
     let dir = scratch();
     let mut cluster = Secured::start(dir.path(), |_| String::new());
     cluster.run(ROOT, "kv put -flags=7 app/db/url one");
@@ -63,6 +64,7 @@ fn a_deleted_folder_has_an_author_and_comes_back_after_a_restart_and_a_backup() 
 
 #[test]
 fn permissions_flags_and_limits_are_obeyed() {
+    simulate!();
     let dir = scratch();
     let cluster = Secured::start(dir.path(), |_| r#"http_config { block_endpoints = ["/v1/kv/vault/"] }"#.to_owned());
     cluster.run(ROOT, "kv history -enable -max-versions 500000 /");
@@ -95,6 +97,7 @@ fn permissions_flags_and_limits_are_obeyed() {
 
 #[test]
 fn a_purge_that_selects_no_version_fails() {
+    simulate!();
     let dir = scratch();
     let cluster = Secured::start(dir.path(), |_| String::new());
     cluster.run(ROOT, "kv history -enable app/");

@@ -7,7 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::lan::{Host, Lan};
+use crate::support::Host;
+use crate::support::namespaces::Namespaces;
 use crate::support::{eventually, http_request, scratch};
 
 /// The steps of Vagrant and systemd on a machine.
@@ -90,7 +91,7 @@ fn machines() -> Vec<(&'static str, &'static str)> {
 fn the_machines_of_the_lab_are_one_cluster() {
     let machines = machines();
     assert_eq!(machines.len(), 5);
-    let lan = Lan::new(machines.len());
+    let lan = Namespaces::new(machines.len());
     let dir = scratch();
     let started = lan.hosts.iter().zip(&machines);
     let running: Vec<_> = started.map(|(host, (name, role))| Machine::start(host, name, role, dir.path())).collect();

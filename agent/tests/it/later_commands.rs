@@ -1,14 +1,12 @@
 //! Commands that Consul added or changed after 1.8, most of them on a server whose ACLs deny by default.
 
-use std::process::Command;
-
 use agent_login::testing::{Issuer, MockAws};
 use base64::Engine;
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::support::single_server::{ACL, ROOT, client, run, server, server_with_acls};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, run_command, scratch, simulate};
 
 /// Runs commands in a directory, whose file `token` is `CONSUL_HTTP_TOKEN_FILE`.
 struct Shell {
@@ -32,9 +30,8 @@ impl Shell {
     /// standard error together.
     #[track_caller]
     fn check(&self, line: &str, code: i32, expected: &str) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-        command.env("CONSUL_HTTP_ADDR", self.server.http()).env("CONSUL_HTTP_TOKEN_FILE", "token");
-        let output = command.args(line.split(' ')).current_dir(&self.dir).output().expect("the command runs");
+        let environment = [("CONSUL_HTTP_ADDR", &*self.server.http()), ("CONSUL_HTTP_TOKEN_FILE", "token")];
+        let output = run_command(self.dir.path(), line.split(' '), &environment);
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(output.status.code() == Some(code) && text.contains(expected), "{line}: {}: {text}", output.status);
         text
@@ -43,6 +40,7 @@ impl Shell {
 
 #[test]
 fn the_token_of_a_flag_comes_before_the_file_of_the_environment() {
+    simulate!();
     let shell = Shell::start();
     shell.write("token", "anonymous");
     shell.check("kv put -token=root k v", 0, "Success");
@@ -52,6 +50,7 @@ fn the_token_of_a_flag_comes_before_the_file_of_the_environment() {
 
 #[test]
 fn keys_are_created_by_check_and_set_and_listed_recursively() {
+    simulate!();
     let shell = Shell::start();
     shell.check("kv put -cas -modify-index=0 a/b/c 1", 0, "Success");
     shell.check("kv put -cas a/b/c 2", 1, "key already exists");
@@ -62,6 +61,7 @@ fn keys_are_created_by_check_and_set_and_listed_recursively() {
 
 #[test]
 fn an_aws_role_logs_in() {
+    simulate!();
     let shell = Shell::start();
     let aws = MockAws::start().expect("a port");
     let url = aws.url();
@@ -90,6 +90,7 @@ fn an_aws_role_logs_in() {
 
 #[test]
 fn a_restore_logs_its_progress() {
+    simulate!();
     let shell = Shell::start();
     shell.check("snapshot save backup.snap", 0, "Saved");
     shell.check("snapshot restore backup.snap", 0, "Restored");
@@ -98,6 +99,7 @@ fn a_restore_logs_its_progress() {
 
 #[test]
 fn arguments_come_from_files() {
+    simulate!();
     let shell = Shell::start();
     shell.check("acl set-agent-token default @token", 0, "successfully");
     assert_eq!(shell.server.put("/v1/kv/k", "v").status, 200);
@@ -109,6 +111,7 @@ fn arguments_come_from_files() {
 
 #[test]
 fn flags_describe_a_socket_and_an_ipv6_address() {
+    simulate!();
     let shell = Shell::start();
     shell.check("services register -name=db -socket=/run/db -tagged-address=wan=fd00::1", 0, "Registered");
     let service = shell.server.get(&format!("/v1/agent/service/db?{ROOT}")).json();
@@ -118,6 +121,7 @@ fn flags_describe_a_socket_and_an_ipv6_address() {
 
 #[test]
 fn new_roles_leave_the_policies_of_a_token_and_new_policies_its_roles() {
+    simulate!();
     let shell = Shell::start();
     shell.check("acl role create -name=ops -policy-id=global-management", 0, "global-management");
     shell.check("acl policy create -name=team/read", 0, "team/read");
@@ -128,6 +132,7 @@ fn new_roles_leave_the_policies_of_a_token_and_new_policies_its_roles() {
 
 #[test]
 fn a_login_through_a_client_lasts_for_days_and_creates_the_folder_of_its_sink() {
+    simulate!();
     let shell = Shell::start();
     let dir = scratch();
     let client = client(dir.path(), &shell.server, &[ACL]);
@@ -153,6 +158,7 @@ fn a_login_through_a_client_lasts_for_days_and_creates_the_folder_of_its_sink() 
 
 #[test]
 fn a_ca_has_the_given_name_and_cluster() {
+    simulate!();
     let shell = Shell::start();
     shell.check("tls ca create -common-name=Example -cluster-id=AB-1", 0, "Saved");
     let pem = std::fs::read_to_string(shell.dir.path().join("consul-agent-ca.pem")).expect("the certificate");
@@ -167,7 +173,7 @@ fn a_ca_has_the_given_name_and_cluster() {
 fn the_bare_state_of_a_raft_snapshot_is_inspected() {
     let shell = Shell::start();
     shell.check("snapshot save a.snap", 0, "Saved");
-    assert!(Command::new("tar").args(["-xzf", "a.snap"]).current_dir(&shell.dir).status().expect("tar").success());
+    assert!(std::process::Command::new("tar").args(["-xzf", "a.snap"]).current_dir(&shell.dir).status().expect("tar").success());
     let of_archive = shell.check("snapshot inspect a.snap", 0, "ACLToken");
     shell.check("snapshot inspect state.bin", 0, &of_archive);
     shell.write("meta.json", r#"{"Size": 1}"#);
@@ -176,6 +182,7 @@ fn the_bare_state_of_a_raft_snapshot_is_inspected() {
 
 #[test]
 fn later_commands_and_flags_work() {
+    simulate!();
     let dir = scratch();
     let server = server(dir.path(), &[]);
     let file = |name: &str| dir.path().join(name).display().to_string();

@@ -7,7 +7,7 @@ use agent_login::testing::Issuer;
 use serde_json::{Value, json};
 
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, http_request_with, scratch};
+use crate::support::{Agent, eventually, http_request_with, scratch, simulate};
 use crate::tls::succeeds;
 
 pub(crate) const ROOT: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
@@ -116,6 +116,7 @@ pub(crate) fn whole_life(address: &str) -> String {
 
 #[test]
 fn a_login_through_a_client_gets_what_its_rules_bind_and_is_never_logged() {
+    simulate!();
     let of_server = scratch();
     let of_client = scratch();
     let server = start_server(of_server.path());
@@ -127,6 +128,7 @@ fn a_login_through_a_client_gets_what_its_rules_bind_and_is_never_logged() {
 
 #[test]
 fn the_commands_set_a_method_up_and_log_in_and_out() {
+    simulate!();
     let dir = scratch();
     let server = start_server(dir.path());
     let issuer = Issuer::new("first");

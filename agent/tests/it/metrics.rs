@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::dns::questions;
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 
 /// The expected series, one per line: name, type and, if known, value.
 const SERIES: &str = "
@@ -59,6 +59,7 @@ fn missing(text: &str) -> Vec<&'static str> {
 
 #[test]
 fn series_of_dashboards_and_alerts_have_consuls_names() {
+    simulate!();
     let dir = scratch();
     let client_dir = scratch();
     let server = Agent::server(dir.path());
@@ -108,6 +109,7 @@ fn not_pushed(socket: &UdpSocket, seen: &mut BTreeSet<String>) -> Vec<String> {
 
 #[test]
 fn statsd_gets_consuls_series_and_a_reload_changes_the_filter() {
+    simulate!();
     let dir = scratch();
     let statsd = UdpSocket::bind("127.0.0.1:0").expect("a port");
     statsd.set_read_timeout(Some(Duration::from_millis(300))).expect("a limit");
@@ -141,6 +143,7 @@ fn statsd_gets_consuls_series_and_a_reload_changes_the_filter() {
 
 #[test]
 fn telemetry_keys_add_the_host_and_drop_the_old_http_series() {
+    simulate!();
     let dir = scratch();
     let agent = crate::support::single_server::server(
         dir.path(),
@@ -155,6 +158,7 @@ fn telemetry_keys_add_the_host_and_drop_the_old_http_series() {
 
 #[test]
 fn the_expiry_of_the_ca_has_both_of_consuls_names() {
+    simulate!();
     let dir = scratch();
     let agent = crate::support::single_server::server(dir.path(), &["-hcl=connect { enabled = true }"]);
     eventually("the CA", || agent.get("/v1/connect/ca/roots").body, |body| body.contains("RootCert"));
@@ -165,6 +169,7 @@ fn the_expiry_of_the_ca_has_both_of_consuls_names() {
 
 #[test]
 fn sigusr1_prints_the_metrics_which_count_a_request_without_servers_as_failed() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-data-dir", &dir.path().join("data").to_string_lossy()]);
     assert_eq!(agent.get("/v1/kv/a").status, 500);

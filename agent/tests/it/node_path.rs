@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::support::real_consul::{self, RealConsul};
-use crate::support::{Agent, Answer, Stream, eventually, scratch};
+use crate::support::{Agent, Answer, Stream, eventually, scratch, simulate};
 use crate::tls::{STRICT, make_certificates, settings, start_client, start_servers};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
@@ -33,6 +33,7 @@ fn check_failure(answer: &Answer, expected: &str) {
 
 #[test]
 fn the_named_agent_serves_any_request_and_no_other_does() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", "-node=a b"]);
     agent.wait_for_leader();
@@ -59,6 +60,7 @@ fn the_named_agent_serves_any_request_and_no_other_does() {
 
 #[test]
 fn the_restrictions_of_both_agents_apply() {
+    simulate!();
     let dir = scratch();
     let of_server = r#"http_config {
         block_endpoints = ["/v1/agent/host", "/v1/node/one/agent/checks"] allow_write_http_from = ["10.0.0.0/8"] }"#;
@@ -87,6 +89,7 @@ fn the_restrictions_of_both_agents_apply() {
 
 #[test]
 fn the_server_judges_the_token_of_the_caller() {
+    simulate!();
     let dir = scratch();
     let (server, client) = pair(dir.path(), &acl(&format!(r#"master = "{MASTER}" default = "{MASTER}""#)), &acl(""));
     eventually("the first token", || server.get("/v1/agent/self").status, |status| *status == 200);
@@ -107,6 +110,7 @@ fn the_server_judges_the_token_of_the_caller() {
 
 #[test]
 fn a_relayed_stream_resumes_and_ends_with_its_server() {
+    simulate!();
     let dir = scratch();
     let (mut server, client) = pair(dir.path(), "", "");
     let open = |since| Stream::open(&client.http(), "/v1/node/one/agent/events?kind=service", since).expect("a stream");
@@ -127,6 +131,7 @@ fn a_relayed_stream_resumes_and_ends_with_its_server() {
 
 #[test]
 fn relayed_streams_are_limited_and_released() {
+    simulate!();
     let dir = scratch();
     let (_server, client) = pair(dir.path(), "", "limits { http_max_conns_per_client = 500 }");
     let open = || Stream::open(&client.http(), "/v1/node/one/agent/events?kind=user", None).expect("a response");
@@ -139,6 +144,7 @@ fn relayed_streams_are_limited_and_released() {
 
 #[test]
 fn reads_are_relayed_over_tls_without_a_leader() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = dir.path().join("server.hcl");

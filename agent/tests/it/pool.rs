@@ -3,10 +3,11 @@
 use rustix::process::Signal;
 
 use crate::support::pool::{PoolOf, SOON};
-use crate::support::{own_address, within};
+use crate::support::{own_address, simulate, within};
 
 #[test]
 fn one_address_is_enough_to_know_everybody() {
+    simulate!();
     let pool = PoolOf::strangers(4, &[], &[]);
     for place in 0..4 {
         assert_eq!(pool.seen_by(place).len(), 1, "strangers know themselves");
@@ -20,6 +21,7 @@ fn one_address_is_enough_to_know_everybody() {
 
 #[test]
 fn a_killed_agent_has_failed_and_comes_back() {
+    simulate!();
     let mut pool = PoolOf::joined(4, &[], &[]);
     pool.at(3).stop(Signal::KILL);
     pool.all_see(&[(3, "failed")]);
@@ -40,6 +42,7 @@ fn a_killed_agent_has_failed_and_comes_back() {
 
 #[test]
 fn a_paused_agent_has_failed_and_is_alive_when_it_goes_on() {
+    simulate!();
     let mut pool = PoolOf::joined(4, &[], &[]);
     pool.at(1).signal(Signal::STOP);
     pool.all_see(&[(1, "failed")]);
@@ -49,6 +52,7 @@ fn a_paused_agent_has_failed_and_is_alive_when_it_goes_on() {
 
 #[test]
 fn one_that_leaves_has_left_and_may_come_back_from_anywhere() {
+    simulate!();
     let mut pool = PoolOf::joined(4, &[], &[]);
     assert_eq!(pool.at(2).stop(Signal::INT).code, Some(0));
     pool.all_see(&[(2, "left")]);
@@ -66,6 +70,7 @@ fn one_that_leaves_has_left_and_may_come_back_from_anywhere() {
 /// The pool has 50 agents with `SLOW_TESTS=1`, and otherwise 20, since two cores cannot start more beside other tests.
 #[test]
 fn many_agents_are_one_pool() {
+    simulate!();
     let count = if std::env::var_os("SLOW_TESTS").is_some() { 50 } else { 20 };
     let mut pool = PoolOf::strangers(count, &[], &["-log-level=warn"]);
     for place in 1..count {

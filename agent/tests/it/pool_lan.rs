@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::lan::Lan;
+use crate::support::Lan;
 use crate::support::pool::{PoolOf, SOON};
-use crate::support::{Agent, scratch, throughout, within};
+use crate::support::{Agent, scratch, simulate, throughout, within};
 
 /// The log line that reports a failed member.
 const FAILED: &str = "EventMemberFailed";
 
 #[test]
-#[ignore = "needs root"]
 fn both_sides_of_a_partition_go_on_and_are_one_again() {
+    simulate!();
     let lan = Lan::new(5);
     let pool = PoolOf::joined(5, &lan.hosts, &[]);
     lan.part(&[0, 1, 2], &[3, 4]);
@@ -24,8 +24,8 @@ fn both_sides_of_a_partition_go_on_and_are_one_again() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn one_that_cannot_send_to_one_other_is_alive_for_all() {
+    simulate!();
     let lan = Lan::new(4);
     let pool = PoolOf::joined(4, &lan.hosts, &[]);
     lan.cut(&[1], &[2]);
@@ -39,8 +39,8 @@ fn one_that_cannot_send_to_one_other_is_alive_for_all() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn a_host_that_is_gone_comes_back_somewhere_else() {
+    simulate!();
     let lan = Lan::new(4);
     let mut pool = PoolOf::joined(3, &lan.hosts, &[]);
     // The host does not respond at all, so no refused connection proves the death.
@@ -69,8 +69,8 @@ fn weather() -> (usize, Duration) {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn in_bad_weather_no_live_member_is_declared_failed() {
+    simulate!();
     let (count, span) = weather();
     let lan = Lan::new(count);
     lan.worsen(0.05, Duration::from_millis(50));
@@ -78,12 +78,11 @@ fn in_bad_weather_no_live_member_is_declared_failed() {
     throughout(span, "nobody fails", || pool.said(FAILED), |failed| *failed == 0);
     pool.all_see(&[]);
     assert_eq!(pool.said(FAILED), 0);
-    let (carried, lost) = lan.packets();
-    assert!(lost > carried / 40, "the weather was fine: {lost} packets lost, {carried} carried");
+    let lost = agent_simulator::packets_lost();
+    assert!(lost > count as u64, "the weather was fine: {lost} packets lost");
     println!(
-        "{count} agents, {span:?}, {lost} packets lost of {}, 50 ms late each way: nobody declared failed; \
+        "{count} agents, {span:?}, {lost} packets lost, 50 ms late each way: nobody declared failed; \
          {} probes without an ack, {} suspicions refuted",
-        carried + lost,
         pool.said("has failed, no acks received"),
         pool.said("Refuting a suspect message"),
     );

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use rustix::process::Signal;
 
-use crate::cluster::Cluster;
 use crate::identity::copy;
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::Cluster;
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 
 fn raft(cluster: &Cluster, at: usize) -> PathBuf {
     cluster.dirs[at].path().join("data/raft")
@@ -66,6 +66,7 @@ fn wait_for_list(cluster: &Cluster, at: usize, servers: usize) {
 
 #[test]
 fn the_last_of_three_is_recovered_leads_with_all_writes_and_another_joins() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -101,6 +102,7 @@ fn the_last_of_three_is_recovered_leads_with_all_writes_and_another_joins() {
 
 #[test]
 fn two_of_five_are_recovered_with_the_same_file() {
+    simulate!();
     let mut cluster = Cluster::launch(&[5; 5]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 5);
@@ -126,6 +128,7 @@ fn two_of_five_are_recovered_with_the_same_file() {
 
 #[test]
 fn a_peers_file_without_this_server_stops_the_start_with_the_next_step() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     write(&agent, "before", 3);
@@ -144,6 +147,7 @@ fn a_peers_file_without_this_server_stops_the_start_with_the_next_step() {
 
 #[test]
 fn a_voter_whose_data_was_wiped_is_removed_added_again_and_votes_with_all_data() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -176,6 +180,7 @@ fn a_voter_whose_data_was_wiped_is_removed_added_again_and_votes_with_all_data()
 
 #[test]
 fn a_server_whose_raft_directory_is_gone_says_what_to_do_and_comes_back_when_that_is_done() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -196,11 +201,13 @@ fn a_server_whose_raft_directory_is_gone_says_what_to_do_and_comes_back_when_tha
 
 #[test]
 fn a_server_ahead_of_a_restored_majority_stops_and_is_named_by_the_leader() {
+    simulate!();
     check_server_ahead(4);
 }
 
 #[test]
 fn a_server_ahead_of_a_restored_majority_stops_also_when_its_term_is_used_again() {
+    simulate!();
     check_server_ahead(0);
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use rustix::process::Signal;
 
 use crate::support::pool::{PoolOf, SOON, seen_by};
-use crate::support::{Agent, eventually, own_address, scratch, within};
+use crate::support::{Agent, eventually, own_address, scratch, simulate, within};
 
 fn snapshot(data: &Path) -> String {
     std::fs::read_to_string(data.join("serf/local.snapshot")).unwrap_or_default()
@@ -23,6 +23,7 @@ fn sees(agent: &Agent, count: usize) {
 
 #[test]
 fn a_killed_agent_goes_back_to_its_pool_by_itself() {
+    simulate!();
     let mut pool = PoolOf::joined(3, &[], &[]);
     let places: Vec<_> =
         pool.agents.iter().map(|(name, agent)| format!("alive: {name} {}:8301\n", agent.address)).collect();
@@ -46,6 +47,7 @@ fn a_killed_agent_goes_back_to_its_pool_by_itself() {
 
 #[test]
 fn one_that_left_comes_back_only_when_it_is_told_to() {
+    simulate!();
     let mut pool = PoolOf::joined(2, &[], &[]);
     let data = pool.data(1);
     eventually(
@@ -82,6 +84,7 @@ fn one_that_left_comes_back_only_when_it_is_told_to() {
 
 #[test]
 fn rejoin_finds_a_pool_that_was_left_right_after_the_join() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let address = own_address();
@@ -99,6 +102,7 @@ fn rejoin_finds_a_pool_that_was_left_right_after_the_join() {
 
 #[test]
 fn a_file_that_cannot_be_written_is_told_and_the_agent_goes_on() {
+    simulate!();
     let dir = scratch();
     let data = dir.path().join("data");
     std::fs::create_dir_all(data.join("serf/local.snapshot")).expect("a directory in the file's place");
@@ -109,6 +113,7 @@ fn a_file_that_cannot_be_written_is_told_and_the_agent_goes_on() {
 
 #[test]
 fn members_are_found_in_a_file_that_is_written_later() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let list = dir.path().join("servers");
@@ -124,6 +129,7 @@ fn members_are_found_in_a_file_that_is_written_later() {
 
 #[test]
 fn our_own_address_counts_and_is_not_the_success_that_ends_the_search() {
+    simulate!();
     let dir = scratch();
     let address = own_address();
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -139,6 +145,7 @@ fn our_own_address_counts_and_is_not_the_success_that_ends_the_search() {
 
 #[test]
 fn an_agent_at_the_former_address_of_another_does_not_rejoin_itself() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let own = own_address();
@@ -153,6 +160,7 @@ fn an_agent_at_the_former_address_of_another_does_not_rejoin_itself() {
 
 #[test]
 fn retry_join_goes_on_when_another_agent_has_joined_this_one() {
+    simulate!();
     let dirs = [scratch(), scratch(), scratch()];
     let late = own_address();
     let middle = client_at(own_address(), dirs[0].path(), &["-node=n1", "-retry-join", &late, "-retry-interval=100ms"]);
@@ -167,6 +175,7 @@ fn client_at(address: String, dir: &Path, more: &[&str]) -> Agent {
 
 #[test]
 fn a_client_gets_its_only_server_back_after_that_has_left() {
+    simulate!();
     // After its restart, a server with a data directory rejoins the members that it remembers. A `-dev` server
     // remembers none, so the client must find it by `retry_join`.
     for (flags, has_retry_join) in [(&["-server", "-bootstrap"][..], false), (&["-dev"], true)] {
@@ -191,6 +200,7 @@ fn a_client_gets_its_only_server_back_after_that_has_left() {
 
 #[test]
 fn servers_that_were_all_interrupted_rejoin_each_other_and_the_other_datacenter() {
+    simulate!();
     let dirs = [scratch(), scratch(), scratch()];
     let start = |at: usize, flags: &[&str]| {
         let data = format!("-data-dir={}/data", dirs[at].path().display());

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::support::{Agent, eventually, leader_among, own_address, scratch};
+use crate::support::{Agent, eventually, leader_among, own_address, scratch, simulate};
 
 const KEY: &str = "/v1/kv/planted";
 const RIGHT: &str = "the right value";
@@ -103,6 +103,7 @@ impl Cluster {
 
 #[test]
 fn equal_servers_compare_under_writes_and_when_idle_without_an_entry() {
+    simulate!();
     let cluster = Cluster::start(3);
     cluster.wait_for_comparisons(|| cluster.write("/v1/kv/other", "1"));
     let last_index = || cluster.servers[0].get("/v1/agent/self").json()["Stats"]["raft"]["last_log_index"].clone();
@@ -120,6 +121,7 @@ fn equal_servers_compare_under_writes_and_when_idle_without_an_entry() {
 
 #[test]
 fn an_outvoted_server_is_named_and_serves_no_reads_until_it_agrees_again() {
+    simulate!();
     const DIFFERS: &str = r#"quorate_raft_digest_differs{server="n0",table="kv"}"#;
     let mut cluster = Cluster::start(3);
     cluster.plant();
@@ -153,6 +155,7 @@ fn an_outvoted_server_is_named_and_serves_no_reads_until_it_agrees_again() {
 
 #[test]
 fn two_servers_only_report_and_the_leader_hands_over_once_the_third_outvotes_it() {
+    simulate!();
     let mut cluster = Cluster::start(3);
     eventually("the value on the third", || cluster.stale_read(2), |value| value == RIGHT);
     cluster.servers[2].stop(Signal::KILL);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, eventually, leader_among, own_address, scratch};
+use crate::support::{Agent, eventually, leader_among, own_address, scratch, simulate};
 
 /// Starts three servers and waits for a leader.
 pub(crate) fn servers(dir: &Path) -> Vec<Agent> {
@@ -45,6 +45,7 @@ pub(crate) fn client(dir: &Path, of: &Agent, more: &[&str]) -> Agent {
 
 #[test]
 fn requests_to_clients_and_followers_reach_the_leader() {
+    simulate!();
     let dir = scratch();
     let servers = servers(dir.path());
     let client = client(dir.path(), &servers[0], &[]);
@@ -75,6 +76,7 @@ fn written_index(agent: &Agent) -> u64 {
 
 #[test]
 fn a_client_fails_over_when_servers_die() {
+    simulate!();
     let dir = scratch();
     let mut servers = servers(dir.path());
     let client = client(dir.path(), &servers[0], &[]);
@@ -102,6 +104,7 @@ fn a_client_fails_over_when_servers_die() {
 
 #[test]
 fn services_in_files_are_registered_and_deregistered() {
+    simulate!();
     let dir = scratch();
     let server = Agent::server(dir.path());
     let files = dir.path().join("files");

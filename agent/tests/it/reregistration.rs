@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, scratch};
+use crate::support::{Agent, scratch, simulate};
 
 #[track_caller]
 fn put(agent: &Agent, path: &str, body: &Value) {
@@ -12,6 +12,7 @@ fn put(agent: &Agent, path: &str, body: &Value) {
 
 #[test]
 fn a_check_that_is_registered_again_keeps_its_status_and_its_sessions() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let check = json!({"Name": "c", "TTL": "10m"});
@@ -26,6 +27,7 @@ fn a_check_that_is_registered_again_keeps_its_status_and_its_sessions() {
 
 #[test]
 fn all_checks_of_a_service_get_its_new_tags_at_once() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let register =

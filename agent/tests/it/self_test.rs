@@ -11,10 +11,10 @@ use shared_api::self_test::{DNS_PATH, DNS_SERVICES_MAX, DnsAnswer, Miss, Outcome
 use shared_events::consul_server::REPLACED_SERVICE_MESSAGE;
 
 use crate::discovery::dig;
-use crate::support::lan::Lan;
+use crate::support::namespaces::Namespaces;
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::single_server::{self, ACCESSOR, ACL, ROOT, SECRET};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 
 const ALL_PATHS: [Path; 4] = [Path::Rpc, Path::GossipUdp, Path::GossipTcp, Path::CatalogSync];
 
@@ -57,6 +57,7 @@ fn metric(agent: &Agent, name: &str) -> u32 {
 
 #[test]
 fn a_client_tests_its_paths_and_relays_the_test_of_a_server() {
+    simulate!();
     const KEY: &str = "-encrypt=pUqJrVyVRj5jsiYEkM/tFQ==";
     const REQUESTS: u32 = 20;
     let dirs = [scratch(), scratch()];
@@ -84,7 +85,7 @@ fn a_client_tests_its_paths_and_relays_the_test_of_a_server() {
 #[test]
 #[ignore = "needs root"]
 fn a_blocked_port_fails_only_its_own_path() {
-    let lan = Lan::new(2);
+    let lan = Namespaces::new(2);
     let dirs = [scratch(), scratch()];
     let start = |at: usize, more: &[&str]| {
         let host = &lan.hosts[at];
@@ -122,6 +123,7 @@ fn a_consul_server_answers_all_probes() {
 
 #[test]
 fn the_sync_names_a_denied_service_and_a_deleted_agent_token() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = single_server::server_with_acls(dirs[0].path());
     create_token(&server, r#"node "two" { policy = "write" } agent "two" { policy = "read" }"#);
@@ -145,6 +147,7 @@ fn the_sync_names_a_denied_service_and_a_deleted_agent_token() {
 
 #[test]
 fn deregistering_a_service_with_a_check_under_its_own_token_is_no_failure() {
+    simulate!();
     let dir = scratch();
     let server = single_server::server_with_acls(dir.path());
     put(&server, "/v1/agent/token/agent", &json!({"Token": "root"}));
@@ -159,6 +162,7 @@ fn deregistering_a_service_with_a_check_under_its_own_token_is_no_failure() {
 
 #[test]
 fn a_caller_that_hangs_up_is_not_logged_as_a_shutdown() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = single_server::server(dirs[0].path(), &[]);
     let client = single_server::client(
@@ -175,6 +179,7 @@ fn a_caller_that_hangs_up_is_not_logged_as_a_shutdown() {
 
 #[test]
 fn the_log_has_warnings_and_errors_without_secrets_at_any_log_level() {
+    simulate!();
     let dir = scratch();
     let limits = r#"-hcl=limits { request_limits { mode = "permissive" write_rate = 0.1 } }"#;
     let server = single_server::server(dir.path(), &["-log-level=err", limits]);
@@ -200,6 +205,7 @@ fn the_log_has_warnings_and_errors_without_secrets_at_any_log_level() {
 
 #[test]
 fn a_service_that_is_removed_behind_the_agent_returns_with_a_warning() {
+    simulate!();
     const WARNING: &str = "undoing a change of this node's services in the catalog";
     let dir = scratch();
     let server = single_server::server_with_acls(dir.path());
@@ -224,6 +230,7 @@ fn a_service_that_is_removed_behind_the_agent_returns_with_a_warning() {
 
 #[test]
 fn the_log_names_a_replaced_instance_and_an_expired_session() {
+    simulate!();
     let dir = scratch();
     let server = single_server::server(dir.path(), &[r#"-hcl=session_ttl_min = "1s""#]);
     for address in ["192.0.2.1", "192.0.2.1", "192.0.2.2"] {
@@ -238,6 +245,7 @@ fn the_log_names_a_replaced_instance_and_an_expired_session() {
 
 #[test]
 fn a_check_whose_body_never_ends_passes_with_a_warning() {
+    simulate!();
     let dir = scratch();
     let server = single_server::server(dir.path(), &[]);
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -258,6 +266,7 @@ fn a_check_whose_body_never_ends_passes_with_a_warning() {
 
 #[test]
 fn requests_that_get_nothing_are_kept_until_they_succeed() {
+    simulate!();
     let dir = scratch();
     let server = single_server::server_with_acls(dir.path());
     create_token(&server, r#"agent "one" { policy = "read" } key_prefix "" { policy = "write" }"#);
@@ -308,6 +317,7 @@ fn requests_that_get_nothing_are_kept_until_they_succeed() {
 
 #[test]
 fn a_server_keeps_the_calls_that_it_has_denied_to_a_client() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = single_server::server_with_acls(dirs[0].path());
     create_token(&server, r#"node "two" { policy = "write" }"#);
@@ -323,6 +333,7 @@ fn a_server_keeps_the_calls_that_it_has_denied_to_a_client() {
 
 #[test]
 fn a_blocking_query_whose_caller_hangs_up_is_a_miss() {
+    simulate!();
     let dir = scratch();
     let server = single_server::server(dir.path(), &[]);
     let request = b"GET /v1/kv/a?index=9999 HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -335,6 +346,7 @@ fn a_blocking_query_whose_caller_hangs_up_is_a_miss() {
 
 #[test]
 fn a_changed_file_is_named_until_a_reload_has_read_it() {
+    simulate!();
     let dir = scratch();
     let file = dir.path().join("agent.hcl");
     std::fs::write(&file, "").expect("written");
@@ -352,6 +364,7 @@ fn a_changed_file_is_named_until_a_reload_has_read_it() {
 
 #[test]
 fn dns_answers_with_its_own_token_and_leaves_no_trace() {
+    simulate!();
     let dir = scratch();
     let recursor = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     recursor.set_nonblocking(true).expect("a mode");

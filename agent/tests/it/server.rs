@@ -5,10 +5,11 @@ use std::net::TcpStream;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 
 #[test]
 fn a_server_leads_and_answers_about_itself() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     assert_eq!(agent.get("/v1/status/leader").body, format!("\"{}:8300\"", agent.address));
@@ -24,6 +25,7 @@ fn a_server_leads_and_answers_about_itself() {
 
 #[test]
 fn a_restart_keeps_who_it_is_and_what_it_knows() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let id = agent.get("/v1/agent/self").json()["Config"]["NodeID"].clone();
@@ -38,6 +40,7 @@ fn a_restart_keeps_who_it_is_and_what_it_knows() {
 
 #[test]
 fn an_interrupt_leaves_and_a_terminate_stops() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let ended = agent.stop(Signal::INT);
@@ -63,6 +66,7 @@ fn an_interrupt_leaves_and_a_terminate_stops() {
 
 #[test]
 fn the_leave_endpoint_answers_and_the_agent_ends() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     assert_eq!(agent.put("/v1/agent/leave", "").status, 200);
@@ -71,6 +75,7 @@ fn the_leave_endpoint_answers_and_the_agent_ends() {
 
 #[test]
 fn a_hang_up_reads_the_configuration_again() {
+    simulate!();
     let dir = scratch();
     let file = dir.path().join("level.json");
     std::fs::write(&file, r#"{"log_level": "ERR"}"#).expect("written");
@@ -91,6 +96,7 @@ fn a_hang_up_reads_the_configuration_again() {
 
 #[test]
 fn only_allowed_networks_write() {
+    simulate!();
     let dir = scratch();
     let restricted = |network: &str| {
         let data = dir.path().join(&network[..2]);
@@ -112,6 +118,7 @@ fn only_allowed_networks_write() {
 
 #[test]
 fn blocking_reads_wait_for_the_change_they_asked_for() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     agent.put("/v1/kv/k", "1");

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::single_server::{self, ROOT, SECRET};
-use crate::support::{Agent, eventually, leader_among, scratch};
+use crate::support::{Agent, eventually, leader_among, scratch, simulate};
 
 /// Returns a service's numbers of instances that are passing, warning, critical and in maintenance, separated by
 /// spaces. Empty if the metrics have no series for the service.
@@ -19,6 +19,7 @@ fn counts(agent: &Agent, token: &str, service: &str) -> String {
 
 #[test]
 fn instances_are_counted_by_their_worst_check_under_the_scraping_token() {
+    simulate!();
     let dir = scratch();
     let server = single_server::server_with_acls(dir.path());
     let put =
@@ -51,6 +52,7 @@ fn instances_are_counted_by_their_worst_check_under_the_scraping_token() {
 
 #[test]
 fn followers_and_a_deposed_leader_have_no_series() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let start = |at: usize| {
         let data = format!("-data-dir={}", dirs[at].path().join("data").display());

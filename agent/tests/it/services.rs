@@ -3,7 +3,6 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,7 +12,7 @@ use hickory_proto::rr::{Name, RecordType};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Stream, eventually, scratch, throughout};
+use crate::support::{Agent, Stream, eventually, run_command, scratch, simulate, throughout};
 
 #[track_caller]
 fn put(agent: &Agent, path: &str, body: &Value) {
@@ -72,6 +71,7 @@ fn target() -> (String, Arc<AtomicBool>) {
 
 #[test]
 fn a_service_resolves_while_its_check_passes() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let (address, is_well) = target();
@@ -97,6 +97,7 @@ fn a_service_resolves_while_its_check_passes() {
 
 #[test]
 fn registrations_and_reports_survive_a_kill() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let checks = json!([{"CheckID": "up", "TTL": "10m"}, {"CheckID": "other", "TTL": "10m", "Status": "passing"}]);
@@ -131,6 +132,7 @@ fn registrations_and_reports_survive_a_kill() {
 /// The test writes the files of Consul 1.8.7, which are named by hashes of the IDs.
 #[test]
 fn registrations_of_hashicorps_agent_are_taken_over() {
+    simulate!();
     let dir = scratch();
     let file = |path: &str, text: &str| {
         let path = dir.path().join("data").join(path);
@@ -170,6 +172,7 @@ fn registrations_of_hashicorps_agent_are_taken_over() {
 
 #[test]
 fn what_was_acknowledged_survives_a_kill_in_the_middle_of_many() {
+    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let acknowledged = std::thread::scope(|scope| {
@@ -213,6 +216,7 @@ fn register_until_it_ends(agent: &Agent, worker: usize) -> Vec<String> {
 
 #[test]
 fn changed_files_are_taken_over_without_a_reload() {
+    simulate!();
     let dir = scratch();
     let written = |port: u16| json!({"auto_reload_config": true, "service": {"name": "web", "port": port}});
     let agent = server(dir.path(), &written(80));
@@ -224,6 +228,7 @@ fn changed_files_are_taken_over_without_a_reload() {
 
 #[test]
 fn a_reload_applies_node_metadata_and_limits() {
+    simulate!();
     let dir = scratch();
     let agent = server(dir.path(), &json!({"node_meta": {"rack": "1", "old": "x"}}));
     register(&agent, &json!({"Name": "web", "Check": {"CheckID": "up", "TTL": "10m"}}));
@@ -250,6 +255,7 @@ fn a_reload_applies_node_metadata_and_limits() {
 
 #[test]
 fn files_win_and_a_reload_takes_over_what_changed() {
+    simulate!();
     let dir = scratch();
     let ttl = |note: &str| json!({"id": "up", "name": "up", "ttl": "10m", "notes": note});
     let mut agent = server(dir.path(), &json!({"service": {"name": "web", "port": 80, "check": ttl("")}}));
@@ -285,12 +291,11 @@ fn files_win_and_a_reload_takes_over_what_changed() {
 
 #[test]
 fn verbs_register_switch_and_deregister() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let run = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-        command.args(line.split_whitespace()).env("CONSUL_HTTP_ADDR", agent.http()).current_dir(dir.path());
-        let output = command.output().expect("the verb runs");
+        let output = run_command(dir.path(), line.split_whitespace(), &[("CONSUL_HTTP_ADDR", &agent.http())]);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (text(&output.stdout), text(&output.stderr), output.status.code())
     };
@@ -333,6 +338,7 @@ fn verbs_register_switch_and_deregister() {
 
 #[test]
 fn the_stream_tells_what_happens_to_services_and_checks() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     register(&agent, &json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}));
@@ -374,6 +380,7 @@ fn the_stream_tells_what_happens_to_services_and_checks() {
 
 #[test]
 fn scripts_are_run_bounded_and_ended_as_a_group() {
+    simulate!();
     let dir = scratch();
     let agent = server(dir.path(), &json!({"enable_script_checks": true}));
     let script = |id: &str, text: &str, more: &Value| {
@@ -402,6 +409,7 @@ fn scripts_are_run_bounded_and_ended_as_a_group() {
 
 #[test]
 fn a_change_is_in_the_catalog_when_the_agent_answers() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let server = Agent::server(dir.path());
@@ -437,6 +445,7 @@ fn a_change_is_in_the_catalog_when_the_agent_answers() {
 
 #[test]
 fn a_query_by_hash_without_a_wait_ends_after_the_default_query_time() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", r#"-hcl=default_query_time = "50ms""#]);
     agent.wait_for_leader();
@@ -447,6 +456,7 @@ fn a_query_by_hash_without_a_wait_ends_after_the_default_query_time() {
 
 #[test]
 fn max_query_time_limits_the_blocking_queries_that_the_agent_answers_itself() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", r#"-hcl=max_query_time = "50ms""#]);
     agent.wait_for_leader();

@@ -4,10 +4,11 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::request_forwarding::servers_with;
-use crate::support::{eventually, leader_among, scratch};
+use crate::support::{eventually, leader_among, scratch, simulate};
 
 #[test]
 fn a_leader_renews_no_session_on_its_lease_alone() {
+    simulate!();
     let dir = scratch();
     // With this multiplier the leader's lease of 6 s outlasts the request.
     let servers = servers_with(dir.path(), &[r#"-hcl=performance { raft_multiplier = 10, rpc_hold_timeout = "1s" }"#]);

@@ -6,10 +6,11 @@ use rustix::process::Signal;
 
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::single_server::{ROOT, client, run, server, server_with_acls};
-use crate::support::{Agent, eventually, own_address, scratch, throughout};
+use crate::support::{Agent, eventually, own_address, scratch, simulate, throughout};
 
 #[test]
 fn join_is_retried_and_takes_the_name_of_the_node() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let address = own_address();
     let data = format!("-data-dir={}", dirs[0].path().join("data").display());
@@ -31,6 +32,7 @@ fn the_node_id_of_a_host_is_the_one_that_consul_derives() {
 
 #[test]
 fn agents_of_one_host_share_a_node_id_only_without_disable_host_node_id() {
+    simulate!();
     let node_id = |flag: &str| {
         let dir = scratch();
         let agent = server(dir.path(), &[flag]);
@@ -43,6 +45,7 @@ fn agents_of_one_host_share_a_node_id_only_without_disable_host_node_id() {
 
 #[test]
 fn a_server_answers_for_leave_drain_time_after_it_has_left() {
+    simulate!();
     let dir = scratch();
     let agent = server(dir.path(), &[r#"-hcl=leave_on_terminate = true performance { leave_drain_time = "1h" }"#]);
     agent.signal(Signal::TERM);
@@ -57,6 +60,7 @@ fn a_server_answers_for_leave_drain_time_after_it_has_left() {
 
 #[test]
 fn rpc_client_timeout_ends_a_write_but_no_blocking_query() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = server(dirs[0].path(), &[]);
     let client = client(
@@ -78,6 +82,7 @@ fn rpc_client_timeout_ends_a_write_but_no_blocking_query() {
 
 #[test]
 fn a_list_may_take_longer_than_another_read() {
+    simulate!();
     const MARGIN: Duration = Duration::from_secs(1);
     let dirs = [scratch(), scratch()];
     let server = server(dirs[0].path(), &[]);
@@ -97,6 +102,7 @@ fn a_list_may_take_longer_than_another_read() {
 
 #[test]
 fn entry_fetch_rate_holds_refreshes_back_until_a_reload_lifts_it() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let file = dirs[1].path().join("cache.hcl");
     std::fs::write(&file, "cache { entry_fetch_rate = 0.001 entry_fetch_max_burst = 1 }").unwrap();
@@ -123,6 +129,7 @@ fn entry_fetch_rate_holds_refreshes_back_until_a_reload_lifts_it() {
 
 #[test]
 fn a_client_learns_of_a_deleted_role_within_role_ttl() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = server_with_acls(dirs[0].path());
     let acl =

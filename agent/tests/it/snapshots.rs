@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::support::lan::Lan;
+use crate::support::Lan;
 use crate::support::real_consul::{self, RealConsul, run};
-use crate::support::{Agent, Stream, eventually, own_address, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, scratch, simulate};
 
 /// Written by Consul 1.8.7, with keys, a lock, services of the mesh, prepared queries and access control.
 const GENUINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/state/archive/src/consul-1.8.7.snap");
@@ -29,6 +29,7 @@ fn snapshot(program: &PathBuf, address: &str, action: &str, file: &Path) -> (Str
 
 #[test]
 fn a_client_restores_and_saves_the_state_of_its_servers() {
+    simulate!();
     let dir = scratch();
     let addresses: Vec<_> = (0..2).map(|_| own_address()).collect();
     let start = |name: &str, address: &str, more: &[&str]| {
@@ -77,8 +78,8 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn a_client_that_cannot_reach_the_leader_reports_the_failed_save_by_its_status() {
+    simulate!();
     let dir = scratch();
     let lan = Lan::new(3);
     let start = |place: usize, more: &[&str]| {

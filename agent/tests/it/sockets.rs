@@ -6,13 +6,13 @@ use std::time::Duration;
 use hickory_proto::op::Message;
 
 use crate::dns::questions;
-use crate::support::lan::Lan;
+use crate::support::namespaces::Namespaces;
 use crate::support::{Agent, eventually, http_request, scratch};
 
 #[test]
 #[ignore = "needs root"]
 fn the_unspecified_address_serves_all_addresses_of_the_host() {
-    let lan = Lan::new(1);
+    let lan = Namespaces::new(1);
     let host = &lan.hosts[0];
     let dir = scratch();
     let data = dir.path().join("data");

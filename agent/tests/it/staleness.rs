@@ -10,9 +10,9 @@ use tokio::runtime::Runtime;
 
 use crate::discovery::dig;
 use crate::streaming::{gauge_with_token, index, is_streamed};
-use crate::support::lan::Lan;
+use crate::support::Lan;
 use crate::support::single_server::{ACL, ROOT};
-use crate::support::{Agent, Answer, SmallDisk, eventually, http_request, scratch, throughout};
+use crate::support::{Agent, Answer, SmallDisk, eventually, http_request, scratch, simulate, throughout};
 use crate::tls::{STRICT, make_certificates, settings};
 
 const PASSING: &str = "/v1/health/service/web?passing&token=root";
@@ -209,8 +209,8 @@ fn a_new_server_answers_nothing_from_a_part_of_the_history() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn a_client_leaves_the_follower_of_a_leader_without_a_quorum() {
+    simulate!();
     let scratch = scratch();
     let dir = scratch.path();
     let lan = Lan::new(6);
@@ -242,6 +242,7 @@ const SHORT_HOLD: &str = r#"-hcl=performance { rpc_hold_timeout = "200ms" }"#;
 
 #[test]
 fn the_survivor_answers_a_clients_stale_reads_beside_two_wiped_servers() {
+    simulate!();
     let scratch = scratch();
     let dir = scratch.path();
     let survivor = start(dir, "survivor", None, &["-server", "-bootstrap", SHORT_HOLD]);
@@ -271,6 +272,7 @@ fn the_survivor_answers_a_clients_stale_reads_beside_two_wiped_servers() {
 
 #[test]
 fn without_a_quorum_a_client_stays_with_the_newest_survivor() {
+    simulate!();
     let scratch = scratch();
     let dir = scratch.path();
     let mut newest = start(dir, "newest", None, &["-server", "-bootstrap", SHORT_HOLD]);
@@ -305,8 +307,8 @@ fn without_a_quorum_a_client_stays_with_the_newest_survivor() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn a_client_resolves_its_first_token_over_a_slow_link() {
+    simulate!();
     let scratch = scratch();
     let dir = scratch.path();
     make_certificates(dir);

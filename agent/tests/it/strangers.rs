@@ -8,12 +8,12 @@ use shared_events::consul_server::{CLUSTER_TAG, PROVISIONAL_TAG, STRANGER_MESSAG
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::cluster::Cluster;
 use crate::identity::copy;
 use crate::recovery::{has, id, kill, write};
+use crate::support::Cluster;
 use crate::support::pool::seen_by;
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, Stream, eventually, own_address, run_alone, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, run_alone, scratch, simulate};
 use crate::tls::succeeds;
 
 /// Starts an agent with `flags` and a new data directory. A `-dev` agent gets one only if `flags` contain a bare
@@ -73,6 +73,7 @@ fn check_three_servers_elect(first: &str, others: &str) {
 
 #[test]
 fn dev_agents_that_join_the_first_form_one_cluster() {
+    simulate!();
     check_three_servers_elect("-dev", "-dev");
     check_three_servers_elect("-dev -bootstrap-expect=1", "-dev");
     check_three_servers_elect("-dev -data-dir", "-dev -data-dir");
@@ -80,6 +81,7 @@ fn dev_agents_that_join_the_first_form_one_cluster() {
 
 #[test]
 fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
+    simulate!();
     // Take the whole machine, because the response to a join must get out while the agent restarts its HTTP server.
     run_alone();
     for flags in ["-dev", "-dev -data-dir"] {
@@ -103,6 +105,7 @@ fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
 
 #[test]
 fn a_wiped_server_with_bootstrap_returns_to_its_cluster() {
+    simulate!();
     let second_address = own_address();
     let (mut first, dir) = start(&format!("-node=a -server -bootstrap -retry-join={second_address}"));
     let join = format!("-server -join={}", first.address);
@@ -123,6 +126,7 @@ fn a_wiped_server_with_bootstrap_returns_to_its_cluster() {
 
 #[test]
 fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty() {
+    simulate!();
     for is_used in [false, true] {
         let (mut other, other_dir) = start("-node=b -server -bootstrap");
         let retry_join = format!("-retry-join={} -retry-interval=200ms", other.address);
@@ -159,6 +163,7 @@ fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty()
 
 #[test]
 fn a_client_moves_to_a_restored_server_with_one_join_when_its_own_is_silent() {
+    simulate!();
     let (old, _old_dir) = start("-node=a -server -bootstrap");
     let (client, client_dir) = start(&format!("-node=client -join={}", old.address));
     let (new, new_dir) = start("-node=a -server -bootstrap");
@@ -176,6 +181,7 @@ fn a_client_moves_to_a_restored_server_with_one_join_when_its_own_is_silent() {
 
 #[test]
 fn a_client_that_is_pointed_at_another_cluster_joins_it() {
+    simulate!();
     let (first, _first_dir) = start("-node=a -server -bootstrap");
     let (second, _second_dir) = start("-node=b -server -bootstrap");
     wait_for_id(&second);
@@ -191,6 +197,7 @@ fn a_client_that_is_pointed_at_another_cluster_joins_it() {
 
 #[test]
 fn copies_that_are_recovered_at_new_addresses_are_a_cluster_of_their_own() {
+    simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     cluster.wait_for_voters(cluster.leader(None), 3);
     write(&cluster.servers[0], "before", 3);
@@ -225,17 +232,20 @@ fn copies_that_are_recovered_at_new_addresses_are_a_cluster_of_their_own() {
 
 #[test]
 fn bootstrap_expect_on_the_first_server_is_enough() {
+    simulate!();
     check_three_servers_elect("-server -bootstrap-expect=3", "-server");
 }
 
 #[test]
 fn a_dev_agent_that_finds_nobody_leads() {
+    simulate!();
     let (agent, _dir) = start("-dev -retry-join=127.0.0.1:1");
     agent.wait_for_leader();
 }
 
 #[test]
 fn servers_and_clients_shut_strangers_out_and_both_sides_keep_their_keys() {
+    simulate!();
     let cluster = Cluster::launch(&[3, 3, 3]);
     let server = &cluster.servers[0];
     let (client, client_dir) = start(&format!("-node=client -join={}", server.address));
@@ -263,6 +273,7 @@ fn servers_and_clients_shut_strangers_out_and_both_sides_keep_their_keys() {
 
 #[test]
 fn a_stranger_in_the_place_of_a_server_gets_no_request() {
+    simulate!();
     let (mut server, dir) = start("-node=a -server -bootstrap");
     let (client, client_dir) = start(&format!("-node=client -join={}", server.address));
     let id = cluster_id(&client_dir);
@@ -284,6 +295,7 @@ fn a_stranger_in_the_place_of_a_server_gets_no_request() {
 
 #[test]
 fn the_id_outlasts_a_restore_and_a_recovery_in_place_and_new_servers_get_their_own() {
+    simulate!();
     let (source, source_dir) = start("-node=a -server -bootstrap");
     write(&source, "saved", 1);
     let source_id = cluster_id(&source_dir);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::request_forwarding::{client, servers};
 use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured, command};
-use crate::support::{Agent, Answer, eventually, scratch};
+use crate::support::{Agent, Answer, eventually, scratch, simulate};
 
 const WEB: &str = "/v1/health/service/web";
 
@@ -62,6 +62,7 @@ fn check(server: &Agent, client: &Agent, path: &str) {
 
 #[test]
 fn views_equal_the_answers_of_the_server_through_changes_of_catalog_and_token_and_a_restore() {
+    simulate!();
     let dir = scratch();
     let Secured { server, client } = Secured::start(dir.path(), |_| String::new());
     let check_all = || {
@@ -113,6 +114,7 @@ fn views_equal_the_answers_of_the_server_through_changes_of_catalog_and_token_an
 
 #[test]
 fn either_key_turns_streaming_off() {
+    simulate!();
     for setting in ["use_streaming_backend = false", "rpc { enable_streaming = false }"] {
         let dir = scratch();
         let Secured { server, client } = Secured::start(dir.path(), |_| setting.to_owned());
@@ -127,6 +129,7 @@ fn either_key_turns_streaming_off() {
 
 #[test]
 fn a_view_leaves_a_paused_server_and_ends_without_a_leader() {
+    simulate!();
     let dir = scratch();
     let mut servers = servers(dir.path());
     let client = client(dir.path(), &servers[0], &[]);

@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use rustix::process::Signal;
 
-use crate::support::{Agent, Stream, eventually, http_request, leader_among, own_address, reserve_core, scratch};
+use crate::support::{
+    Agent, Stream, eventually, http_request, leader_among, own_address, reserve_core, run_command, scratch, simulate,
+};
 
 /// Runs a command of the agent's program in this directory.
 #[track_caller]
 pub(crate) fn run(directory: &Path, line: &str, environment: &[(&str, &str)]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-    command.current_dir(directory).args(line.split_whitespace()).envs(environment.iter().copied());
-    command.output().expect("the command runs")
+    run_command(directory, line.split_whitespace(), environment)
 }
 
 #[track_caller]
@@ -107,6 +107,7 @@ pub(crate) fn start_client(dir: &Path, name: &str, server: &Agent, more: &str) -
 
 #[test]
 fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = dir.path().join("agents.hcl");
@@ -151,6 +152,7 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
 
 #[test]
 fn a_reload_that_turns_verification_off_is_warned_of() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = dir.path().join("agent.hcl");
@@ -165,6 +167,7 @@ fn a_reload_that_turns_verification_off_is_warned_of() {
 
 #[test]
 fn a_reload_brings_the_first_https_certificate_and_never_takes_the_last() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = dir.path().join("agent.hcl");
@@ -186,6 +189,7 @@ fn a_reload_brings_the_first_https_certificate_and_never_takes_the_last() {
 
 #[test]
 fn a_taken_https_port_without_a_certificate_prevents_no_start() {
+    simulate!();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-dev", "-https-port=8500"]);
     eventually("the warning", || agent.log(), |log| log.contains("ports.https stays closed"));
@@ -193,6 +197,7 @@ fn a_taken_https_port_without_a_certificate_prevents_no_start() {
 
 #[test]
 fn servers_with_tls_elect_a_leader_at_once_when_theirs_dies() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = dir.path().join("agents.hcl");
@@ -209,6 +214,7 @@ fn servers_with_tls_elect_a_leader_at_once_when_theirs_dies() {
 
 #[test]
 fn commands_use_https_and_a_reload_takes_new_certificates_over() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let live = settings(dir.path(), "server", "verify_incoming_https = true\nports { https = 8501 }\n");
@@ -289,6 +295,7 @@ async fn https_speaks_http_2_and_http_1() {
 
 #[test]
 fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
+    simulate!();
     const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
     let dir = scratch();
     make_certificates(dir.path());
@@ -327,6 +334,7 @@ fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
 
 #[test]
 fn a_server_with_the_certificate_of_a_client_does_not_start() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = format!("-hcl={}", settings(dir.path(), "client", STRICT));
@@ -337,6 +345,7 @@ fn a_server_with_the_certificate_of_a_client_does_not_start() {
 
 #[test]
 fn a_renewed_certificate_is_taken_over_without_a_reload() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let config = format!("-hcl={}", settings(dir.path(), "server", "auto_reload_config = true ports { https = 8501 }"));
@@ -416,6 +425,7 @@ fn self_made_certificates_work_between_agents_and_with_the_commands() {
 
 #[test]
 fn https_connections_end_with_close_notify() {
+    simulate!();
     use std::io::{Read, Write};
 
     let dir = scratch();
@@ -441,6 +451,7 @@ fn https_connections_end_with_close_notify() {
 
 #[test]
 fn a_command_takes_a_wildcard_as_the_server_name() {
+    simulate!();
     let dir = scratch();
     succeeds(dir.path(), "tls ca create", &[]);
     succeeds(dir.path(), "tls cert create -server -additional-dnsname=*.example.com", &[]);

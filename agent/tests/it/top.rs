@@ -6,7 +6,7 @@ use shared_api::top::{PATH, Top};
 
 use crate::discovery::dig;
 use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured, command};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, scratch, simulate};
 
 const OPERATOR: &str = "5f0c11a2-0000-0000-0000-000000000003";
 /// The start of all secrets.
@@ -32,6 +32,7 @@ fn check_rows(agent: &Agent, token: &str, work: &dyn Fn(), expected: &[&str]) ->
 
 #[test]
 fn callers_are_listed_once_and_as_far_as_the_token_may_see_them() {
+    simulate!();
     let dir = scratch();
     let Secured { server, client } = Secured::start(dir.path(), |_| String::new());
     let rules = r#"operator = "read" agent_prefix "" { policy = "read" } key_prefix "app/jobs/" { policy = "read" }"#;

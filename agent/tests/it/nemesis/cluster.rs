@@ -14,7 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::request::{self, Answer, RequestError};
 use super::shim::Page;
 use super::{now, production, shim};
-use crate::support::lan::{Host, Lan};
+use crate::support::Host;
+use crate::support::namespaces::Namespaces;
 use crate::support::{scratch, within};
 
 /// The agents' configuration. Its intervals are short, so that a run of a minute has snapshots, log purges, promotions
@@ -186,7 +187,7 @@ impl Drop for Agent {
 }
 
 pub(super) struct Cluster {
-    pub(super) lan: Lan,
+    pub(super) lan: Namespaces,
     /// The servers, followed by a client.
     pub(super) agents: Vec<Agent>,
     /// Node IDs of the servers, in the same order.
@@ -201,7 +202,7 @@ impl Cluster {
         let dir = scratch();
         let library = shim::make(dir.path());
         // Hosts for the servers, the client agent, a stranger and the test clients.
-        let lan = Lan::new(count + 3);
+        let lan = Namespaces::new(count + 3);
         std::fs::write(dir.path().join("config.json"), CONFIG).expect("a file of configuration");
         if setup == Setup::Production {
             production::configure(dir.path());

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use shared_client::Settings;
 
 use super::cluster::{Cluster, LIMIT};
-use crate::support::lan::Host;
+use crate::support::Host;
 use crate::support::within;
 use crate::tls::succeeds;
 

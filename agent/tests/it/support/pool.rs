@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::lan::Host;
+use super::Host;
 use super::{Agent, own_address, within};
 
 /// The time limit for a change in a pool, far above what a small pool needs on a working network and a busy machine.

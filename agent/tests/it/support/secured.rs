@@ -1,11 +1,11 @@
 //! A server whose ACLs deny, and a client of it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::json;
 
 use super::real_consul::{self, RealConsul};
-use super::{Agent, eventually};
+use super::{Agent, eventually, run_command};
 
 pub(crate) const ROOT: &str = "5f0c11a2-0000-0000-0000-000000000001";
 /// The secret of a token that may write the keys below `app/`, except those below `app/private/`.
@@ -58,9 +58,8 @@ fn acls() -> String {
 
 /// Runs a command. Returns its standard output, or the standard error of one that fails.
 pub(crate) fn command(address: &str, token: &str, line: &str) -> Result<String, String> {
-    let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
     let environment = [("CONSUL_HTTP_ADDR", address), ("CONSUL_HTTP_TOKEN", token)];
-    let output = real_consul::run(&PathBuf::from(env!("CARGO_BIN_EXE_agent")), &words, &environment, "");
+    let output = run_command(Path::new("."), line.split(' '), &environment);
     let text = |bytes| String::from_utf8(bytes).expect("text");
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }

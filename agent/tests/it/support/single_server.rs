@@ -1,9 +1,8 @@
 //! A cluster of one server, with or without ACLs, and a client for it.
 
 use std::path::Path;
-use std::process::Command;
 
-use super::{Agent, eventually};
+use super::{Agent, eventually, run_command};
 
 pub(crate) const ROOT: &str = "token=root";
 pub(crate) const ACL: &str = r#"-hcl=acl { enabled = true default_policy = "deny" token_ttl = "1s" }"#;
@@ -34,9 +33,8 @@ pub(crate) fn server_with_acls(dir: &Path) -> Agent {
 
 /// Runs a command with the first token, and returns its output.
 pub(crate) fn run(agent: &Agent, line: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-    command.args(line.split(' ')).env("CONSUL_HTTP_ADDR", agent.http()).env("CONSUL_HTTP_TOKEN", "root");
-    let output = command.output().expect("the command runs");
+    let environment = [("CONSUL_HTTP_ADDR", &*agent.http()), ("CONSUL_HTTP_TOKEN", "root")];
+    let output = run_command(Path::new("."), line.split(' '), &environment);
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

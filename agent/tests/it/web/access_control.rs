@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::browser::Browser;
 use super::cluster::page;
-use crate::support::{Agent, eventually, http_request_with, scratch};
+use crate::support::{Agent, eventually, http_request_with, scratch, simulate};
 
 pub(super) const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
@@ -35,6 +35,7 @@ pub(super) fn start(dir: &TempDir) -> Agent {
 
 #[test]
 fn the_list_of_tokens_has_no_secret() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let cookie = format!("Cookie: quorate-token={MASTER}\r\n");

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::cluster::{Cluster, page};
-use crate::support::{Agent, eventually, http_request_with, scratch};
+use crate::support::{Agent, eventually, http_request_with, scratch, simulate};
 
 #[test]
 #[ignore = "needs a browser"]
@@ -151,6 +151,7 @@ fn the_leadership_is_transferred_and_a_fatal_leave_asks_for_words() {
 
 #[test]
 fn only_forms_of_our_pages_change_something() {
+    simulate!();
     let dir = scratch();
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let agent = Agent::start(dir.path(), &["-ui", "-server", "-bootstrap", "-node=one", &data]);

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::browser::Browser;
 use super::cluster::page;
 use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured};
-use crate::support::{Agent, Answer, eventually, http_request_with, scratch};
+use crate::support::{Agent, Answer, eventually, http_request_with, scratch, simulate};
 
 /// Turns the history on, which waits until the leader knows the versions of all servers.
 pub(super) fn enable(agent: &Agent, prefix: &str) {
@@ -87,6 +87,7 @@ fn a_deleted_folder_is_found_and_restored_as_previewed() {
 
 #[test]
 fn a_client_shows_and_restores_only_the_keys_of_the_token() {
+    simulate!();
     let dir = scratch();
     let cluster = Secured::start(dir.path(), |_| "ui = true".to_owned());
     let root = |line: &str| send(&cluster.client, ROOT, line, "hush");
@@ -123,6 +124,7 @@ fn a_client_shows_and_restores_only_the_keys_of_the_token() {
 
 #[test]
 fn the_restore_of_a_key_that_no_path_can_name_points_to_its_folder() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let before = agent.put("/v1/txn", r#"[{"KV":{"Verb":"set","Key":"app/b"}}]"#).json();
@@ -137,6 +139,7 @@ fn the_restore_of_a_key_that_no_path_can_name_points_to_its_folder() {
 
 #[test]
 fn pages_of_versions_skip_none_and_say_what_the_history_lacks() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let get = |path: &str| agent.get(&format!("/ui/dc1/{path}"));
@@ -162,6 +165,7 @@ fn pages_of_versions_skip_none_and_say_what_the_history_lacks() {
 
 #[test]
 fn the_filter_searches_all_levels_below_a_folder() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let get = |query: &str| agent.get(&format!("/ui/dc1/kv/app/?{query}"));
@@ -178,6 +182,7 @@ fn the_filter_searches_all_levels_below_a_folder() {
 
 #[test]
 fn the_button_writes_only_a_reviewed_text_and_a_script_writes_at_once() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let value = || agent.get("/v1/kv/k?raw").body;

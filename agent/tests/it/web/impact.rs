@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::access_control::{MASTER, start};
 use super::proxy::{hidden_fields, send};
-use crate::support::{Agent, Answer, eventually, scratch};
+use crate::support::{Agent, Answer, eventually, scratch, simulate};
 
 fn ask(agent: &Agent, line: &str, body: &str) -> Answer {
     send(agent, line, &format!("X-Consul-Token: {MASTER}\r\nCookie: quorate-token={MASTER}\r\n"), body)
@@ -25,6 +25,7 @@ fn check(agent: &Agent, page: &str, fields: &str, effect: &str, words: &str) {
 
 #[test]
 fn draining_the_last_instance_and_releasing_a_lock_ask_for_the_node() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let wait_for = |line: &str, text: &str| eventually(text, || ask(&agent, line, "").body, |body| body.contains(text));
@@ -42,6 +43,7 @@ fn draining_the_last_instance_and_releasing_a_lock_ask_for_the_node() {
 
 #[test]
 fn changing_a_policy_names_its_tokens() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     let policy = ask(&agent, "PUT /v1/acl/policy", r#"{"Name": "app"}"#).json();

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::cluster::{Cluster, page};
-use crate::support::{Agent, Stream, eventually};
+use crate::support::{Agent, Stream, eventually, simulate};
 
 /// Text that would run as a script or break out of an attribute.
 const HOSTILE: &str = "<img src=x onerror=document.title='hacked'>\"'&amp;";
@@ -189,6 +189,7 @@ fn links_filters_and_the_back_button_work() {
 
 #[test]
 fn a_healthy_overview_raises_no_alarm() {
+    simulate!();
     let cluster = Cluster::started();
     let overview = || cluster.servers[0].get("/ui/").body;
     let page = eventually("three healthy voters", overview, |page| page.contains("any 2 voters"));
@@ -198,6 +199,7 @@ fn a_healthy_overview_raises_no_alarm() {
 
 #[test]
 fn a_deposed_leader_forgets_its_reports_of_replication() {
+    simulate!();
     let cluster = Cluster::started();
     let old = cluster.leader();
     let server = &cluster.servers[old];

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::access_control::{MASTER, start};
 use super::cluster::Cluster;
-use crate::support::{Agent, Answer, http_request_with, scratch};
+use crate::support::{Agent, Answer, http_request_with, scratch, simulate};
 
 pub(super) fn send(agent: &Agent, line: &str, headers: &str, body: &str) -> Answer {
     http_request_with(&agent.http(), line, headers, body, Duration::from_secs(60)).expect("an answer")
@@ -20,6 +20,7 @@ pub(super) fn hidden_fields(page: &Answer) -> String {
 
 #[test]
 fn a_form_for_one_agent_is_refused_by_any_other() {
+    simulate!();
     let cluster = Cluster::started();
     let meant = &cluster.servers[0];
     let other = &cluster.servers[1];
@@ -43,6 +44,7 @@ fn a_form_for_one_agent_is_refused_by_any_other() {
 
 #[test]
 fn a_token_in_a_header_counts_but_not_for_other_sites() {
+    simulate!();
     let dir = scratch();
     let agent = start(&dir);
     assert_eq!(agent.get("/ui/").status, 403);

@@ -32,7 +32,7 @@ const PURE: &[&str] = &[
     "shared-values",
 ];
 /// The folders of `agent`, the lowest first.
-const LAYERS: [&str; 5] = ["state", "cluster", "control", "node", "api"];
+const LAYERS: [&str; 6] = ["state", "cluster", "control", "node", "api", "testing"];
 const SIDE_EFFECTS: &[&str] = &["hyper", "metrics", "nix", "reqwest", "rustix", "socket2", "tokio", "tracing"];
 
 /// The names in a section, including those for single targets.

@@ -17,7 +17,7 @@ const CALLS: &[&str] = &[
 
 fn is_part_of_a_program(file: &str) -> bool {
     let is_source = file.ends_with(".rs") && file.contains("/src/");
-    let is_test = file.contains("/tests/") || file.ends_with("tests.rs") || file.ends_with("/testing.rs");
+    let is_test = file.contains("/tests/") || file.ends_with("tests.rs") || file.contains("/testing");
     is_source && !is_test && !file.starts_with("shared/files/")
 }
 

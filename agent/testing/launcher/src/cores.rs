@@ -14,14 +14,14 @@ thread_local! {
 }
 
 /// Waits until no other test runs agents. Call this first in a test that needs the whole machine.
-pub(crate) fn run_alone() {
+pub fn run_alone() {
     EXCLUSIVE.with(|guard| {
         guard.get_or_init(|| MACHINE.write().unwrap_or_else(PoisonError::into_inner));
     });
 }
 
 /// Waits until no test runs alone, and then keeps such tests waiting until the thread of this test ends.
-pub(crate) fn share_machine() {
+pub fn share_machine() {
     // Only a test's own thread, which is named after the test, takes the lock. That covers the threads that the test
     // starts.
     let is_test_thread = std::thread::current().name().is_some_and(|name| name.contains("::"));
@@ -33,12 +33,12 @@ pub(crate) fn share_machine() {
 }
 
 /// Waits for a free core and keeps it until the thread of this test ends. Further calls return at once.
-pub(crate) fn reserve_core() {
+pub fn reserve_core() {
     reserve_cores(1);
 }
 
 /// Like [`reserve_core`], for this many cores, or for all cores of a smaller machine.
-pub(crate) fn reserve_cores(count: usize) {
+pub fn reserve_cores(count: usize) {
     thread_local!(static CORES: OnceCell<Cores> = const { OnceCell::new() });
     share_machine();
     CORES.with(|cores| {

@@ -1,25 +1,24 @@
-//! Runs an agent as a process with Consul's default ports, on a loopback address of its own or on a host of a test
-//! network.
+//! Runs an agent with Consul's default ports, on a loopback address of its own or on a host of a test network.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use super::eventually::eventually;
-use super::http::{self, Answer};
-use super::lan::Host;
+use crate::eventually::eventually;
+use crate::http::{self, Answer};
+use crate::lan::Host;
+use crate::process::Process;
 
 /// Time limit of requests that do not block.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 /// A running agent. Killed when dropped.
-pub(crate) struct Agent {
-    child: Child,
+pub struct Agent {
+    child: Process,
     pub address: String,
     arguments: Vec<String>,
     environment: Vec<(&'static str, String)>,
@@ -30,13 +29,13 @@ pub(crate) struct Agent {
 
 /// The exit code and output of an agent.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub struct Ended {
     pub code: Option<i32>,
     pub output: String,
 }
 
 /// Returns a loopback address that no other test uses, also not in other test processes.
-pub(crate) fn own_address() -> String {
+pub fn own_address() -> String {
     const PER_BLOCK: u16 = 254;
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let pid = std::process::id();
@@ -47,14 +46,14 @@ pub(crate) fn own_address() -> String {
 }
 
 /// Creates a temporary directory that is removed with the test.
-pub(crate) fn scratch() -> tempfile::TempDir {
-    super::share_machine();
+pub fn scratch() -> tempfile::TempDir {
+    crate::share_machine();
     tempfile::tempdir().expect("a temporary directory")
 }
 
 /// Waits until `asked` names one of the servers as the leader, and returns its position.
 #[track_caller]
-pub(crate) fn leader_among(servers: &[Agent], asked: &Agent) -> usize {
+pub fn leader_among(servers: &[Agent], asked: &Agent) -> usize {
     let position = || {
         let leader = asked.get("/v1/status/leader").body;
         servers.iter().position(|server| leader.contains(&format!("{}:8300", server.address)))
@@ -65,7 +64,7 @@ pub(crate) fn leader_among(servers: &[Agent], asked: &Agent) -> usize {
 impl Agent {
     /// Starts an agent on an address of its own, with `more` arguments, and waits for HTTP.
     #[track_caller]
-    pub(crate) fn start(dir: &Path, more: &[&str]) -> Self {
+    pub fn start(dir: &Path, more: &[&str]) -> Self {
         let agent = Self::launch(dir, more);
         agent.wait_for_http();
         agent
@@ -73,7 +72,7 @@ impl Agent {
 
     /// Starts a single server and waits until it leads.
     #[track_caller]
-    pub(crate) fn server(dir: &Path) -> Self {
+    pub fn server(dir: &Path) -> Self {
         let data = dir.join("data");
         let agent = Self::start(dir, &["-server", "-bootstrap", "-node=one", "-data-dir", &data.to_string_lossy()]);
         agent.wait_for_leader();
@@ -81,19 +80,19 @@ impl Agent {
     }
 
     #[track_caller]
-    pub(crate) fn launch(dir: &Path, more: &[&str]) -> Self {
+    pub fn launch(dir: &Path, more: &[&str]) -> Self {
         Self::launch_at(own_address(), None, dir, more)
     }
 
     /// Starts an agent at this address, on a host of a test network if given.
     #[track_caller]
-    pub(crate) fn launch_at(address: String, host: Option<&Arc<Host>>, dir: &Path, more: &[&str]) -> Self {
+    pub fn launch_at(address: String, host: Option<&Arc<Host>>, dir: &Path, more: &[&str]) -> Self {
         Self::launch_in(Vec::new(), address, host, dir, more)
     }
 
     /// Starts an agent with additional environment variables.
     #[track_caller]
-    pub(crate) fn launch_in(
+    pub fn launch_in(
         environment: Vec<(&'static str, String)>,
         address: String,
         host: Option<&Arc<Host>>,
@@ -109,7 +108,7 @@ impl Agent {
 
     /// Runs an agent that must refuse to start.
     #[track_caller]
-    pub(crate) fn refused(arguments: &[&str]) -> Ended {
+    pub fn refused(arguments: &[&str]) -> Ended {
         let dir = scratch();
         let log = dir.path().join("agent.log");
         let arguments: Vec<_> = arguments.iter().map(ToString::to_string).collect();
@@ -120,14 +119,14 @@ impl Agent {
 
     /// Starts a stopped agent again with the same arguments, and waits until it leads.
     #[track_caller]
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.start_again();
         self.wait_for_leader();
     }
 
     /// As `restart`, without waiting for its leadership.
     #[track_caller]
-    pub(crate) fn start_again(&mut self) {
+    pub fn start_again(&mut self) {
         wait_for_end(&mut self.child);
         self.child = spawn(&self.arguments, &self.environment, &self.log, self.host.as_ref());
         self.wait_for_http();
@@ -135,14 +134,14 @@ impl Agent {
 
     /// Starts the stopped agent again, which must refuse to start.
     #[track_caller]
-    pub(crate) fn refused_again(&mut self) -> Ended {
+    pub fn refused_again(&mut self) -> Ended {
         self.child = spawn(&self.arguments, &self.environment, &self.log, self.host.as_ref());
         self.ended()
     }
 
     /// Starts the stopped agent again at another address.
     #[track_caller]
-    pub(crate) fn start_again_at(&mut self, address: String) {
+    pub fn start_again_at(&mut self, address: String) {
         let moved = |argument: &String| argument.replace(&self.address, &address);
         self.arguments = self.arguments.iter().map(moved).collect();
         self.address = address;
@@ -151,7 +150,7 @@ impl Agent {
 
     /// Starts the stopped agent again after all addresses have changed as in `moves`: its own and those that it joins.
     #[track_caller]
-    pub(crate) fn launch_again_moved(&mut self, moves: &BTreeMap<String, String>) {
+    pub fn launch_again_moved(&mut self, moves: &BTreeMap<String, String>) {
         let moved = |argument: &String| match argument.split_once('=') {
             Some((flag, address)) if moves.contains_key(address) => format!("{flag}={}", moves[address]),
             _ => argument.clone(),
@@ -161,7 +160,7 @@ impl Agent {
         self.child = spawn(&self.arguments, &self.environment, &self.log, self.host.as_ref());
     }
 
-    pub(crate) fn http(&self) -> String {
+    pub fn http(&self) -> String {
         format!("{}:8500", self.address)
     }
 
@@ -170,84 +169,76 @@ impl Agent {
         self.host.as_ref().map_or_else(ask, |host| host.within(ask))
     }
 
-    pub(crate) fn try_get(&self, path: &str) -> std::io::Result<Answer> {
+    pub fn try_get(&self, path: &str) -> std::io::Result<Answer> {
         self.ask(&format!("GET {path}"), "")
     }
 
     #[track_caller]
-    pub(crate) fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> Answer {
         self.try_get(path).unwrap_or_else(|e| panic!("GET {path}: {e}; log:\n{}", self.log()))
     }
 
-    pub(crate) fn try_put(&self, path: &str, body: &str) -> std::io::Result<Answer> {
+    pub fn try_put(&self, path: &str, body: &str) -> std::io::Result<Answer> {
         self.ask(&format!("PUT {path}"), body)
     }
 
     #[track_caller]
-    pub(crate) fn put(&self, path: &str, body: &str) -> Answer {
+    pub fn put(&self, path: &str, body: &str) -> Answer {
         self.try_put(path, body).unwrap_or_else(|e| panic!("PUT {path}: {e}; log:\n{}", self.log()))
     }
 
     #[track_caller]
-    pub(crate) fn post(&self, path: &str) -> Answer {
+    pub fn post(&self, path: &str) -> Answer {
         self.ask(&format!("POST {path}"), "").unwrap_or_else(|e| panic!("POST {path}: {e}; log:\n{}", self.log()))
     }
 
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         read(&self.log)
     }
 
-    fn pid(&self) -> rustix::process::Pid {
-        i32::try_from(self.child.id()).ok().and_then(rustix::process::Pid::from_raw).expect("a process")
-    }
-
     /// Returns the most memory that the agent has had resident, in MiB.
-    pub(crate) fn peak_memory_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
+    pub fn peak_memory_mib(&self) -> u64 {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.child.pid().as_raw_nonzero())).expect("it runs");
         let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
         kib.expect("a peak").parse::<u64>().expect("a number") >> 10
     }
 
     /// Limits the memory that the agent may allocate. An allocation beyond the limit aborts the agent.
-    pub(crate) fn limit_memory(&self, mib: u64) {
+    pub fn limit_memory(&self, mib: u64) {
         use rustix::process::{Resource, Rlimit, prlimit};
         let limit = Rlimit { current: Some(mib << 20), maximum: Some(mib << 20) };
-        prlimit(Some(self.pid()), Resource::Data, limit).expect("a limit is set");
+        prlimit(Some(self.child.pid()), Resource::Data, limit).expect("a limit is set");
     }
 
-    /// After `STOP`, waits until all threads have stopped: one of them could otherwise still answer the next request.
-    pub(crate) fn signal(&self, signal: rustix::process::Signal) {
-        use rustix::process::{Signal, WaitId, WaitIdOptions as Options, kill_process, waitid};
-        kill_process(self.pid(), signal).expect("a signal is sent");
-        if signal == Signal::STOP {
-            let options = Options::STOPPED | Options::NOHANG | Options::NOWAIT;
-            let has_stopped = || waitid(WaitId::Pid(self.pid()), options).expect("a child").is_some();
-            eventually("the agent stops", has_stopped, |has_stopped| *has_stopped);
-        }
+    pub fn signal(&self, signal: rustix::process::Signal) {
+        self.child.signal(signal);
     }
 
     /// Sets the limit of open file descriptors and returns the previous one.
-    pub(crate) fn limit_descriptors(&self, count: Option<u64>) -> Option<u64> {
+    pub fn limit_descriptors(&self, count: Option<u64>) -> Option<u64> {
         use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
         let maximum = getrlimit(Resource::Nofile).maximum;
-        prlimit(Some(self.pid()), Resource::Nofile, Rlimit { current: count, maximum }).expect("a limit is set").current
+        prlimit(Some(self.child.pid()), Resource::Nofile, Rlimit { current: count, maximum })
+            .expect("a limit is set")
+            .current
     }
 
     /// Sends a signal and waits for the end.
     #[track_caller]
-    pub(crate) fn stop(&mut self, signal: rustix::process::Signal) -> Ended {
+    pub fn stop(&mut self, signal: rustix::process::Signal) -> Ended {
         self.signal(signal);
         self.ended()
     }
 
     #[track_caller]
-    pub(crate) fn ended(&mut self) -> Ended {
+    pub fn ended(&mut self) -> Ended {
         let code = wait_for_end(&mut self.child);
         Ended { code, output: self.log() }
     }
 
     #[track_caller]
-    pub(crate) fn wait_for_http(&self) {
+    pub fn wait_for_http(&self) {
         let seen = eventually(
             "HTTP",
             || self.try_get("/v1/agent/self").map(|a| a.status).map_err(|e| (e, self.log())),
@@ -258,36 +249,26 @@ impl Agent {
     }
 
     #[track_caller]
-    pub(crate) fn wait_for_leader(&self) {
+    pub fn wait_for_leader(&self) {
         eventually("a leader", || self.get("/v1/status/leader").body, |body| body.contains(&self.address));
     }
 }
 
-impl Drop for Agent {
-    fn drop(&mut self) {
-        // The error is ignored, because the agent may have stopped already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+#[track_caller]
+fn spawn(
+    arguments: &[String],
+    environment: &[(&'static str, String)],
+    log: &Path,
+    host: Option<&Arc<Host>>,
+) -> Process {
+    let environment: Vec<_> = environment.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let start = || Process::start(arguments, &environment, log);
+    host.map_or_else(start, |host| host.within(start))
 }
 
 #[track_caller]
-fn spawn(arguments: &[String], environment: &[(&'static str, String)], log: &Path, host: Option<&Arc<Host>>) -> Child {
-    let log = File::options().create(true).append(true).open(log).expect("a log file");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-    command.args(arguments).envs(environment.iter().cloned()).stdin(Stdio::null());
-    command.stdout(log.try_clone().expect("a second handle")).stderr(log);
-    let mut start = || command.spawn().expect("the agent starts");
-    match host {
-        None => start(),
-        Some(host) => host.within(start),
-    }
-}
-
-#[track_caller]
-fn wait_for_end(child: &mut Child) -> Option<i32> {
-    let ended = eventually("the end of the agent", || child.try_wait().expect("a child"), Option::is_some);
-    ended.and_then(|status| status.code())
+fn wait_for_end(child: &mut Process) -> Option<i32> {
+    eventually("the end of the agent", || child.try_wait(), Option::is_some).and_then(|status| status.code())
 }
 
 fn read(path: &Path) -> String {

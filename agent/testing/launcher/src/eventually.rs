@@ -12,19 +12,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Repeats `ask` until `good` accepts the result, and returns it. A time-out panics with the last result.
 #[track_caller]
-pub(crate) fn eventually<T: Debug>(what: &str, ask: impl FnMut() -> T, good: impl Fn(&T) -> bool) -> T {
+pub fn eventually<T: Debug>(what: &str, ask: impl FnMut() -> T, good: impl Fn(&T) -> bool) -> T {
     within(LIMIT, what, ask, good)
 }
 
 /// Like `eventually`, with a given time limit, for steps that take long by design.
 #[track_caller]
 #[expect(clippy::disallowed_methods, reason = "a test has to stop waiting")]
-pub(crate) fn within<T: Debug>(
-    limit: Duration,
-    what: &str,
-    mut ask: impl FnMut() -> T,
-    good: impl Fn(&T) -> bool,
-) -> T {
+pub fn within<T: Debug>(limit: Duration, what: &str, mut ask: impl FnMut() -> T, good: impl Fn(&T) -> bool) -> T {
     let start = Instant::now();
     let mut pause = PAUSE;
     loop {
@@ -41,7 +36,7 @@ pub(crate) fn within<T: Debug>(
 /// Repeats `ask` for this time; the condition must hold throughout.
 #[track_caller]
 #[expect(clippy::disallowed_methods, reason = "what must not happen is waited for in vain")]
-pub(crate) fn throughout<T: Debug>(span: Duration, what: &str, mut ask: impl FnMut() -> T, good: impl Fn(&T) -> bool) {
+pub fn throughout<T: Debug>(span: Duration, what: &str, mut ask: impl FnMut() -> T, good: impl Fn(&T) -> bool) {
     let start = Instant::now();
     while start.elapsed() < span {
         let seen = ask();

@@ -5,18 +5,18 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Answer {
+pub struct Answer {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
 
 impl Answer {
-    pub(crate) fn json(&self) -> serde_json::Value {
+    pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_else(|e| panic!("no JSON ({e}): {self:?}"))
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 }
@@ -54,12 +54,12 @@ fn head(reader: &mut impl BufRead) -> std::io::Result<Answer> {
 }
 
 /// Sends a request; `line` is like `GET /path`.
-pub(crate) fn request(address: &str, line: &str, body: &str, timeout: Duration) -> std::io::Result<Answer> {
+pub fn request(address: &str, line: &str, body: &str, timeout: Duration) -> std::io::Result<Answer> {
     request_with(address, line, "", body, timeout)
 }
 
 /// As `request`, with headers that end in a line break each.
-pub(crate) fn request_with(
+pub fn request_with(
     address: &str,
     line: &str,
     headers: &str,
@@ -102,13 +102,13 @@ fn chunk(reader: &mut impl BufRead) -> std::io::Result<Option<String>> {
 }
 
 /// A stream of server-sent events.
-pub(crate) struct Stream {
+pub struct Stream {
     reader: BufReader<TcpStream>,
     buffer: String,
 }
 
 impl Stream {
-    pub(crate) fn open(address: &str, path: &str, last_event_id: Option<&str>) -> std::io::Result<(Answer, Self)> {
+    pub fn open(address: &str, path: &str, last_event_id: Option<&str>) -> std::io::Result<(Answer, Self)> {
         let mut stream = connect(address, Duration::from_secs(20))?;
         let resume = last_event_id.map(|id| format!("Last-Event-ID: {id}\r\n")).unwrap_or_default();
         send(&mut stream, &format!("GET {path}"), &resume, "")?;
@@ -118,7 +118,7 @@ impl Stream {
     }
 
     /// Returns the next frame as (id, event, data), or none at the end of the stream.
-    pub(crate) fn next(&mut self) -> Option<(String, String, serde_json::Value)> {
+    pub fn next(&mut self) -> Option<(String, String, serde_json::Value)> {
         loop {
             if let Some((frame, rest)) = self.buffer.split_once("\n\n") {
                 let field = |name: &str| {
@@ -137,12 +137,12 @@ impl Stream {
     }
 
     /// Reads the rest, and returns whether the agent closed the connection before the time limit.
-    pub(crate) fn is_closed(&mut self) -> bool {
+    pub fn is_closed(&mut self) -> bool {
         self.reader.read_to_end(&mut Vec::new()).is_ok()
     }
 
     /// Returns the frames up to the first one that `is_last` accepts, which is included.
-    pub(crate) fn until(
+    pub fn until(
         &mut self,
         mut is_last: impl FnMut(&str, &serde_json::Value) -> bool,
     ) -> Vec<(String, String, serde_json::Value)> {

@@ -14,10 +14,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use agent_launcher::Host;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
+use rustix::thread::UnshareFlags;
 
 use super::tcp_reset::{Connections, Resets, resets};
 
@@ -32,28 +33,6 @@ const PACKETS_AT_ONCE: usize = 64;
 const PACKET_BYTES: usize = 2_048;
 /// Maximum number of delayed packets; further ones are lost.
 const ON_THE_WAY_MAX: usize = 100_000;
-
-/// A host of the network.
-#[derive(Debug)]
-pub(crate) struct Host {
-    pub(crate) address: String,
-    namespace: File,
-}
-
-impl Host {
-    /// Runs `act` in this host's network namespace, so that the processes and sockets that it creates belong to this
-    /// host.
-    pub(crate) fn within<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
-        let enter = || {
-            move_into_link_name_space(self.namespace.as_fd(), Some(LinkNameSpaceType::Network)).expect("the host");
-            act()
-        };
-        match std::thread::scope(|scope| scope.spawn(enter).join()) {
-            Ok(outcome) => outcome,
-            Err(panic) => std::panic::resume_unwind(panic),
-        }
-    }
-}
 
 /// The faults of the network.
 #[derive(Debug, Default)]
@@ -77,14 +56,14 @@ pub(crate) struct LinkFaults {
     pub(crate) resets: bool,
 }
 
-pub(crate) struct Lan {
+pub(crate) struct Namespaces {
     pub(crate) hosts: Vec<Arc<Host>>,
     weather: Arc<Mutex<Weather>>,
     ended: Arc<AtomicBool>,
     wire: Option<JoinHandle<()>>,
 }
 
-impl Lan {
+impl Namespaces {
     /// Creates `count` hosts.
     pub(crate) fn new(count: usize) -> Self {
         assert!(count <= HOSTS_MAX);
@@ -154,7 +133,7 @@ impl Lan {
     }
 }
 
-impl Drop for Lan {
+impl Drop for Namespaces {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
         if let Some(wire) = self.wire.take() {
@@ -189,7 +168,7 @@ fn host(place: usize) -> Result<(Host, File), String> {
     if !done.status.success() {
         return Err(format!("`ip`: {}", String::from_utf8_lossy(&done.stderr).trim()));
     }
-    Ok((Host { address, namespace }, link))
+    Ok((Host::of_namespace(address, namespace), link))
 }
 
 /// Creates the TUN interface `lan0` in this thread's namespace; the returned file reads and writes its packets.

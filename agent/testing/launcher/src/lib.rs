@@ -1,0 +1,20 @@
+//! Starts agents and commands for tests, sends them requests, and waits for their states.
+//!
+//! In a test that begins with `simulate!()`, agents and commands are simulated processes. In any other test they are
+//! real ones. The same calls serve both.
+
+mod agent;
+mod cluster;
+mod cores;
+mod eventually;
+mod http;
+mod lan;
+mod process;
+
+pub use self::agent::{Agent, Ended, leader_among, own_address, scratch};
+pub use self::cluster::Cluster;
+pub use self::cores::{reserve_core, reserve_cores, run_alone, share_machine};
+pub use self::eventually::{eventually, throughout, within};
+pub use self::http::{Answer, Stream, request as http_request, request_with as http_request_with};
+pub use self::lan::{Host, Lan};
+pub use self::process::{Process, run_command};

@@ -1,0 +1,209 @@
+//! Checks the kernel through the standard library, as the simulated programs use it.
+
+#![expect(clippy::disallowed_methods, reason = "the tests read the simulated clocks")]
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::mpsc;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant, SystemTime};
+
+use crate::{Exit, Host, Process, Simulator, Stdio, simulate};
+
+const SECOND: Duration = Duration::from_secs(1);
+const SERVER: &str = "10.0.0.1:80";
+
+fn host(last: u8) -> Host {
+    Host::add(IpAddr::from([10, 0, 0, last]))
+}
+
+fn spawn(host: Host, main: impl FnOnce() + Send + 'static) -> Process {
+    let main = || {
+        main();
+        0
+    };
+    let process = host.within(|| Process::spawn(&[], Stdio::default(), main));
+    sleep(SECOND);
+    process
+}
+
+/// Starts a server that echoes its first connection, and connects to it from another host.
+fn echo() -> (Host, Host, Process, TcpStream) {
+    let server = host(1);
+    let client = host(2);
+    let process = spawn(server, || {
+        let (stream, _) = TcpListener::bind(SERVER).unwrap().accept().unwrap();
+        std::io::copy(&mut &stream, &mut &stream).unwrap();
+    });
+    (server, client, process, client.within(|| TcpStream::connect(SERVER)).unwrap())
+}
+
+fn round_trip(stream: &mut TcpStream) -> Result<usize, ErrorKind> {
+    stream.set_read_timeout(Some(5 * SECOND)).unwrap();
+    stream.write_all(b"x").and_then(|()| stream.read(&mut [0])).map_err(|error| error.kind())
+}
+
+#[test]
+fn the_clock_jumps_to_the_next_deadline() {
+    simulate!();
+    let start = Instant::now();
+    let (sender, receiver) = mpsc::channel();
+    thread::spawn(move || {
+        sleep(86_400 * SECOND);
+        sender.send(()).unwrap();
+    });
+    assert!(receiver.recv_timeout(3_600 * SECOND).is_err());
+    assert_eq!(start.elapsed().as_secs(), 3_600);
+    receiver.recv().unwrap();
+    assert_eq!(start.elapsed().as_secs(), 86_400);
+}
+
+#[test]
+fn each_host_has_its_own_wall_clock() {
+    simulate!();
+    let late = host(1);
+    late.set_clock_error(-60_000);
+    let there = late.within(SystemTime::now);
+    assert_eq!(SystemTime::now().duration_since(there).unwrap().as_secs(), 60);
+}
+
+#[test]
+fn the_seed_decides_the_order_of_threads_and_of_hash_maps() {
+    let simulator = Simulator::new(|_| {
+        let (sender, receiver) = mpsc::channel();
+        for number in 0..10 {
+            let sender = sender.clone();
+            thread::spawn(move || sender.send(number).unwrap());
+        }
+        let order: Vec<u8> = receiver.iter().take(10).collect();
+        let map = thread::spawn(|| (0..10).map(|key| (key, ())).collect::<HashMap<u8, ()>>()).join().unwrap();
+        format!("{order:?} {:?}", map.keys())
+    });
+    let first = simulator.run(1, "");
+    assert!(first.result.is_some(), "{first:?}");
+    assert_eq!(simulator.run(1, ""), first);
+    let other = simulator.run(2, "");
+    assert!(other.result != first.result && other.trace != first.trace, "{other:?}");
+}
+
+#[test]
+fn a_panic_in_any_thread_or_a_deadlock_fails_the_simulation() {
+    let simulator = Simulator::new(|input| {
+        let (_sender, receiver) = mpsc::channel::<String>();
+        if input == "panic" {
+            thread::spawn(|| panic!("a broken invariant"));
+        }
+        receiver.recv().unwrap()
+    });
+    for (input, expected) in [("panic", "a broken invariant"), ("wait", "deadlock")] {
+        let outcome = simulator.run(0, input);
+        assert!(outcome.result.is_none() && outcome.printed.contains(expected), "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_stream_arrives_whole_and_in_order_over_a_bad_link() {
+    simulate!();
+    let (server, client, process, mut stream) = echo();
+    client.change_link(server, |link| {
+        link.loss = 0.3;
+        link.jitter = SECOND;
+    });
+    let sent: Vec<u8> = (0..5_000_000_u32).map(|number| (number % 251) as u8).collect();
+    let mut received = Vec::new();
+    let mut writer = stream.try_clone().unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| writer.write_all(&sent).and_then(|()| writer.shutdown(std::net::Shutdown::Write)).unwrap());
+        stream.read_to_end(&mut received).unwrap();
+    });
+    assert!(received == sent);
+    assert_eq!(process.wait(), Exit::Code(0));
+}
+
+#[test]
+fn a_killed_process_closes_its_connections_and_its_port() {
+    simulate!();
+    let (_, client, process, mut stream) = echo();
+    assert_eq!(round_trip(&mut stream), Ok(1));
+    process.kill();
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+    assert_eq!(client.within(|| TcpStream::connect(SERVER)).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+}
+
+#[test]
+fn a_host_without_power_is_silent_and_then_resets_its_old_connections() {
+    simulate!();
+    let (server, client, _, mut stream) = echo();
+    server.power_off();
+    assert_eq!(round_trip(&mut stream), Err(ErrorKind::WouldBlock));
+    let connected = client.within(|| TcpStream::connect_timeout(&SERVER.parse().unwrap(), SECOND));
+    assert_eq!(connected.unwrap_err().kind(), ErrorKind::TimedOut);
+    server.power_on();
+    sleep(10 * SECOND);
+    assert_eq!(round_trip(&mut stream), Err(ErrorKind::ConnectionReset));
+}
+
+#[test]
+fn a_cut_link_or_a_frozen_process_delays_a_stream() {
+    simulate!();
+    let (server, client, process, mut stream) = echo();
+    let cut = |is_cut| server.change_link(client, |link| link.is_cut = is_cut);
+    let freeze = |is_frozen| process.set_frozen(is_frozen);
+    for fault in [&cut as &dyn Fn(bool), &freeze] {
+        fault(true);
+        assert_eq!(round_trip(&mut stream), Err(ErrorKind::WouldBlock));
+        fault(false);
+        assert_eq!(stream.read(&mut [0]).unwrap(), 1);
+    }
+}
+
+#[test]
+fn each_host_has_its_own_loopback_and_ports() {
+    simulate!();
+    let hosts = [host(1), host(2)];
+    let bind = |at: usize, address: &str| hosts[at].within(|| UdpSocket::bind(address)).map_err(|error| error.kind());
+    let sockets = [bind(0, "0.0.0.0:53").unwrap(), bind(1, "0.0.0.0:53").unwrap()];
+    assert_eq!(bind(0, "127.0.0.1:53").unwrap_err(), ErrorKind::AddrInUse);
+    assert_eq!(bind(0, "10.0.0.2:54").unwrap_err(), ErrorKind::AddrNotAvailable);
+    for (to, receiver, from) in [("127.0.0.1:53", 0, "127.0.0.1:53"), ("10.0.0.2:53", 1, "10.0.0.1:53")] {
+        sockets[0].send_to(b"query", to).unwrap();
+        assert_eq!(sockets[receiver].recv_from(&mut [0; 16]).unwrap(), (5, from.parse::<SocketAddr>().unwrap()));
+    }
+}
+
+#[test]
+fn a_power_failure_keeps_what_was_synced_and_any_part_of_the_rest() {
+    simulate!();
+    let machine = host(1);
+    let mut lengths = Vec::new();
+    for _ in 0..20 {
+        machine.power_on();
+        spawn(machine, || {
+            let mut file = File::create("log").unwrap();
+            file.try_lock().unwrap();
+            file.write_all(&[1; 1_000]).and_then(|()| file.sync_data()).unwrap();
+            file.write_all(&[2; 1_000]).unwrap();
+            thread::park();
+        });
+        machine.power_off();
+        let left = fs::read("log").unwrap();
+        assert_eq!(left[..1_000], [1; 1_000]);
+        lengths.push(left.len());
+    }
+    assert!(lengths.contains(&2_000) && lengths.iter().any(|length| *length < 2_000), "{lengths:?}");
+}
+
+#[test]
+fn a_process_has_its_own_environment_and_output() {
+    simulate!();
+    let stdio = Stdio { output: Some(File::create("output").unwrap()), ..Stdio::default() };
+    let process = Process::spawn(&[("COLOUR", "blue")], stdio, || {
+        println!("{}", std::env::var("COLOUR").unwrap());
+        3
+    });
+    assert_eq!(process.wait(), Exit::Code(3));
+    assert_eq!(fs::read_to_string("output").unwrap(), "blue\n");
+    assert!(std::env::var("COLOUR").is_err());
+}
