@@ -1,0 +1,26 @@
+# Runs the simulation with seeds that no earlier run had. The checks of a push use fixed ones.
+name: simulation
+on:
+  schedule:
+    - cron: "43 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  operations:
+    runs-on: ubuntu-latest
+    container: rust:bookworm
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo run --locked --release -p agent-operations -- draw "${GITHUB_RUN_NUMBER}0000" 5000
+
+  nemesis:
+    runs-on: ubuntu-latest
+    container: rust:bookworm
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: SIM_SEED="${GITHUB_RUN_NUMBER}00" SIM_RUNS=20 cargo test --locked -p agent --test it nemesis

@@ -1,0 +1,7 @@
+//! Sequences with a name.
+
+use crate::trial::Trial;
+
+pub(crate) fn explain(_trial: &Trial) -> Option<&'static str> {
+    None
+}

@@ -1,0 +1,453 @@
+//! Performs the steps of a sequence. A step returns at once, so the next one meets the agents in the middle of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::fs;
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::Duration;
+
+use agent_simulator::{Disk, Link};
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::judge::{Failure, Forfeits};
+use crate::programs::{Key, Programs};
+use crate::site::{Role, Site, address, copy_directory, data_dir, keys_on_disk, remove_directory};
+use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
+
+const SNAPSHOT: &str = "backup.snap";
+/// The most times, half a second apart, that `catch-up` asks a server.
+const CATCH_UP_POLLS_MAX: usize = 60;
+
+pub(crate) enum Action {
+    /// Acts on each known host of the step.
+    Each(fn(&mut Run, &str, &Step)),
+    /// Acts on the first host of the step, which is known, and the second, which is known too.
+    Pair(fn(&mut Run, &str, &str)),
+    /// Acts on the first host of the step, which is known, and the second, which is new.
+    Onto(fn(&mut Run, &str, &str, &Step)),
+    Whole(fn(&mut Run, &Step)),
+}
+use Action::{Each, Onto, Pair, Whole};
+
+/// `assets/docs/testing.md` explains each verb.
+pub(crate) const VERBS: &[(&str, Action)] = &[
+    ("form", Whole(Run::form)),
+    ("wait", Whole(|_, step| sleep(Duration::from_secs_f64(step.number())))),
+    ("await", Whole(|run, _| run.failure = run.recover().err())),
+    ("catch-up", Each(|run, host, _| run.catch_up(host))),
+    ("start", Each(|run, host, _| run.start(host))),
+    ("stop", Each(|run, host, _| run.halt(host, Signal::TERM))),
+    ("interrupt", Each(|run, host, _| run.halt(host, Signal::INT))),
+    ("kill", Each(|run, host, _| run.halt(host, Signal::KILL))),
+    ("power-cut", Each(|run, host, _| run.cut_power(host))),
+    ("freeze", Each(|run, host, _| run.site.signal(host, Signal::STOP))),
+    ("silence", Each(|run, host, _| run.split(&[host]))),
+    ("split", Whole(|run, step| run.split(&step.hosts()))),
+    ("cut", Pair(|run, from, to| run.change_link(from, to, |link| link.is_cut = true))),
+    ("reset", Pair(|run, from, to| run.change_link(from, to, |link| link.resets = true))),
+    ("lose", Each(|run, host, step| run.lose(host, step.number() / 100.0))),
+    ("delay", Each(|run, host, step| run.change_links(host, |link| link.jitter = milliseconds(step)))),
+    (
+        "slow-disk",
+        Each(|run, host, step| run.change_disk(host, |it| it.sync_time = Duration::ZERO..=milliseconds(step))),
+    ),
+    ("hang-disk", Each(|run, host, _| run.change_disk(host, |disk| disk.hangs = true))),
+    ("break-disk", Each(|run, host, _| run.change_disk(host, |disk| disk.is_broken = true))),
+    ("fill-disk", Each(|run, host, _| run.change_disk(host, fill))),
+    ("skew", Each(|run, host, step| run.simulated(host).set_clock_error(step.number() as i64 * 1_000))),
+    ("heal", Whole(|run, _| run.heal())),
+    ("transfer", Each(|run, host, _| drop(run.site.value(host, "POST /v1/operator/raft/transfer-leader", "")))),
+    ("wipe", Each(|run, host, _| run.wipe(host))),
+    ("image", Each(|_, host, _| copy_directory(&data_dir(host), &image(host)))),
+    ("roll-back", Each(|run, host, _| run.roll_back(host))),
+    ("rename", Each(|run, host, _| run.rename(host))),
+    ("new-id", Each(|run, host, _| run.change_id(host))),
+    ("move", Onto(|run, old, new, _| run.move_agent(old, new))),
+    ("copy", Onto(|run, original, copy, _| run.copy(original, copy))),
+    ("clone", Onto(Run::clone_client)),
+    ("dev", Whole(Run::start_dev)),
+    ("add", Whole(Run::add)),
+    ("leave", Each(|run, host, _| run.leave(host))),
+    ("retire", Each(|run, host, _| run.retire(host))),
+    ("join", Pair(|run, host, to| run.join(host, to, ""))),
+    ("save", Each(|run, host, _| run.save(host))),
+    ("restore", Whole(Run::restore)),
+    ("rebuild", Whole(|run, step| run.replace_servers(&step.hosts(), None))),
+    ("peers", Whole(|run, step| run.write_peers(&step.hosts()))),
+];
+
+fn milliseconds(step: &Step) -> Duration {
+    Duration::from_secs_f64(step.number() / 1_000.0)
+}
+
+fn fill(disk: &mut Disk) {
+    disk.is_full = true;
+    disk.copies_on_write = true;
+}
+
+fn image(host: &str) -> PathBuf {
+    PathBuf::from(format!("{host}.image"))
+}
+
+pub(crate) struct Run {
+    pub site: Site,
+    pub programs: Programs,
+    /// What the operator did and saw, with the times.
+    pub transcript: Vec<String>,
+    pub failure: Option<Failure>,
+    /// The names of the advice that the operator had to follow.
+    pub followed: BTreeSet<&'static str>,
+    pub forfeits: BTreeMap<&'static str, Forfeits>,
+    /// Servers have new addresses, so that the operator has to finish with joins.
+    pub needs_joins: bool,
+    /// The keys in the saved snapshot.
+    saved: Option<BTreeSet<Key>>,
+    /// The keys in the snapshot that the current servers are starting from.
+    pub restored: BTreeSet<Key>,
+}
+
+/// Performs a sequence up to its first failure. It ends with an `await` in any case.
+pub(crate) fn perform(steps: &Steps) -> Run {
+    let mut run = Run {
+        site: Site::new(steps.0[0].clone()),
+        programs: Programs::new(),
+        transcript: Vec::new(),
+        failure: None,
+        followed: BTreeSet::new(),
+        forfeits: [PRIMARY, SECONDARY].map(|datacenter| (datacenter, Forfeits::default())).into(),
+        needs_joins: false,
+        saved: None,
+        restored: BTreeSet::new(),
+    };
+    let ends_with_await = steps.0.last().is_some_and(|last| last.verb == "await");
+    let last = Steps::parse(if ends_with_await { "" } else { "await" });
+    for step in steps.0.iter().chain(&last.0) {
+        if run.failure.is_none() {
+            run.take(step);
+        }
+    }
+    run
+}
+
+impl Run {
+    pub(crate) fn note(&mut self, text: impl Display) {
+        self.transcript.push(format!("{:8.2} s  {text}", self.programs.now().as_secs_f64()));
+    }
+
+    pub(crate) fn take(&mut self, step: &Step) {
+        self.note(step);
+        let (_, action) = VERBS.iter().find(|(verb, _)| *verb == step.verb).expect("a known verb");
+        let hosts = step.hosts();
+        let known: Vec<_> = hosts.iter().copied().filter(|host| self.site.machines.contains_key(*host)).collect();
+        match (action, &hosts[..]) {
+            (Each(act), _) => known.iter().for_each(|host| act(self, host, step)),
+            (Pair(act), [first, second]) if known == hosts && first != second => act(self, first, second),
+            (Onto(act), [first, second]) if known == [*first] => act(self, first, second, step),
+            (Whole(act), _) => act(self, step),
+            _ => {}
+        }
+    }
+
+    fn simulated(&mut self, host: &str) -> agent_simulator::Host {
+        self.site.machine(host).host.machine()
+    }
+
+    fn form(&mut self, step: &Step) {
+        let (servers, clients): (Vec<_>, Vec<_>) = step.hosts().into_iter().partition(|host| is_server(host));
+        for datacenter in [PRIMARY, SECONDARY] {
+            let founders: Vec<_> = servers.iter().copied().filter(|host| datacenter_of(host) == datacenter).collect();
+            if founders.is_empty() {
+                break;
+            }
+            self.install_founders(&founders);
+            for client in clients.iter().filter(|host| datacenter_of(host) == datacenter) {
+                self.programs.start(client, &self.site.install(client, Role::Member).host);
+            }
+        }
+        self.failure = self.recover().err();
+        // The writers must have keys to lose.
+        sleep(Duration::from_secs(2));
+    }
+
+    fn install_founders(&mut self, hosts: &[&str]) {
+        let has_bootstrap = self.site.form.has("bootstrap");
+        for (at, host) in hosts.iter().enumerate() {
+            let settings = &mut self.site.install(host, Role::Member).settings;
+            if has_bootstrap {
+                settings["bootstrap"] = (at == 0).into();
+            } else {
+                settings["bootstrap_expect"] = hosts.len().into();
+            }
+        }
+    }
+
+    pub(crate) fn start(&mut self, host: &str) {
+        self.site.start(host);
+        if !is_server(host) {
+            self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);
+        }
+    }
+
+    pub(crate) fn halt(&mut self, host: &str, signal: Signal) {
+        self.programs.history().is_listed.remove(host);
+        self.site.signal(host, signal);
+    }
+
+    fn cut_power(&mut self, host: &str) {
+        self.programs.history().is_listed.remove(host);
+        self.site.machine(host).is_stopping = true;
+        self.simulated(host).power_off();
+    }
+
+    /// Waits until a server has a leader and the data, as a readiness probe does.
+    fn catch_up(&mut self, host: &str) {
+        for _ in 0..CATCH_UP_POLLS_MAX {
+            let has_leader = self.site.value(host, "GET /v1/status/leader", "").is_some_and(|leader| leader != "");
+            if has_leader && !keys_on_disk(&data_dir(host)).is_empty() {
+                return;
+            }
+            sleep(Duration::from_millis(500));
+        }
+    }
+
+    pub(crate) fn join(&mut self, host: &str, to: &str, query: &str) {
+        self.site.value(host, &format!("PUT /v1/agent/join/{}{query}", address(to)), "");
+    }
+
+    fn change_link(&mut self, from: &str, to: &str, change: impl FnOnce(&mut Link)) {
+        self.simulated(from).change_link(self.simulated(to), change);
+    }
+
+    /// Changes both directions of all links of a host.
+    fn change_links(&mut self, host: &str, change: impl Fn(&mut Link)) {
+        for other in Vec::from_iter(self.site.machines.keys().filter(|other| *other != host).cloned()) {
+            self.change_link(host, &other, &change);
+            self.change_link(&other, host, &change);
+        }
+    }
+
+    fn lose(&mut self, host: &str, probability: f64) {
+        self.change_links(host, |link| *link = Link { loss: probability, duplication: probability, ..*link });
+    }
+
+    fn split(&mut self, hosts: &[&str]) {
+        let names = self.site.machines.keys().cloned();
+        let (inside, outside): (Vec<_>, Vec<_>) = names.partition(|name| hosts.contains(&name.as_str()));
+        for (one, other) in inside.iter().flat_map(|one| outside.iter().map(move |other| (one, other))) {
+            self.change_link(one, other, |link| link.is_cut = true);
+            self.change_link(other, one, |link| link.is_cut = true);
+        }
+    }
+
+    fn change_disk(&mut self, host: &str, change: impl FnOnce(&mut Disk)) {
+        let machine = self.site.machine(host);
+        machine.host.machine().change_disk(|disk| {
+            change(disk);
+            machine.had_disk_fault |= disk.is_full || disk.is_broken;
+        });
+    }
+
+    /// Ends all faults, except that a server which is being replaced stays as unreachable as it is.
+    pub(crate) fn heal(&mut self) {
+        let ignores_syncs = self.site.form.has("lying-disks");
+        let replaced = self.site.with_role(Role::Replaced);
+        let hosts = Vec::from_iter(self.site.machines.keys().filter(|host| !replaced.contains(host)).cloned());
+        for host in &hosts {
+            hosts.iter().for_each(|other| self.change_link(host, other, |link| *link = Link::default()));
+            self.change_disk(host, |disk| *disk = Disk { ignores_syncs, ..Disk::default() });
+            self.simulated(host).set_clock_error(0);
+            self.site.signal(host, Signal::CONT);
+        }
+    }
+
+    /// Records that the operator has chosen a state without these keys.
+    pub(crate) fn forfeit(&mut self, datacenter: &'static str, keys: impl IntoIterator<Item = Key>) {
+        let now = self.programs.now();
+        let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
+        forfeits.keys.extend(keys);
+        forfeits.periods.push(now..Duration::MAX);
+    }
+
+    /// Gives up the keys that a server holds and no other member does, before its data is destroyed.
+    fn forfeit_sole_copies(&mut self, host: &str) {
+        if !is_server(host) || self.site.machine(host).role == Role::Outsider {
+            return;
+        }
+        let datacenter = datacenter_of(host);
+        let others = self.site.servers(datacenter).into_iter().filter(|other| other != host);
+        let kept: BTreeSet<Key> = others.flat_map(|other| keys_on_disk(&data_dir(&other))).collect();
+        let sole_copies = &keys_on_disk(&data_dir(host)) - &kept;
+        if kept.is_empty() || !sole_copies.is_empty() {
+            self.forfeit(datacenter, sole_copies);
+        }
+    }
+
+    fn wipe(&mut self, host: &str) {
+        if self.site.has_stopped(host) {
+            self.forfeit_sole_copies(host);
+            remove_directory(&data_dir(host));
+        }
+    }
+
+    fn roll_back(&mut self, host: &str) {
+        if image(host).exists() && self.site.has_stopped(host) {
+            if is_server(host) {
+                self.forfeit(datacenter_of(host), &keys_on_disk(&data_dir(host)) - &keys_on_disk(&image(host)));
+            }
+            copy_directory(&image(host), &data_dir(host));
+        }
+    }
+
+    fn rename(&mut self, host: &str) {
+        if self.site.has_stopped(host) {
+            let name = &mut self.site.machine(host).settings["node_name"];
+            *name = format!("{}r", name.as_str().expect("a name")).into();
+        }
+    }
+
+    fn change_id(&mut self, host: &str) {
+        if self.site.has_stopped(host) {
+            // The agent may never have run.
+            let _ = fs::remove_file(data_dir(host).join("node-id"));
+            let fixed_id = self.site.form.has("fixed-ids").then(|| self.site.new_id());
+            self.site.machine(host).settings["node_id"] = json!(fixed_id);
+        }
+    }
+
+    fn move_agent(&mut self, old: &str, new: &str) {
+        if self.site.machine(old).role != Role::Member || !self.site.has_stopped(old) {
+            return;
+        }
+        let moved = self.site.machines.remove(old).expect("a known host");
+        let machine = self.site.install(new, Role::Member);
+        machine.settings = moved.settings;
+        if !is_server(new) {
+            self.programs.start(new, &machine.host);
+        }
+        copy_directory(&data_dir(old), &data_dir(new));
+        self.needs_joins |= is_server(new);
+    }
+
+    fn copy(&mut self, original: &str, copy: &str) {
+        if image(original).exists() {
+            let mut settings = self.site.machine(original).settings.clone();
+            settings["node_name"] = copy.into();
+            self.site.install(copy, Role::Outsider).settings = settings;
+            copy_directory(&image(original), &data_dir(copy));
+        }
+    }
+
+    fn clone_client(&mut self, original: &str, clone: &str, step: &Step) {
+        let node_id = self.site.node_id(original);
+        let node_name = self.site.machine(original).settings["node_name"].clone();
+        let settings = &mut self.site.install(clone, Role::Outsider).settings;
+        settings["server"] = false.into();
+        if step.has("same-id") {
+            settings["node_id"] = json!(node_id);
+        } else {
+            settings["node_name"] = node_name;
+        }
+        self.start(clone);
+    }
+
+    fn start_dev(&mut self, step: &Step) {
+        if let [laptop, targets @ ..] = &step.hosts()[..]
+            && !self.site.machines.contains_key(*laptop)
+        {
+            let machine = self.site.install(laptop, Role::Outsider);
+            machine.is_dev = true;
+            machine.settings["retry_join"] = targets.iter().map(|target| address(target)).collect();
+            self.start(laptop);
+        }
+    }
+
+    /// Starts further servers with the `bootstrap_expect` of the others.
+    fn add(&mut self, step: &Step) {
+        for host in step.hosts() {
+            let servers = self.site.servers(datacenter_of(host));
+            if let Some(model) = servers.first().filter(|_| !self.site.machines.contains_key(host)) {
+                let expect = self.site.machine(model).settings["bootstrap_expect"].clone();
+                self.site.install(host, Role::Member).settings["bootstrap_expect"] = expect;
+                self.start(host);
+            }
+        }
+    }
+
+    fn leave(&mut self, host: &str) {
+        if self.site.value(host, "PUT /v1/agent/leave", "").is_some() {
+            self.site.machine(host).is_stopping = true;
+            self.site.has_stopped(host);
+            self.retire(host);
+        }
+    }
+
+    /// Switches a server off for good, unless it is the last one.
+    fn retire(&mut self, host: &str) {
+        if is_server(host) && self.site.servers(datacenter_of(host)).iter().any(|other| other != host) {
+            self.cut_power(host);
+            self.forfeit_sole_copies(host);
+            self.site.machine(host).role = Role::Outsider;
+        }
+    }
+
+    fn save(&mut self, host: &str) {
+        let keys = self.keys(host, "stale");
+        if datacenter_of(host) == PRIMARY && self.site.command(host, &format!("snapshot save -stale {SNAPSHOT}")) {
+            self.saved = Some(keys.unwrap_or_default());
+        }
+    }
+
+    fn restore(&mut self, step: &Step) {
+        if let Some(saved) = self.saved.clone() {
+            self.restored = saved;
+            self.replace_servers(&step.hosts(), Some(SNAPSHOT));
+        }
+    }
+
+    /// Starts a new cluster on these hosts in place of the current servers.
+    fn replace_servers(&mut self, hosts: &[&str], snapshot: Option<&str>) {
+        let Some(datacenter) = hosts.first().map(|host| datacenter_of(host)) else { return };
+        for old in self.site.servers(datacenter) {
+            self.site.machine(&old).role = Role::Replaced;
+        }
+        self.forfeit(datacenter, []);
+        for host in hosts {
+            if self.site.machines.contains_key(*host) {
+                self.halt(host, Signal::KILL);
+            }
+            self.forfeit(datacenter, &keys_on_disk(&data_dir(host)) - &self.restored);
+            remove_directory(&data_dir(host));
+        }
+        self.install_founders(hosts);
+        for host in hosts {
+            self.site.machine(host).settings["bootstrap_snapshot"] = json!(snapshot);
+            self.start(host);
+        }
+        self.needs_joins = true;
+    }
+
+    /// Writes a `peers.json` of those of these servers that are stopped and have data. If they are members, it replaces
+    /// the others.
+    pub(crate) fn write_peers(&mut self, hosts: &[&str]) {
+        let mut peers = BTreeMap::new();
+        for host in hosts {
+            let is_down = self.site.machines.contains_key(*host) && self.site.has_stopped(host);
+            if is_down && !keys_on_disk(&data_dir(host)).is_empty() {
+                peers.extend(self.site.node_id(host).map(|id| (host.to_string(), id)));
+            }
+        }
+        let listed = peers.iter().map(|(host, id)| json!({ "id": id, "address": format!("{}:8300", address(host)) }));
+        let text = json!(Vec::from_iter(listed)).to_string();
+        peers.keys().for_each(|host| fs::write(data_dir(host).join("raft/peers.json"), &text).expect("a file"));
+        let Some(member) = peers.keys().find(|host| self.site.machines[*host].role == Role::Member) else { return };
+        let datacenter = datacenter_of(member);
+        for other in self.site.servers(datacenter) {
+            if !peers.contains_key(&other) && !keys_on_disk(&data_dir(&other)).is_empty() {
+                self.site.machine(&other).role = Role::Replaced;
+                self.forfeit(datacenter, []);
+            }
+        }
+    }
+}

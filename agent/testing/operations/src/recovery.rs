@@ -1,0 +1,274 @@
+//! The step `await`: the operator ends the faults and starts all members, and the cluster must serve again.
+//!
+//! If it does not, the operator follows the advice in the agents' logs, and has no other knowledge of what is wrong.
+
+use std::collections::BTreeSet;
+use std::net::UdpSocket;
+use std::thread::sleep;
+use std::time::Duration;
+
+use hickory_proto::op::{Message, Query};
+use hickory_proto::rr::{Name, RData, RecordType};
+use rustix::process::Signal;
+
+use crate::judge::{self, Failure, Kind};
+use crate::perform::Run;
+use crate::programs::{KEY_PREFIX, Key, SERVICE};
+use crate::site::{Role, address, data_dir, keys_on_disk, remove_directory, request};
+use crate::steps::{PRIMARY, SECONDARY, datacenter_of, is_server};
+
+/// The time in which everything must serve again. The longest wait on the way is anti-entropy's minute.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_secs(1);
+/// The operator repeats the joins of a procedure after this many polls.
+const POLLS_BETWEEN_JOINS: usize = 10;
+const ADVICE_ROUNDS_MAX: usize = 3;
+
+/// A next step that an agent logs with a documented refusal.
+struct Advice {
+    name: &'static str,
+    /// A part of the log line.
+    text: &'static str,
+    /// Carries the advice out, given the host that logged it and the line.
+    follow: fn(&mut Run, &str, &str),
+}
+
+/// The operator tries the advice that destroys least first.
+const ADVICE: [Advice; 6] = [
+    Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
+    Advice { name: "stop the copy", text: "is a copy", follow: replace_cluster },
+    Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
+    Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
+    Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
+    Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
+];
+
+fn restore_node_id(run: &mut Run, host: &str, line: &str) {
+    let id = line.split("give it -node-id=").nth(1).and_then(|rest| rest.split(',').next());
+    run.site.machine(host).settings["node_id"] = id.into();
+    run.start(host);
+}
+
+fn join_at_client(run: &mut Run, client: &str, _: &str) {
+    run.site.servers(datacenter_of(client)).iter().for_each(|server| run.join(client, server, ""));
+}
+
+fn replace_cluster(run: &mut Run, _: &str, _: &str) {
+    for host in [Role::Replaced, Role::Outsider].map(|role| run.site.with_role(role)).concat() {
+        run.halt(&host, Signal::KILL);
+    }
+    run.needs_joins = true;
+}
+
+/// Empties the server that has logged the advice and stopped. Between two clusters, it empties the servers of the one
+/// that lacks the oldest writes.
+fn move_data_aside(run: &mut Run, host: &str, _: &str) {
+    let mut emptied = vec![host.to_owned()];
+    if run.site.is_running(host) {
+        let oldest = |server: &String| keys_on_disk(&data_dir(server)).first().copied();
+        emptied = run.site.servers(datacenter_of(host));
+        let oldest_of_all = emptied.iter().filter_map(oldest).min();
+        emptied.retain(|server| oldest(server) != oldest_of_all);
+    }
+    for server in emptied {
+        run.note(format_args!("  moves the data of {server} aside"));
+        run.halt(&server, Signal::KILL);
+        remove_directory(&data_dir(&server));
+        run.start(&server);
+    }
+}
+
+fn recover_with_peers(run: &mut Run, host: &str, _: &str) {
+    let servers = run.site.servers(datacenter_of(host));
+    servers.iter().for_each(|server| run.halt(server, Signal::TERM));
+    run.write_peers(&Vec::from_iter(servers.iter().map(String::as_str)));
+    servers.iter().for_each(|server| run.start(server));
+}
+
+impl Run {
+    pub(crate) fn recover(&mut self) -> Result<(), Failure> {
+        self.heal();
+        for host in self.site.with_role(Role::Member) {
+            self.start_if_stopped_for_a_reason(&host);
+        }
+        let mut followed = Vec::new();
+        while let Err(obstacle) = self.await_service() {
+            self.note(format_args!("  {obstacle}"));
+            let found = self.find_advice(&followed).filter(|_| followed.len() < ADVICE_ROUNDS_MAX);
+            let Some((advice, host, line)) = found else {
+                return Err(Failure { kind: Kind::NoRecovery, text: obstacle });
+            };
+            self.note(format_args!("  follows the advice of {host}: {line}"));
+            (advice.follow)(self, &host, &line);
+            self.followed.insert(advice.name);
+            followed.push((advice.name, host));
+        }
+        self.note("  everything serves");
+        self.finish_replacements();
+        self.judge()
+    }
+
+    /// Starts an agent that the operator has stopped, or whose disk has failed. Any other exit needs advice.
+    fn start_if_stopped_for_a_reason(&mut self, host: &str) {
+        let machine = self.site.machine(host);
+        if machine.process.is_none() || machine.is_stopping {
+            self.start(host);
+        } else if machine.had_disk_fault && !self.site.is_running(host) {
+            self.site.machine(host).had_disk_fault = false;
+            self.start(host);
+        }
+    }
+
+    /// Returns the first advice that has not been followed yet, with the member that logged it and the line.
+    fn find_advice(&mut self, followed: &[(&str, String)]) -> Option<(&'static Advice, String, String)> {
+        let mut members = self.site.with_role(Role::Member);
+        let exited: Vec<_> = members.iter().filter(|host| !self.site.is_running(host)).cloned().collect();
+        let has_exited = !exited.is_empty();
+        if has_exited {
+            members = exited;
+        }
+        let is_new = |advice: &Advice, host: &str| {
+            !followed.iter().any(|(name, other)| *name == advice.name && (other == host || !has_exited))
+        };
+        let pairs = ADVICE.iter().flat_map(|advice| members.iter().map(move |host| (advice, host)));
+        pairs.filter(|(advice, host)| is_new(advice, host)).find_map(|(advice, host)| {
+            let line = self.site.log(host).lines().rfind(|line| line.contains(advice.text))?.to_owned();
+            Some((advice, host.clone(), line))
+        })
+    }
+
+    /// Waits until everything serves. The error is what did not at the end of the limit.
+    fn await_service(&mut self) -> Result<(), String> {
+        let deadline = self.programs.now() + RECOVERY_LIMIT;
+        for poll in 1.. {
+            sleep(POLL);
+            for host in self.site.with_role(Role::Member) {
+                self.start_if_stopped_for_a_reason(&host);
+                if !self.site.is_running(&host) {
+                    let log = self.site.log(&host);
+                    let error = log.lines().rfind(|line| line.contains("[ERROR]")).or(log.lines().last());
+                    return Err(format!("{host} has exited: {}", error.unwrap_or_default()));
+                }
+            }
+            if self.needs_joins && poll % POLLS_BETWEEN_JOINS == 1 {
+                self.join_all();
+            }
+            match self.check_service() {
+                Err(_) if self.programs.now() < deadline => {}
+                result => return result,
+            }
+        }
+        unreachable!("the deadline ends the loop")
+    }
+
+    /// Joins the first server of each datacenter to its other members, and to the primary datacenter.
+    fn join_all(&mut self) {
+        for host in self.site.with_role(Role::Member) {
+            let first = self.site.servers(datacenter_of(&host)).remove(0);
+            if first != host {
+                self.join(&first, &host, "");
+            } else if datacenter_of(&host) == SECONDARY {
+                self.site.servers(PRIMARY).iter().for_each(|server| self.join(&host, server, "?wan=1"));
+            }
+        }
+    }
+
+    fn check_service(&self) -> Result<(), String> {
+        let members = self.site.with_role(Role::Member);
+        let require = |holds: bool, host: &str, lack: &str| holds.then_some(()).ok_or_else(|| format!("{host} {lack}"));
+        let rpc_address = |host: &str| format!("{}:8300", address(host));
+        for host in &members {
+            let servers = self.site.servers(datacenter_of(host));
+            let leader = self.site.value(host, "GET /v1/status/leader", "").unwrap_or_default();
+            require(servers.iter().any(|server| leader == rpc_address(server)), host, "names no member as leader")?;
+        }
+        for server in members.iter().filter(|host| is_server(host)) {
+            let first = &self.site.servers(datacenter_of(server))[0];
+            let raft = self.site.value(first, "GET /v1/operator/raft/configuration", "").unwrap_or_default();
+            let mut entries = raft["Servers"].as_array().into_iter().flatten();
+            require(
+                entries.any(|it| it["Address"] == rpc_address(server) && it["Voter"] == true),
+                server,
+                "has no vote",
+            )?;
+        }
+        let mark = self.programs.now().as_millis().to_string();
+        for host in &members {
+            require(
+                self.site.value(host, "PUT /v1/kv/mark", &format!("\"{mark} {host}\"")).is_some(),
+                host,
+                "takes no write",
+            )?;
+            let first = &self.site.servers(datacenter_of(host))[0];
+            let read = self.site.value(first, "GET /v1/kv/mark?consistent&raw", "").unwrap_or_default();
+            require(read == format!("{mark} {host}"), host, &format!("writes to another cluster than {first}"))?;
+            require(is_server(host) || self.resolves_itself(host), host, "is not in the DNS answer for its service")?;
+            if !self.site.servers(SECONDARY).is_empty() {
+                let other = if datacenter_of(host) == PRIMARY { SECONDARY } else { PRIMARY };
+                let forwarded = self.site.value(host, &format!("PUT /v1/kv/forwarded?dc={other}"), "");
+                require(forwarded.is_some(), host, "does not reach the other datacenter")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn resolves_itself(&self, client: &str) -> bool {
+        let mut query = Message::query();
+        query.add_query(Query::query(
+            Name::from_ascii(format!("{SERVICE}.service.consul.")).expect("a valid name"),
+            RecordType::A,
+        ));
+        let mut response = [0; 512];
+        let received = self.site.machines[client].host.within(|| {
+            let socket = UdpSocket::bind("127.0.0.1:0")?;
+            socket.set_read_timeout(Some(POLL))?;
+            socket.send_to(&query.to_vec().expect("a valid query"), "127.0.0.1:8600")?;
+            socket.recv(&mut response)
+        });
+        let answers = received.map(|length| Message::from_vec(&response[..length]).expect("a DNS message").answers);
+        answers.iter().flatten().any(|record| matches!(&record.data, RData::A(ip) if ip.to_string() == address(client)))
+    }
+
+    /// From now on, the replaced servers are outsiders. Their writes are given up, unless the restored snapshot has them.
+    fn finish_replacements(&mut self) {
+        for host in self.site.with_role(Role::Replaced) {
+            let members = self.site.servers(datacenter_of(&host));
+            let kept: BTreeSet<_> = members.iter().flat_map(|member| keys_on_disk(&data_dir(member))).collect();
+            self.forfeit(datacenter_of(&host), &(&keys_on_disk(&data_dir(&host)) - &self.restored) - &kept);
+            self.site.machine(&host).role = Role::Outsider;
+        }
+        for machine in self.site.machines.values_mut() {
+            machine.settings["bootstrap_snapshot"].take();
+        }
+        self.restored.clear();
+        self.needs_joins = false;
+        let now = self.programs.now();
+        let periods = self.forfeits.values_mut().flat_map(|forfeits| &mut forfeits.periods);
+        periods.for_each(|period| period.end = period.end.min(now));
+    }
+
+    /// Returns the programs' keys as an agent lists them.
+    pub(crate) fn keys(&self, host: &str, mode: &str) -> Option<BTreeSet<Key>> {
+        let answer = request(&self.site.machines[host].host, &format!("GET /v1/kv/{KEY_PREFIX}?keys&{mode}"), "")?;
+        let keys = answer.body.split(KEY_PREFIX).skip(1).filter_map(Key::parse);
+        [200, 404].contains(&answer.status).then(|| keys.collect())
+    }
+
+    fn judge(&self) -> Result<(), Failure> {
+        for host in self.site.machines.keys() {
+            if let Some(line) = self.site.whole_log(host).lines().find(|line| line.contains("state differs")) {
+                return Err(Failure { kind: Kind::Diverged, text: format!("{host}: {line}") });
+            }
+        }
+        for (datacenter, forfeits) in &self.forfeits {
+            let Some(server) = self.site.servers(datacenter).into_iter().next() else { continue };
+            let read_at = self.programs.now();
+            let no_read = || Failure { kind: Kind::NoRecovery, text: format!("{server} has stopped serving again") };
+            let stored = self.keys(&server, "consistent").ok_or_else(no_read)?;
+            let history = self.programs.history();
+            judge::writes(&history, datacenter, forfeits, &stored, read_at)?;
+            judge::responses(&history, datacenter, forfeits)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,305 @@
+//! The simulated hosts of a sequence: their agents' settings, processes, disks and logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::programs::{KEY_PREFIX, Key, SERVICE};
+use crate::steps::{PRIMARY, Step, datacenter_of, is_server};
+use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
+
+/// The token of agents, programs and the operator.
+const TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000001";
+/// An agent accepts this token without a server.
+const RECOVERY_TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000002";
+const GOSSIP_KEY: &str = "cg8StVXbQJ0gPvMd9o7yrg==";
+/// No host has this address.
+const DEAD_ADDRESS: &str = "10.0.0.1";
+/// systemd's `TimeoutStopSec`.
+const STOP_LIMIT: Duration = Duration::from_secs(90);
+const POLL: Duration = Duration::from_millis(100);
+const REQUEST_LIMIT: Duration = Duration::from_secs(3);
+/// The unit in which the unused end of a log segment is recognised.
+const BLOCK_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Member,
+    /// A server that the operator is replacing. Clients may still use it.
+    Replaced,
+    /// An agent that must have no effect on the cluster.
+    Outsider,
+}
+
+pub(crate) struct Machine {
+    pub host: Arc<Host>,
+    pub role: Role,
+    /// The settings that differ between agents.
+    pub settings: Value,
+    pub is_dev: bool,
+    pub process: Option<Process>,
+    /// The operator has sent a signal that ends the process.
+    pub is_stopping: bool,
+    /// The process has had a full or a broken disk, for which it may exit.
+    pub had_disk_fault: bool,
+    /// The length of the log at the last start.
+    log_start: usize,
+}
+
+pub(crate) struct Site {
+    pub machines: BTreeMap<String, Machine>,
+    /// The first step, with the options.
+    pub form: Step,
+    ids_total: u32,
+}
+
+pub(crate) fn address(name: &str) -> String {
+    format!("10.0.{}.{}", name.as_bytes()[0], &name[1..])
+}
+
+pub(crate) fn data_dir(name: &str) -> PathBuf {
+    PathBuf::from(format!("{name}.data"))
+}
+
+/// Sends a request to the agent on a host's loopback.
+pub(crate) fn request(host: &Host, line: &str, body: &str) -> Option<Answer> {
+    let token = if line.contains("/v1/agent/") { RECOVERY_TOKEN } else { TOKEN };
+    let header = format!("X-Consul-Token: {token}\r\n");
+    host.within(|| http_request_with("127.0.0.1:8500", line, &header, body, REQUEST_LIMIT)).ok()
+}
+
+/// Returns the body of a successful response.
+pub(crate) fn value(host: &Host, line: &str, body: &str) -> Option<Value> {
+    let answer = request(host, line, body).filter(|answer| answer.status == 200)?;
+    Some(serde_json::from_str(&answer.body).unwrap_or_default())
+}
+
+impl Site {
+    pub(crate) fn new(form: Step) -> Self {
+        let site = Self { machines: BTreeMap::new(), form, ids_total: 0 };
+        if site.form.has("secured") {
+            site.command("", "tls ca create");
+            for role in ["-server -dc fra", "-client -dc fra", "-server -dc sin", "-client -dc sin"] {
+                site.command("", &format!("tls cert create {role}"));
+            }
+        }
+        site
+    }
+
+    /// Runs a command on a host, and returns whether it has succeeded.
+    pub(crate) fn command(&self, name: &str, line: &str) -> bool {
+        let run = || run_command(Path::new("."), line.split(' '), &[("CONSUL_HTTP_TOKEN", TOKEN)]).status.success();
+        self.machines.get(name).map_or_else(run, |machine| machine.host.within(run))
+    }
+
+    pub(crate) fn new_id(&mut self) -> String {
+        self.ids_total += 1;
+        format!("{:08x}-0000-4000-8000-000000000000", self.ids_total)
+    }
+
+    /// Adds a host with a stopped agent, or gives the agent of a known host new settings.
+    pub(crate) fn install(&mut self, name: &str, role: Role) -> &mut Machine {
+        let mut settings = json!({ "node_name": name, "server": is_server(name) });
+        if self.form.has("fixed-ids") {
+            settings["node_id"] = self.new_id().into();
+        }
+        let host = self.machines.remove(name).map_or_else(|| Arc::new(Host::simulated(address(name))), |old| old.host);
+        if self.form.has("firewall") && !is_server(name) {
+            host.machine().reject_tcp(8301);
+        }
+        let machine = Machine {
+            host,
+            role,
+            settings,
+            is_dev: false,
+            process: None,
+            is_stopping: false,
+            had_disk_fault: false,
+            log_start: 0,
+        };
+        self.machines.entry(name.to_owned()).or_insert(machine)
+    }
+
+    pub(crate) fn machine(&mut self, name: &str) -> &mut Machine {
+        self.machines.get_mut(name).expect("a known host")
+    }
+
+    pub(crate) fn with_role(&self, role: Role) -> Vec<String> {
+        self.machines.iter().filter(|(_, machine)| machine.role == role).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the servers that belong to the cluster of a datacenter.
+    pub(crate) fn servers(&self, datacenter: &str) -> Vec<String> {
+        let is_wanted = |name: &String| is_server(name) && datacenter_of(name) == datacenter;
+        self.with_role(Role::Member).into_iter().filter(is_wanted).collect()
+    }
+
+    pub(crate) fn value(&self, name: &str, line: &str, body: &str) -> Option<Value> {
+        value(&self.machines[name].host, line, body)
+    }
+
+    pub(crate) fn is_running(&mut self, name: &str) -> bool {
+        self.machine(name).process.as_mut().is_some_and(|process| process.try_wait().is_none())
+    }
+
+    /// Starts an agent unless it runs. Waits for one that is stopping, as systemd does.
+    pub(crate) fn start(&mut self, name: &str) {
+        if !self.has_stopped(name) {
+            return;
+        }
+        let file = format!("{name}.json");
+        fs::write(&file, self.config(name).to_string()).expect("a file");
+        let log_start = self.whole_log(name).len();
+        let machine = self.machine(name);
+        let mut arguments = vec![format!("-config-file={file}")];
+        arguments.extend(machine.is_dev.then(|| "-dev".to_owned()));
+        machine.host.machine().power_on();
+        machine.process = Some(machine.host.within(|| Process::start(&arguments, &[], format!("{name}.log").as_ref())));
+        machine.is_stopping = false;
+        machine.log_start = log_start;
+    }
+
+    pub(crate) fn signal(&mut self, name: &str, signal: Signal) {
+        if self.is_running(name) {
+            let machine = self.machine(name);
+            machine.is_stopping |= ![Signal::STOP, Signal::CONT].contains(&signal);
+            machine.process.iter().for_each(|process| process.signal(signal));
+        }
+    }
+
+    /// Returns whether the agent is down, after waiting for one that is stopping.
+    pub(crate) fn has_stopped(&mut self, name: &str) -> bool {
+        if self.machine(name).is_stopping {
+            self.signal(name, Signal::CONT);
+            for _ in 0..STOP_LIMIT.div_duration_f32(POLL) as u32 {
+                if !self.is_running(name) {
+                    break;
+                }
+                sleep(POLL);
+            }
+            self.signal(name, Signal::KILL);
+        }
+        !self.is_running(name)
+    }
+
+    /// Returns the whole configuration. The join addresses are those of the current servers, as configuration management
+    /// writes them.
+    fn config(&self, name: &str) -> Value {
+        let machine = &self.machines[name];
+        let datacenter = datacenter_of(name);
+        let servers = self.servers(datacenter);
+        let mut joins: Vec<_> = servers.iter().filter(|server| *server != name).map(|server| address(server)).collect();
+        joins.extend(self.form.has("dead-join").then(|| DEAD_ADDRESS.to_owned()));
+        if self.form.has("no-join") && servers.first().is_some_and(|first| first == name) {
+            joins.clear();
+        }
+        let mut config = json!({
+            "datacenter": datacenter,
+            "primary_datacenter": PRIMARY,
+            "bind_addr": address(name),
+            "retry_join": joins,
+        });
+        if !machine.is_dev {
+            config["data_dir"] = json!(data_dir(name));
+        }
+        if self.form.has("short-log") {
+            config["raft_snapshot_threshold"] = 20.into();
+            config["raft_snapshot_interval"] = "1s".into();
+            config["raft_trailing_logs"] = 5.into();
+        }
+        if !is_server(name) {
+            config["service"] = json!({ "name": SERVICE, "port": 80 });
+        } else if datacenter != PRIMARY {
+            config["retry_join_wan"] = self.servers(PRIMARY).iter().map(|server| address(server)).collect();
+        }
+        let security = self.form.has("secured").then(|| security(datacenter, machine.settings["server"] == true));
+        for part in security.iter().chain([&machine.settings]) {
+            config.as_object_mut().expect("an object").extend(part.as_object().expect("an object").clone());
+        }
+        config.as_object_mut().expect("an object").retain(|_, value| !value.is_null());
+        config
+    }
+
+    pub(crate) fn whole_log(&self, name: &str) -> String {
+        fs::read_to_string(format!("{name}.log")).unwrap_or_default()
+    }
+
+    /// Returns the log since the last start.
+    pub(crate) fn log(&self, name: &str) -> String {
+        self.whole_log(name).split_off(self.machines[name].log_start)
+    }
+
+    /// Returns the node ID, unless the agent has none yet.
+    pub(crate) fn node_id(&self, name: &str) -> Option<String> {
+        let configured = self.machines[name].settings["node_id"].as_str().map(str::to_owned);
+        configured.or_else(|| fs::read_to_string(data_dir(name).join("node-id")).ok().map(|id| id.trim().to_owned()))
+    }
+}
+
+/// ACLs that deny, verified TLS and a gossip key.
+fn security(datacenter: &str, is_server: bool) -> Value {
+    let role = if is_server { "server" } else { "client" };
+    let mut tokens = json!({ "agent_recovery": RECOVERY_TOKEN });
+    for purpose in ["initial_management", "agent", "config_file_service_registration", "dns", "replication"] {
+        tokens[purpose] = TOKEN.into();
+    }
+    json!({
+        "encrypt": GOSSIP_KEY,
+        "acl": { "enabled": true, "default_policy": "deny", "enable_token_replication": true, "tokens": tokens },
+        "ca_file": "consul-agent-ca.pem",
+        "cert_file": format!("{datacenter}-{role}-consul-0.pem"),
+        "key_file": format!("{datacenter}-{role}-consul-0-key.pem"),
+        "verify_incoming": true,
+        "verify_outgoing": true,
+        "verify_server_hostname": true,
+    })
+}
+
+/// Returns the programs' keys in the Raft log and the snapshots of a data directory. It reads the files, so it neither
+/// takes time nor needs the server to answer.
+pub(crate) fn keys_on_disk(directory: &Path) -> BTreeSet<Key> {
+    let folders = ["raft/log", "raft/snapshots"].map(|folder| fs::read_dir(directory.join(folder)));
+    let files = folders.into_iter().flatten().flatten().flatten();
+    let texts: Vec<_> = files.map(|file| String::from_utf8_lossy(&used_part(&file.path())).into_owned()).collect();
+    texts.iter().flat_map(|text| text.split(KEY_PREFIX).skip(1)).filter_map(Key::parse).collect()
+}
+
+/// Reads a file up to its first block of zeros.
+fn used_part(path: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let Ok(file) = File::open(path) else { return bytes };
+    while (&file).take(BLOCK_BYTES as u64).read_to_end(&mut bytes).is_ok_and(|length| length == BLOCK_BYTES)
+        && !bytes.ends_with(&[0; BLOCK_BYTES])
+    {}
+    bytes
+}
+
+pub(crate) fn remove_directory(path: &Path) {
+    if path.exists() {
+        fs::remove_dir_all(path).expect("the directory is removed");
+    }
+}
+
+/// Replaces a directory by a copy of another one, or removes it if the other does not exist.
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
+    remove_directory(to);
+    let Ok(entries) = fs::read_dir(from) else { return };
+    fs::create_dir(to).expect("a directory");
+    for entry in entries.flatten() {
+        let copy = to.join(entry.file_name());
+        let metadata = entry.metadata().expect("a file or a directory");
+        if metadata.is_dir() {
+            copy_directory(&entry.path(), &copy);
+        } else {
+            fs::write(&copy, used_part(&entry.path())).expect("a file");
+            File::options().write(true).open(&copy).and_then(|file| file.set_len(metadata.len())).expect("a file");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Runs a sequence in a simulation, and shrinks it.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use agent_simulator::{Outcome, Simulator};
+
+use crate::perform;
+use crate::steps::Steps;
+
+const SHRINK_RUNS_MAX: usize = 80;
+pub(crate) const PASSED: &str = "passed";
+const EXCUSED: &str = "passed after advice";
+
+/// Must be the first statement of the program or of a test.
+pub(crate) fn simulator() -> Simulator {
+    Simulator::new(|text| {
+        let run = perform::perform(&Steps::parse(text));
+        if std::env::var_os("SIM_LOGS").is_some() {
+            run.site.machines.keys().for_each(|host| eprintln!("=== {host}\n{}", run.site.whole_log(host)));
+        }
+        let verdict = match run.failure {
+            Some(failure) => failure.to_string(),
+            None if run.followed.is_empty() => PASSED.to_owned(),
+            None => format!("{EXCUSED}: {}", Vec::from_iter(run.followed).join(", ")),
+        };
+        format!("{verdict}\n{}", run.transcript.join("\n"))
+    })
+}
+
+/// A sequence that has run.
+pub(crate) struct Trial {
+    seed: u64,
+    pub steps: Steps,
+    pub outcome: Outcome,
+}
+
+impl Trial {
+    pub(crate) fn run(simulator: &Simulator, seed: u64, steps: Steps) -> Self {
+        Self { seed, outcome: simulator.run(seed, &steps.to_string()), steps }
+    }
+
+    pub(crate) fn verdict(&self) -> &str {
+        self.outcome.result.as_ref().and_then(|result| result.lines().next()).unwrap_or("Panic")
+    }
+
+    /// Returns `PASSED`, `EXCUSED`, or the kind of the failure.
+    pub(crate) fn kind(&self) -> &str {
+        self.verdict().split(':').next().unwrap_or_default()
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.kind().starts_with(PASSED)
+    }
+
+    pub(crate) fn shrink(self, simulator: &Simulator) -> Self {
+        let fails_alike = |steps: &Steps| Self::run(simulator, self.seed, steps.clone()).kind() == self.kind();
+        Self::run(simulator, self.seed, self.steps.clone().shrink(SHRINK_RUNS_MAX, fails_alike))
+    }
+
+    pub(crate) fn report(&self) -> String {
+        let Outcome { result, printed, .. } = &self.outcome;
+        let command = "cargo run --release -p agent-operations --";
+        let result = result.as_deref().unwrap_or_default();
+        format!("{printed}{result}\nagain: {command} run {} '{}'", self.seed, self.steps)
+    }
+}
+
+/// Maps on one thread for each core, and keeps the order.
+pub(crate) fn in_parallel<T: Send, R: Send>(
+    items: impl Iterator<Item = T> + Send,
+    map: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    let items = Mutex::new(items.enumerate());
+    let results = Mutex::new(BTreeMap::new());
+    let next = || items.lock().expect("no thread has panicked").next();
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while let Some((at, item)) = next() {
+                    let result = map(item);
+                    results.lock().expect("no thread has panicked").insert(at, result);
+                }
+            });
+        }
+    });
+    results.into_inner().expect("no thread has panicked").into_values().collect()
+}
