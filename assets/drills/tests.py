@@ -1,4 +1,4 @@
-"""Tests of the generator and the judge of the recovery drill, which need no agent."""
+"""Tests of the steps and the judge of the recovery drill, which need no agent."""
 
 import unittest
 from typing import Any
@@ -6,15 +6,12 @@ from typing import Any
 from drills import pages
 from drills.recovery import goals, model
 from drills.recovery.cases import CASES
-from drills.recovery.generate import draw, simpler
 from drills.recovery.judge import REASONS, TOLERANCE_S, Checkpoint, Exit, Record, judge
-from drills.recovery.model import OPERATIONS, Steps, is_valid, parse, to_text
+from drills.recovery.model import OPERATIONS, is_valid, parse
 from drills.recovery.perform import Performance
-from lab.shrinking import shrink
 
 THREE = "form s1 s2 s3 c1"
 RESTART = f"{THREE}; kill s1; start s1; await"
-DRAWN = [draw(seed, 150) for seed in range(100)]
 
 
 def record(text: str, seconds: float | None = 1, voters: str = "s1 s2 s3", **more: Any) -> Record:
@@ -27,21 +24,9 @@ def verdicts(ours: Record, theirs: Record | None = None, must_recover: bool = Fa
     return [it.reason or it.kind for it in judge(ours, theirs, must_recover)]
 
 
-class Generating(unittest.TestCase):
-    def test_a_seed_decides_the_sequence_and_its_text_repeats_it(self) -> None:
-        self.assertEqual(draw(7, 150), DRAWN[7])
-        for steps in DRAWN:
-            self.assertEqual(parse(to_text(steps)), steps)
-
-    def test_sequences_are_valid_and_end_with_all_members_running(self) -> None:
-        for steps in DRAWN:
-            self.assertEqual(steps[-1].verb, "await")
-            self.assertTrue(all(it.is_reachable for it in model.after(steps).members()), to_text(steps))
-
-    def test_each_verb_is_performed_and_drawn_or_in_a_case(self) -> None:
-        named = [parse(it) for it in CASES.values()]
-        self.assertTrue(all(map(is_valid, named)))
-        self.assertEqual({step.verb for steps in DRAWN + named for step in steps}, set(OPERATIONS))
+class Parsing(unittest.TestCase):
+    def test_the_cases_are_valid_and_each_verb_is_performed(self) -> None:
+        self.assertTrue(all(is_valid(parse(it)) for it in CASES.values()))
         for verb in OPERATIONS:
             self.assertTrue(hasattr(Performance, "do_" + verb.replace("-", "_")), verb)
         self.assertEqual(set(goals.GOALS), set(model.GOALS))
@@ -49,15 +34,6 @@ class Generating(unittest.TestCase):
     def test_senseless_steps_are_refused(self) -> None:
         for text in "start s1", "wipe s1", "stop s9", "restore s4", "stop s1; peers s1", "wait x", "await x", "fly":
             self.assertFalse(is_valid(parse(f"{THREE}; {text}")), text)
-
-    def test_shrinking_leaves_the_steps_that_matter(self) -> None:
-        def fails(steps: Steps) -> bool:
-            return "wipe s1; start s1" in to_text(it for it in steps if it.verb != "wait")
-
-        noise = "kill t1; wait 45; start t1; await; image s2; stop s1; wait 4; wipe s1; wait 1; start s1; rename c1"
-        steps = parse(f"{THREE} t1 d1 fixed-ids; stop c1; {noise}; start c1; await")
-        small = shrink(steps, [simpler], lambda candidates: next(filter(fails, candidates), None), 1, 200)
-        self.assertEqual(to_text(small), f"{THREE}; stop s1; wipe s1; start s1; await")
 
 
 class Judging(unittest.TestCase):

@@ -1,4 +1,4 @@
-"""Runs named, given or drawn sequences on both programs, prints their verdicts, and shrinks those that fail."""
+"""Runs named or given sequences on both programs, and prints their verdicts."""
 
 import argparse
 import contextlib
@@ -6,22 +6,15 @@ import itertools
 import shlex
 import signal
 import sys
-import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from lab.shrinking import shrink
-
 from .cases import CASES
-from .generate import draw, simpler
 from .judge import Finding, Record, duration, failures, harms, judge
 from .model import InvalidStepError, Steps, after, parse, to_text
 from .perform import INTERRUPTED, perform
-
-# The kinds of findings that need the record of the same run on Consul.
-COMPARED = ("slow", "obstacle", "no advice")
 
 
 @dataclass(frozen=True)
@@ -111,31 +104,9 @@ class Runner:
             lines = [f"FAILED {result.name}", *lines, command(result.failing_steps())]
             print("\n    ".join(lines) + "\n", end="", file=sys.stderr, flush=True)
 
-    def smallest(self, found: Result, kind: str) -> Result:
-        """A race needs several runs to show, so each candidate gets `--times` of them."""
-        kinds = self.kinds if kind in COMPARED else ["Quorate"]
-
-        def find_failure(candidates: Sequence[Steps]) -> Steps | None:
-            nonlocal found
-            with ThreadPoolExecutor(self.args.jobs) as pool:
-                results = list(pool.map(lambda it: self.run("shrunk", it, kinds), [*candidates] * self.args.times))
-            alike = [it for it in results if it.failure and it.failure.kind == kind]
-            found = min(alike, key=lambda it: len(to_text(it.failing_steps())), default=found)
-            return found.failing_steps() if alike else None
-
-        batch = max(1, self.args.jobs // self.args.times)
-        with contextlib.suppress(KeyboardInterrupt):
-            shrink(found.failing_steps(), [simpler], find_failure, batch, self.args.shrink)
-        return found
-
 
 def chosen(args: argparse.Namespace) -> Iterator[tuple[str, Steps]]:
     """Returns the sequences to run, with their names. The result is no generator, because threads share it."""
-    if args.seed is not None:
-        deadline = time.monotonic() + 60 * args.minutes
-        seeds = itertools.takewhile(lambda _: time.monotonic() < deadline, range(args.seed, args.seed + args.count))
-        repeated = itertools.chain.from_iterable(map(lambda seed: [seed] * args.times, seeds))
-        return map(lambda seed: (f"seed-{seed}", draw(seed, args.pause_max)), repeated)
     sequences = []
     for name in args.names or CASES:
         if name not in CASES and ";" not in name:
@@ -156,10 +127,4 @@ def run(agents: dict[str, str], args: argparse.Namespace) -> bool:
     results = runner.run_all(chosen(args))
     verdicts = Counter(it.verdict() for it in results)
     print(f"\n{len(results)} runs: {'; '.join(f'{count} {it}' for it, count in verdicts.most_common())}", flush=True)
-    longest_first = sorted(results, key=lambda it: -len(it.failing_steps()))
-    shortest = {it.failure.kind: it for it in longest_first if it.failure}
-    for kind, result in shortest.items() if args.shrink else []:
-        small = runner.smallest(result, kind)
-        print(f"\n{result.name} has shrunk from {len(result.steps)} steps to {len(small.failing_steps())}", flush=True)
-        runner.explain(small)
-    return bool(results) and not shortest and not INTERRUPTED.is_set()
+    return bool(results) and not any(it.failure for it in results) and not INTERRUPTED.is_set()
