@@ -30,7 +30,6 @@ pub(crate) enum Stop {
     Leave,
     /// The host is cut off, and the process runs on.
     Silence,
-    Pause,
 }
 
 #[derive(Clone, Debug)]
@@ -127,15 +126,13 @@ impl Datacenter {
                 self.run_until(Duration::from_secs(30), |it| !it.world.is_running(host));
             }
             Stop::Silence => self.world.network.cut(&[host], &Vec::from_iter(0..HOSTS), true),
-            Stop::Pause => self.world.pause(host),
         }
     }
 
-    /// Ends all silences and pauses of these servers, and starts those that have ended. They rejoin their members.
+    /// Ends all silences of these servers, and starts those that have ended. They rejoin their members.
     pub(crate) fn bring_back(&mut self, servers: &[Server]) {
         self.world.network.heal();
         for server in servers {
-            self.world.resume(server.host);
             if !self.world.is_running(server.host) {
                 self.world.start_agent(server.host, server_agent(server));
             }

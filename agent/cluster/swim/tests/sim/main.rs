@@ -4,16 +4,16 @@
 //! `world` owns the nodes and the clock, `network` delays and loses messages, `invariants` checks every step,
 //! `injected_bug` tests the checker, and `schedule` is a list of faults. `chaos` runs random schedules, `scenarios`
 //! planned ones, `large` pools of thousands, and `lifeguard` measures. `datacenter` runs the nodes as servers and
-//! clients, and `operators` draws what people do to them.
+//! clients, and `cluster_choice` checks which cluster those clients use.
 
 mod chaos;
+mod cluster_choice;
 mod datacenter;
 mod injected_bug;
 mod invariants;
 mod large;
 mod lifeguard;
 mod network;
-mod operators;
 mod scenarios;
 mod schedule;
 mod world;
