@@ -12,6 +12,7 @@ use crate::eventually::eventually;
 use crate::http::{self, Answer};
 use crate::lan::Host;
 use crate::process::Process;
+use crate::timers::PATIENT_TIMERS;
 
 /// Time limit of requests that do not block.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
@@ -100,6 +101,9 @@ impl Agent {
         more: &[&str],
     ) -> Self {
         let mut arguments = vec![format!("-bind={address}"), format!("-client={address}")];
+        if !agent_simulator::is_simulated() {
+            arguments.push(PATIENT_TIMERS.to_owned());
+        }
         arguments.extend(more.iter().map(ToString::to_string));
         let log = dir.join("agent.log");
         let child = spawn(&arguments, &environment, &log, host);
@@ -127,9 +131,20 @@ impl Agent {
     /// As `restart`, without waiting for its leadership.
     #[track_caller]
     pub fn start_again(&mut self) {
+        self.launch_again();
+        self.wait_for_http();
+    }
+
+    /// As `start_again`, without waiting for HTTP.
+    #[track_caller]
+    pub fn launch_again(&mut self) {
         wait_for_end(&mut self.child);
         self.child = spawn(&self.arguments, &self.environment, &self.log, self.host.as_ref());
-        self.wait_for_http();
+    }
+
+    /// Returns none while the agent runs.
+    pub fn exit_status(&mut self) -> Option<std::process::ExitStatus> {
+        self.child.try_wait()
     }
 
     /// Starts the stopped agent again, which must refuse to start.

@@ -16,6 +16,10 @@ impl Answer {
         serde_json::from_str(&self.body).unwrap_or_else(|e| panic!("no JSON ({e}): {self:?}"))
     }
 
+    pub fn index(&self) -> Option<u64> {
+        self.header("x-consul-index")?.parse().ok()
+    }
+
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
@@ -31,10 +35,8 @@ fn connect(address: &str, timeout: Duration) -> std::io::Result<TcpStream> {
 fn send(stream: &mut TcpStream, line: &str, headers: &str, body: &str) -> std::io::Result<()> {
     let host = stream.peer_addr()?;
     let length = body.len();
-    write!(
-        stream,
-        "{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
-    )
+    let head = format!("{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}");
+    stream.write_all(format!("{head}\r\n{body}").as_bytes())
 }
 
 fn head(reader: &mut impl BufRead) -> std::io::Result<Answer> {
@@ -45,7 +47,9 @@ fn head(reader: &mut impl BufRead) -> std::io::Result<Answer> {
     let mut headers = Vec::new();
     loop {
         line.clear();
-        reader.read_line(&mut line)?;
+        if reader.read_line(&mut line)? == 0 {
+            return Err(std::io::Error::other("the headers were cut"));
+        }
         match line.trim_end().split_once(':') {
             Some((name, value)) => headers.push((name.to_owned(), value.trim().to_owned())),
             None => return Ok(Answer { status, headers, body: String::new() }),
@@ -66,7 +70,11 @@ pub fn request_with(
     body: &str,
     timeout: Duration,
 ) -> std::io::Result<Answer> {
-    let mut stream = connect(address, timeout)?;
+    request_on(connect(address, timeout)?, line, headers, body)
+}
+
+/// As `request_with`, on a connection that the caller has opened and given its time limits.
+pub fn request_on(mut stream: TcpStream, line: &str, headers: &str, body: &str) -> std::io::Result<Answer> {
     send(&mut stream, line, headers, body)?;
     let mut reader = BufReader::new(stream);
     let mut answer = head(&mut reader)?;

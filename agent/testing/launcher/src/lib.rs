@@ -10,11 +10,17 @@ mod eventually;
 mod http;
 mod lan;
 mod process;
+mod production;
+mod timers;
 
 pub use self::agent::{Agent, Ended, leader_among, own_address, scratch};
 pub use self::cluster::Cluster;
 pub use self::cores::{reserve_core, reserve_cores, run_alone, share_machine};
 pub use self::eventually::{eventually, throughout, within};
-pub use self::http::{Answer, Stream, request as http_request, request_with as http_request_with};
+pub use self::http::{
+    Answer, Stream, request as http_request, request_on as http_request_on, request_with as http_request_with,
+};
 pub use self::lan::{Host, Lan};
 pub use self::process::{Process, run_command};
+pub use self::production::Production;
+pub use self::timers::SHORT_INTERVALS;
