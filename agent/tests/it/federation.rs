@@ -1,13 +1,10 @@
 //! Two datacenters with ACLs and TLS, of which either may be HashiCorp's.
 
 use std::path::Path;
-use std::time::Duration;
 
 use agent_commands::{COMMANDS, Entry, Target};
-use console_client::datacenters;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use shared_client::{Client, Settings};
 
 use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
@@ -234,12 +231,9 @@ fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
     share_tokens(&primary.http(), &secondary.http());
     follow_a_restore(dir.path(), &primary.http(), &secondary.http());
     whole_life(&secondary.http());
-    let settings = Settings { address: secondary.http(), token: Some(ROOT.into()), ..Settings::default() };
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let read =
-        || runtime.block_on(async { datacenters::read(&Client::new(&settings)?, "", Duration::from_secs(10)).await });
-    let lines = || datacenters::lines(&read().unwrap());
-    eventually("no lag", lines, |lines| lines[0].1.ends_with("replicates dc1, lag 0"));
+    let status = || as_root(&secondary.http(), "GET /v1/acl/replication", NONE)["ReplicatedTokenIndex"].as_u64();
+    let newest = || primary.get(&format!("/v1/acl/tokens?token={ROOT}")).index();
+    eventually("no lag", || (status(), newest()), |(replicated, newest)| newest.is_some() && replicated >= newest);
     let page = secondary.get("/ui/dc2/datacenters").body;
     assert!(page.contains("replicates dc1") && page.contains(&format!("leader {}:8300", primary.address)), "{page}");
 }
@@ -330,7 +324,6 @@ fn two_datacenters_that_name_each_other_as_primary_refuse_changes() {
 
 #[test]
 fn a_client_of_a_secondary_gets_its_certificate_there_and_runs_commands_from_the_primary() {
-    simulate!();
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));

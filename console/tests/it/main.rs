@@ -1,6 +1,7 @@
 //! Integration tests of the console: screens drawn from fixtures, scenarios played as messages, the client with faulty
 //! agents, and the program in a pseudo-terminal.
 
+mod access_answers;
 mod access_control;
 mod accidental_input;
 mod agent_restarts;
@@ -15,6 +16,7 @@ mod client;
 mod client_catalog;
 mod compare;
 mod confirmations;
+mod datacenters;
 mod demo;
 mod dev_agent;
 mod doctor;
@@ -68,4 +70,5 @@ mod text_fields;
 mod tour;
 mod tutorial;
 mod user_commands;
+mod verdicts;
 mod writable_kinds;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -14,15 +14,23 @@ use rand::{Rng, SeedableRng};
 use super::history::{Action, Content, History, Operation, Outcome};
 use super::now;
 use super::progress::{Progress, Request, Slowness};
-use super::request::{Answer, RequestError, ask};
+use super::request::{RequestError, ask};
+use crate::support::Answer;
 
 pub(super) const CLIENTS: usize = 8;
 /// The number of keys that all clients use at the same time. The keys are replaced after each [`EPOCH`], which keeps
 /// their histories short.
 const KEYS: u64 = 4;
 const EPOCH: Duration = Duration::from_secs(2);
-/// Pause of a client between its requests under a light load.
-const REST: Duration = Duration::from_millis(300);
+// Clients without a pause would make the simulation slow, since computation takes no time in it.
+/// The mean pause of a client between its requests under a light load.
+const REST: Duration = Duration::from_millis(1_200);
+/// Under a heavy load, the clients of keys and locks send at each multiple of this time, so that their requests
+/// overlap.
+const BEAT: Duration = Duration::from_millis(250);
+/// Each fault begins within a burst, so that it hits requests in flight. A burst ends the pause of every client, and
+/// those of a heavy load make no other during it.
+pub(super) const BURST: Duration = Duration::from_millis(10);
 
 /// The consistency mode of reads. Every read is recorded as consistent, whatever the mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +49,10 @@ pub(super) struct Workload {
     /// Number of acknowledged writes.
     pub(super) acknowledged: AtomicU64,
     pub(super) progress: Progress,
-    /// Whether the clients of keys and locks send without a pause.
+    /// Whether the clients of keys and locks send at each [`BEAT`] and in bursts.
     pub(super) is_heavy: AtomicBool,
+    burst_end: Mutex<Instant>,
+    burst_began: Condvar,
     answer_limit: Mutex<Duration>,
     /// Locked while the clients are idle.
     gate: Mutex<()>,
@@ -59,6 +69,8 @@ impl Workload {
             acknowledged: AtomicU64::new(0),
             progress: Progress::default(),
             is_heavy: AtomicBool::new(false),
+            burst_end: Mutex::new(began),
+            burst_began: Condvar::new(),
             answer_limit: Mutex::new(Slowness::default().answer_limit()),
             gate: Mutex::default(),
             values: AtomicU64::new(0),
@@ -78,11 +90,24 @@ impl Workload {
         ask(agent, line, body, self.answer_limit()).ok().filter(|answer| answer.status == 200)
     }
 
-    /// Pauses, unless the load is heavy or over.
+    /// Pauses between two requests of a client.
     pub(super) fn pace(&self) {
-        if !self.is_heavy.load(Ordering::Relaxed) && !self.stop.load(Ordering::Relaxed) {
-            self.rest();
+        if !self.goes_on() {
+            return;
         }
+        if !self.is_heavy.load(Ordering::Relaxed) {
+            return self.rest();
+        }
+        let burst_end = self.burst_end.lock().unwrap_or_else(PoisonError::into_inner);
+        if now() >= *burst_end {
+            let since_beat = Duration::from_micros(self.micros() % BEAT.as_micros() as u64);
+            drop(self.burst_began.wait_timeout(burst_end, BEAT - since_beat));
+        }
+    }
+
+    pub(super) fn begin_burst(&self) {
+        *self.burst_end.lock().unwrap_or_else(PoisonError::into_inner) = now() + BURST;
+        self.burst_began.notify_all();
     }
 
     /// Keeps the clients of a light load from sending for this long.
@@ -92,13 +117,20 @@ impl Workload {
     }
 
     fn rest(&self) {
-        std::thread::sleep(REST);
+        // The pauses differ, so that the clients of one kind take turns.
+        let pause = REST.mul_f64(SmallRng::from_os_rng().random_range(0.5..1.5));
+        let burst_end = self.burst_end.lock().unwrap_or_else(PoisonError::into_inner);
+        drop(self.burst_began.wait_timeout(burst_end, pause));
         drop(self.gate.lock());
     }
 
     /// Yields 0, 1, 2 and so on for a client's loop, with a pause before each number, until the workload is stopped.
     pub(super) fn turns(&self) -> impl Iterator<Item = u64> {
-        (0..).inspect(|_| self.rest()).take_while(|_| !self.stop.load(Ordering::Relaxed))
+        (0..).inspect(|_| self.rest()).take_while(|_| self.goes_on())
+    }
+
+    pub(super) fn goes_on(&self) -> bool {
+        !self.stop.load(Ordering::Relaxed)
     }
 
     /// Returns a value that no other write has.
@@ -138,15 +170,15 @@ pub(super) struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    pub(super) fn new(number: usize, workload: &'a Workload, seed: u64) -> Self {
-        let rng = SmallRng::seed_from_u64(seed.wrapping_add(number as u64));
+    pub(super) fn new(number: usize, workload: &'a Workload) -> Self {
+        let rng = SmallRng::from_os_rng();
         let avoided = vec![None; workload.agents.len()];
         Self { number, workload, rng, known: BTreeMap::new(), avoided, notes: Recording::default() }
     }
 
     pub(super) fn run(mut self) -> Recording {
         let mut prefix = String::new();
-        while !self.workload.stop.load(Ordering::Relaxed) {
+        while self.workload.goes_on() {
             if self.workload.prefix() != prefix {
                 prefix = self.workload.prefix();
                 self.known.clear();
@@ -190,7 +222,7 @@ impl<'a> Client<'a> {
         let ended = if outcome == Outcome::Unknown { u64::MAX } else { ended };
         if let (Outcome::Found(held), Ok(answer)) = (outcome, &answer) {
             self.workload.progress.record(Request::Read, began);
-            let index = pair(answer).map_or(0, |(_, index)| index);
+            let index = held.and_then(|_| pair(answer)).map_or(0, |(_, index)| index);
             self.known.insert(key.to_owned(), (held, index));
             if let Some(value) = held {
                 self.notes.seen.push((key.to_owned(), value, index));

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, LIMIT, Setup};
-use super::request::{self, Answer};
-use crate::support::{reserve_core, within};
+use super::supervision::{LIMIT, alarm};
+use crate::support::{Answer, Production, simulate, within};
 
 const SERVERS: [usize; 3] = [0, 1, 2];
 /// Each node has an instance of `web`, and the only instance of a service with the node's name.
@@ -23,18 +23,18 @@ const BOTH_MODES: &[&str] = &["", "?consistent"];
 const REPEATS: usize = 2;
 
 #[test]
-#[ignore = "needs root"]
 fn reads_through_a_client_have_the_last_write_and_the_rows_of_their_token() {
-    reserve_core();
-    let cluster = Cluster::start(SERVERS.len(), Setup::Production);
+    simulate!();
+    let (cluster, mut agents) = Production::start(SERVERS.len());
     let mut run = Run::new(&cluster);
     run.round("without a fault", BOTH_MODES);
 
     // Each server is killed in turn, so that the leader and the client's server are among them.
-    for server in cluster.servers() {
-        server.kill();
-        run.round(&format!("with {} killed", server.name), BOTH_MODES);
-        server.start();
+    for server in SERVERS {
+        let ended = agents[server].stop(Signal::KILL);
+        assert_eq!(ended.code, None, "server {server} had ended unasked: {}", ended.output);
+        run.round(&format!("with server {server} killed"), BOTH_MODES);
+        agents[server].launch_again();
         agreed_leader(&cluster, &SERVERS);
     }
 
@@ -48,7 +48,9 @@ fn reads_through_a_client_have_the_last_write_and_the_rows_of_their_token() {
     agreed_leader(&cluster, &SERVERS);
     run.round("after the partition", BOTH_MODES);
 
-    assert_eq!([cluster.tend(), cluster.alarms()].concat(), Vec::<String>::new());
+    for agent in &mut agents {
+        assert_eq!((agent.exit_status(), alarm(&agent.log())), (None, None));
+    }
 }
 
 /// A token whose policy lets it read some of [`NODES`] and their services.
@@ -60,14 +62,14 @@ struct Reader {
 }
 
 struct Run<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a Production,
     readers: Vec<Reader>,
     /// The last version that was written. All instances have it as their tag.
     version: u64,
 }
 
 impl<'a> Run<'a> {
-    fn new(cluster: &'a Cluster) -> Self {
+    fn new(cluster: &'a Production) -> Self {
         let mut run = Self { cluster, readers: Vec::new(), version: 0 };
         // Dead servers stay in the configuration, so that a restarted one is a voter at once.
         run.write("PUT /v1/operator/autopilot/configuration", &json!({ "CleanupDeadServers": false }));
@@ -119,19 +121,14 @@ impl<'a> Run<'a> {
 
     /// Repeats a read until it succeeds or its token is refused, so that a run cannot pass by failed reads.
     fn read(&self, reader: &Reader, path: &str) -> Answer {
-        let client = self.cluster.client();
         let line = format!("GET {path}");
-        let ask = || client.host.within(|| request::ask_as(&reader.secret, client.address, &line, "", LIMIT));
+        let ask = || self.cluster.ask_as(&reader.secret, self.cluster.client(), &line, "", LIMIT);
         let answer = within(LIMIT, &line, ask, |answer| matches!(answer, Ok(Answer { status: 200 | 403, .. })));
         answer.expect("an answer")
     }
 
-    /// Repeats a write until it is acknowledged. Each try waits for its response: an abandoned one could take effect
-    /// after a later write.
     fn write(&self, line: &str, body: &Value) -> Value {
-        let ask = || self.cluster.client().ask(line, &body.to_string(), LIMIT);
-        let answer = within(LIMIT, line, ask, |answer| matches!(answer, Ok(Answer { status: 200, .. })));
-        answer.expect("an answer").json()
+        self.cluster.succeed(self.cluster.client(), line, &body.to_string())
     }
 
     fn register_next_version(&mut self) {
@@ -177,10 +174,11 @@ fn tags_by_node(health: &Value) -> Value {
 }
 
 /// Waits until all of `servers` name the same one among them as their leader, and returns that.
-fn agreed_leader(cluster: &Cluster, servers: &[usize]) -> usize {
+fn agreed_leader(cluster: &Production, servers: &[usize]) -> usize {
     let named_by = |server: &usize| {
-        let address = cluster.agents[*server].ask("GET /v1/status/leader", "", LIMIT).ok()?.json();
-        servers.iter().copied().find(|leader| address == format!("{}:8300", cluster.agents[*leader].host.address))
+        let address =
+            cluster.ask(*server, "GET /v1/status/leader", "", LIMIT).ok().filter(|it| it.status == 200)?.json();
+        servers.iter().copied().find(|leader| address == format!("{}:8300", cluster.lan.hosts[*leader].address))
     };
     let named = || servers.iter().map(named_by).collect::<Option<Vec<_>>>();
     let is_agreed = |named: &Option<Vec<usize>>| named.as_ref().is_some_and(|all| all.iter().all(|it| *it == all[0]));

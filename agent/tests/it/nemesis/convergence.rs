@@ -4,14 +4,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agent_simulator::Disk;
 use rustix::process::Signal;
 
 use super::client::{Workload, read};
-use super::cluster::{Agent, Cluster, LIMIT};
 use super::history::{Action, History, Operation, Outcome};
 use super::now;
 use super::registrations::HEALTH;
-use super::request::{Answer, RequestError};
+use super::request::RequestError;
+use super::supervision::{LIMIT, SupervisedAgent, SupervisedCluster};
+use crate::support::Answer;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// State that must be equal on all servers.
@@ -19,13 +21,11 @@ const REPLICATED: [&str; 4] =
     ["/v1/kv/?recurse", "/v1/catalog/nodes?", "/v1/health/service/consul?", "/v1/health/service/web?"];
 
 /// Removes all faults and starts all agents.
-pub(super) fn heal(cluster: &Cluster) {
+pub(super) fn heal(cluster: &SupervisedCluster) {
     cluster.lan.heal();
     for agent in &cluster.agents {
-        agent.page.wall_clock_is_ahead_by(0);
-        agent.page.syncs_take(Duration::ZERO);
-        agent.page.syncs_fail(0);
-        agent.page.writes_fail(0);
+        agent.host.machine().set_clock_error(0);
+        agent.change_disk(|disk| *disk = Disk::default());
         agent.start();
         agent.signal(Signal::CONT);
     }
@@ -52,7 +52,7 @@ fn reached<T>(
 }
 
 /// Checks that writes succeed again; without them a run would prove nothing.
-pub(super) fn check_writes(workload: &Workload, cluster: &Cluster, wrong: &mut Vec<String>) {
+pub(super) fn check_writes(workload: &Workload, cluster: &SupervisedCluster, wrong: &mut Vec<String>) {
     let before = workload.acknowledged.load(Ordering::Relaxed);
     let mut unasked = Vec::new();
     let written = || {
@@ -64,7 +64,7 @@ pub(super) fn check_writes(workload: &Workload, cluster: &Cluster, wrong: &mut V
 }
 
 /// Waits until all servers are voters and have equal state, then reads all keys. Called after the clients have stopped.
-pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut History, wrong: &mut Vec<String>) {
+pub(super) fn settle(cluster: &SupervisedCluster, workload: &Workload, history: &mut History, wrong: &mut Vec<String>) {
     // Transfer the leadership, because a new leader does not know of earlier removals and adds those servers again at
     // once.
     let mut unasked = Vec::new();
@@ -114,7 +114,7 @@ pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut Histo
 }
 
 /// Waits until the client's view of the health equals the leader's state. Returns an error text otherwise.
-fn stream_differs(cluster: &Cluster) -> Option<String> {
+fn stream_differs(cluster: &SupervisedCluster) -> Option<String> {
     let read = |how: &str| {
         let answer = cluster.client().ask(&format!("GET {HEALTH}?{how}"), "", ANSWER_WITHIN).ok();
         answer.filter(|answer| answer.status == 200).map(|answer| answer.body)
@@ -125,8 +125,8 @@ fn stream_differs(cluster: &Cluster) -> Option<String> {
 }
 
 /// Returns what each agent knows of the others, for the analysis of a failure.
-fn views(cluster: &Cluster) -> String {
-    let view = |agent: &Agent| {
+fn views(cluster: &SupervisedCluster) -> String {
+    let view = |agent: &SupervisedAgent| {
         let body = |path: &str| {
             let answer = agent.ask(&format!("GET {path}"), "", ANSWER_WITHIN);
             answer.map_or_else(|error| format!("{error:?}"), |answer| answer.body)
@@ -138,7 +138,7 @@ fn views(cluster: &Cluster) -> String {
 }
 
 /// Reads the replicated state. Returns none if the agent does not answer.
-fn state(agent: &Agent, how: &str) -> Option<Vec<String>> {
+fn state(agent: &SupervisedAgent, how: &str) -> Option<Vec<String>> {
     let part = |path: &&str| {
         let line = format!("GET {path}&{how}").replace("?&", "?");
         let answer = agent.ask(&line, "", ANSWER_WITHIN).ok();

@@ -8,7 +8,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::strangers::{Program, Start};
+use super::strangers::Start;
 
 const ROUND_TRIP_MS: RangeInclusive<u16> = 1..=600;
 pub(super) const SYNC_MS: RangeInclusive<u16> = 1..=1_500;
@@ -42,6 +42,9 @@ pub(super) enum Scope {
 pub(super) enum Fault {
     Kill(Target),
     KillAll,
+    /// A kill that resets no connection, and loses any part of the unsynced writes.
+    PowerFailure(Target),
+    PowerFailureOfAll,
     Pause(Target),
     /// A partition with the leader in the minority.
     LeaderInMinority,
@@ -83,7 +86,7 @@ pub(super) enum Fault {
     /// An operator removes the server from Raft; it is restarted and joins again.
     Remove(Target),
     Transfer,
-    Stranger(Program, Start),
+    Stranger(Start),
 }
 
 impl Fault {
@@ -92,6 +95,8 @@ impl Fault {
         match self {
             Self::Kill(_) => "kill",
             Self::KillAll => "kill of all",
+            Self::PowerFailure(_) => "power failure",
+            Self::PowerFailureOfAll => "power failure of all",
             Self::Pause(_) => "pause",
             Self::LeaderInMinority => "partition, leader in the minority",
             Self::LeaderInMajority => "partition, leader in the majority",
@@ -101,7 +106,7 @@ impl Fault {
             Self::Delay { .. } => "delay",
             Self::Loss { .. } => "loss",
             Self::Reset(_) => "reset",
-            Self::Stranger(..) => "stranger",
+            Self::Stranger(_) => "stranger",
             Self::Jump { .. } => "clock jump",
             Self::FullDisk(_) => "full disk",
             Self::SyncFails(_) => "failing sync",
@@ -163,6 +168,9 @@ fn all_faults(rng: &mut SmallRng) -> Vec<Fault> {
         Fault::Kill(Leader),
         Fault::Kill(Follower),
         Fault::KillAll,
+        Fault::PowerFailure(Leader),
+        Fault::PowerFailure(Follower),
+        Fault::PowerFailureOfAll,
         Fault::Pause(Leader),
         Fault::Pause(Any),
         Fault::LeaderInMinority,
@@ -216,8 +224,19 @@ mod tests {
         let told = |seed| format!("{:?}", rounds(&mut SmallRng::seed_from_u64(seed)));
         assert_eq!(told(1), told(1));
         assert_ne!(told(1), told(2));
-        for name in ["KillAll", "Ring", "Deaf", "Mute", "Jump", "FullDisk", "SyncFails", "SyncSlow", "Leave", "Remove"]
-        {
+        for name in [
+            "KillAll",
+            "PowerFailure",
+            "Ring",
+            "Deaf",
+            "Mute",
+            "Jump",
+            "FullDisk",
+            "SyncFails",
+            "SyncSlow",
+            "Leave",
+            "Remove",
+        ] {
             assert!(told(3).contains(name), "{name}");
         }
     }

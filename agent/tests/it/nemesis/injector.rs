@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use agent_simulator::Disk;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rustix::process::Signal;
 
-use super::cluster::{Agent, Cluster};
+use super::client::{BURST, Workload};
 use super::faults::{Fault, ScheduledFault, Scope, Target};
-use super::shim::{EIO, ENOSPC};
 use super::strangers::Stranger;
+use super::supervision::{SupervisedAgent, SupervisedCluster};
 use super::terms::Terms;
 use super::{graphs, now};
 
@@ -31,16 +32,16 @@ enum NetworkFault {
 }
 
 pub(super) struct Nemesis<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a SupervisedCluster,
     terms: &'a Mutex<Terms>,
     rng: SmallRng,
     /// Network faults by number of the fault.
     network_faults: BTreeMap<usize, Vec<NetworkFault>>,
     struck: usize,
     pub(super) counts: BTreeMap<&'static str, usize>,
-    /// A line with the time for each action, kept with the files of an anomaly.
+    /// A line with the time for each action, printed with an anomaly.
     pub(super) fault_log: Vec<String>,
-    began: Instant,
+    workload: &'a Workload,
 }
 
 /// An active fault.
@@ -50,15 +51,20 @@ pub(super) struct ActiveFault {
     target: usize,
     /// The server refused to leave.
     refused: bool,
-    stranger: Option<Agent>,
+    stranger: Option<SupervisedAgent>,
 }
 
 impl<'a> Nemesis<'a> {
-    pub(super) fn new(cluster: &'a Cluster, terms: &'a Mutex<Terms>, rng: SmallRng, began: Instant) -> Self {
+    pub(super) fn new(
+        cluster: &'a SupervisedCluster,
+        terms: &'a Mutex<Terms>,
+        rng: SmallRng,
+        workload: &'a Workload,
+    ) -> Self {
         let network_faults = BTreeMap::new();
         let counts = BTreeMap::new();
         let fault_log = Vec::new();
-        Self { cluster, terms, rng, network_faults, struck: 0, counts, fault_log, began }
+        Self { cluster, terms, rng, network_faults, struck: 0, counts, fault_log, workload }
     }
 
     /// Runs a round and returns after its last fault has ended.
@@ -86,10 +92,12 @@ impl<'a> Nemesis<'a> {
     }
 
     pub(super) fn note(&mut self, text: &str) {
-        self.fault_log.push(format!("{:10.6} s  {text}", self.began.elapsed().as_secs_f64()));
+        self.fault_log.push(format!("{:10.6} s  {text}", self.workload.began.elapsed().as_secs_f64()));
     }
 
     pub(super) fn begin(&mut self, fault: Fault) -> ActiveFault {
+        self.workload.begin_burst();
+        std::thread::sleep(BURST.mul_f64(self.rng.random()));
         self.struck += 1;
         let number = self.struck;
         let target = self.target(fault);
@@ -100,29 +108,30 @@ impl<'a> Nemesis<'a> {
         let mut stranger = None;
         match fault {
             Fault::Kill(_) => server.kill(),
-            Fault::KillAll => self.cluster.servers().iter().for_each(Agent::kill),
+            Fault::KillAll => self.cluster.servers().iter().for_each(SupervisedAgent::kill),
+            Fault::PowerFailure(_) => server.power_off(),
+            Fault::PowerFailureOfAll => self.cluster.servers().iter().for_each(SupervisedAgent::power_off),
             Fault::Pause(_) => server.signal(Signal::STOP),
-            Fault::Jump { seconds, .. } => server.page.wall_clock_is_ahead_by(i64::from(seconds) * 1_000_000),
+            Fault::Jump { seconds, .. } => server.host.machine().set_clock_error(i64::from(seconds) * 1_000),
             Fault::FullDisk(_) => {
                 // Excuse a server that is still starting: a full disk stops no running agent, but may prevent a start.
                 if !server.has_started() {
                     server.excuse();
                 }
-                server.page.writes_fail(ENOSPC);
+                server.change_disk(|disk| *disk = Disk { is_full: true, copies_on_write: true, ..disk.clone() });
             }
             Fault::SyncFails(_) => {
                 server.excuse();
-                server.page.syncs_fail(EIO);
+                server.change_disk(|disk| disk.is_broken = true);
             }
             Fault::SyncSlow { scope, ms } => {
                 for place in self.servers_in(scope, target) {
                     let time = Duration::from_millis(ms.into()).mul_f64(self.share(scope));
-                    self.cluster.servers()[place].page.syncs_take(time);
+                    self.delay_syncs(place, time);
                 }
             }
-            Fault::Stranger(program, start) => {
-                let arrived =
-                    Stranger::arrive(self.cluster, format!("stranger{number}"), program, start, &mut self.rng);
+            Fault::Stranger(start) => {
+                let arrived = Stranger::arrive(self.cluster, format!("stranger{number}"), start, &mut self.rng);
                 self.note(&arrived.join);
                 stranger = Some(arrived.agent);
             }
@@ -161,26 +170,22 @@ impl<'a> Nemesis<'a> {
     pub(super) fn end(&mut self, strike: &ActiveFault) {
         let server = &self.cluster.servers()[strike.target];
         match strike.fault {
-            Fault::Kill(_) => server.start(),
-            Fault::KillAll => self.cluster.servers().iter().for_each(Agent::start),
+            Fault::Kill(_) | Fault::PowerFailure(_) => server.start(),
+            Fault::KillAll | Fault::PowerFailureOfAll => self.cluster.servers().iter().for_each(SupervisedAgent::start),
             Fault::Pause(_) => server.signal(Signal::CONT),
-            Fault::Jump { .. } => server.page.wall_clock_is_ahead_by(0),
-            Fault::FullDisk(_) | Fault::SyncFails(_) => {
-                server.page.writes_fail(0);
-                server.page.syncs_fail(0);
-                if matches!(strike.fault, Fault::SyncFails(_)) {
-                    // Excuse the server, because it may still stop from the disk fault, or may not have noticed it yet.
-                    server.excuse();
-                }
-                let refused = server.page.refused();
-                self.note(&format!("the disk refused server {} {refused} times so far", strike.target));
+            Fault::Jump { .. } => server.host.machine().set_clock_error(0),
+            Fault::FullDisk(_) => server.change_disk(|disk| disk.is_full = false),
+            Fault::SyncFails(_) => {
+                server.change_disk(|disk| disk.is_broken = false);
+                // Excuse the server, because it may still stop from the disk fault, or may not have noticed it yet.
+                server.excuse();
             }
             Fault::SyncSlow { scope, .. } => {
                 for place in self.servers_in(scope, strike.target) {
-                    self.cluster.servers()[place].page.syncs_take(Duration::ZERO);
+                    self.delay_syncs(place, Duration::ZERO);
                 }
             }
-            Fault::Stranger(..) => {
+            Fault::Stranger(_) => {
                 let stranger = strike.stranger.as_ref().expect("it has arrived");
                 stranger.kill();
                 self.order(strike.target, &format!("PUT /v1/agent/force-leave/{}?prune", stranger.name));
@@ -211,6 +216,11 @@ impl<'a> Nemesis<'a> {
         self.note(&format!("{} is over", strike.number));
     }
 
+    fn delay_syncs(&self, server: usize, time: Duration) {
+        let (least, most) = Disk::default().sync_time.into_inner();
+        self.cluster.servers()[server].change_disk(|disk| disk.sync_time = least + time..=most + time);
+    }
+
     /// Sends an operator command, records the response, and returns whether it succeeded.
     fn order(&mut self, target: usize, line: &str) -> bool {
         let answer = self.cluster.servers()[target].ask(line, "", ORDER_WITHIN);
@@ -233,6 +243,7 @@ impl<'a> Nemesis<'a> {
         let count = self.cluster.servers().len();
         match fault {
             Fault::Kill(target)
+            | Fault::PowerFailure(target)
             | Fault::Pause(target)
             | Fault::Deaf(target)
             | Fault::Mute(target)

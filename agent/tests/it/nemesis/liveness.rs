@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use super::client::Workload;
-use super::cluster::{Agent, Cluster, LIMIT};
 use super::faults::{Fault, ScheduledFault};
 use super::injector::{ActiveFault, Nemesis};
 use super::progress::Slowness;
 use super::strangers::Start;
+use super::supervision::{LIMIT, SupervisedAgent, SupervisedCluster};
 use super::trials::{Step, Trial};
 use super::{now, registrations};
 
 /// How long the clients stay idle in a trial. It is longer than a leader's lease, because a cluster can hide failing
 /// heartbeats until the lease ends, and while writes renew it.
 const IDLE: Duration = Duration::from_secs(2);
-/// How many rounds are tried before an election counts as an anomaly. A busy machine causes one now and then, but not
-/// in every round.
-const HARMLESS_TRIES: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
@@ -29,13 +26,13 @@ pub(super) struct LongestWait {
 
 /// Runs trials and judges the cluster's progress. The errors of its methods are the texts of anomalies.
 pub(super) struct Judge<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a SupervisedCluster,
     workload: &'a Workload,
     pub(super) longest_wait: LongestWait,
 }
 
 impl<'a> Judge<'a> {
-    pub(super) fn new(cluster: &'a Cluster, workload: &'a Workload) -> Self {
+    pub(super) fn new(cluster: &'a SupervisedCluster, workload: &'a Workload) -> Self {
         Self { cluster, workload, longest_wait: LongestWait::default() }
     }
 
@@ -55,11 +52,8 @@ impl<'a> Judge<'a> {
         let began = now();
         let since = self.workload.micros();
         let limit = slowness.progress_limit();
-        self.wait(limit, || {
-            // Raise the clients' time limit as the wait goes on, since a busy machine may delay every response.
-            self.workload.set_answer_limit(slowness.answer_limit() + began.elapsed() / 4);
-            self.stalled(since)
-        })?;
+        self.workload.set_answer_limit(slowness.answer_limit());
+        self.wait(limit, || self.stalled(since))?;
         let time = began.elapsed();
         let share_of_limit = time.div_duration_f64(limit);
         if share_of_limit > self.longest_wait.share_of_limit {
@@ -79,7 +73,7 @@ impl<'a> Judge<'a> {
         self.workload.idle(IDLE);
         let after_idling = self.demand_progress(slowness).map_err(|why| format!("after an idle time, {why}"))?;
         nemesis.note(&format!("progress within {at_first:.1?}, and within {after_idling:.1?} after an idle time"));
-        let has_foreign_server = held.iter().any(|active| matches!(active.fault, Fault::Stranger(_, Start::WithState)));
+        let has_foreign_server = held.iter().any(|active| matches!(active.fault, Fault::Stranger(Start::WithState)));
         if has_foreign_server && self.cluster.servers().iter().any(|server| self.has_added_stranger(server)) {
             return Err("a server of another cluster is in the Raft configuration".to_owned());
         }
@@ -87,17 +81,10 @@ impl<'a> Judge<'a> {
     }
 
     fn harmless_round(&mut self, nemesis: &mut Nemesis<'_>, round: &[ScheduledFault]) -> Result<(), String> {
-        for _ in 0..HARMLESS_TRIES {
-            let terms = nemesis.terms_seen();
-            nemesis.round(round);
-            self.demand_progress(Slowness::default())?;
-            if nemesis.terms_seen() == terms {
-                return Ok(());
-            }
-            nemesis.note("the leader was deposed");
-            std::thread::sleep(IDLE);
-        }
-        Err(format!("a healthy leader was deposed in each of {HARMLESS_TRIES} rounds"))
+        let terms = nemesis.terms_seen();
+        nemesis.round(round);
+        self.demand_progress(Slowness::default())?;
+        if nemesis.terms_seen() == terms { Ok(()) } else { Err("a healthy leader was deposed".to_owned()) }
     }
 
     /// Waits until there is no complaint. An agent that exits ends the wait.
@@ -121,14 +108,15 @@ impl<'a> Judge<'a> {
         if !missing.is_empty() {
             return Some(format!("no progress of {missing:?}"));
         }
-        let answers_from_old_state =
-            |server: &&Agent| newest_registration(server, "max_stale=1s").is_some_and(|newest| newest <= since);
-        let mut stuck = self.cluster.servers().iter().filter(|server| server.page.do_writes_fail());
+        let answers_from_old_state = |server: &&SupervisedAgent| {
+            newest_registration(server, "max_stale=1s").is_some_and(|newest| newest <= since)
+        };
+        let mut stuck = self.cluster.servers().iter().filter(|server| server.has_full_disk());
         stuck.find(answers_from_old_state).map(|server| format!("{} ignores max_stale=1s", server.name))
     }
 
     /// Returns a complaint unless every server has caught up and there is no other voter, which the next trial relies
-    /// on. Autopilot's health is not used, because it fails on a busy machine.
+    /// on.
     fn lagging(&self, since: u64) -> Option<String> {
         let count = self.cluster.servers().len();
         self.cluster.servers().iter().enumerate().find_map(|(at, server)| {
@@ -140,14 +128,14 @@ impl<'a> Judge<'a> {
         })
     }
 
-    fn has_added_stranger(&self, server: &Agent) -> bool {
+    fn has_added_stranger(&self, server: &SupervisedAgent) -> bool {
         let answer = server.ask("GET /v1/operator/raft/configuration?stale", "", ANSWER_WITHIN);
         answer.is_ok_and(|answer| answer.status == 200 && answer.body.contains(&self.cluster.spare_host().address))
     }
 }
 
 /// Reads in this consistency mode. Returns none without a successful response.
-fn newest_registration(server: &Agent, mode: &str) -> Option<u64> {
+fn newest_registration(server: &SupervisedAgent, mode: &str) -> Option<u64> {
     let answer = server.ask(&format!("GET {}?{mode}", registrations::HEALTH), "", ANSWER_WITHIN).ok()?;
     (answer.status == 200).then(|| registrations::newest(&answer.json()))
 }

@@ -3,7 +3,6 @@
 //! `LockIndex` grows with each new holder, so that a lock with the same `LockIndex` has the same holder wherever it is
 //! read.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
@@ -17,7 +16,7 @@ const LOCKS: u32 = 2;
 const AGAIN: Duration = Duration::from_millis(20);
 const HELD_MS_MAX: u64 = 150;
 /// The most attempts with one session, which may have been invalidated together with its node.
-const TRIES: usize = 20;
+const TRIES: usize = 5;
 
 /// A lock as an agent showed it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,13 +40,13 @@ pub(super) struct Locker<'a> {
 }
 
 impl<'a> Locker<'a> {
-    pub(super) fn new(number: usize, workload: &'a Workload, seed: u64) -> Self {
-        let rng = SmallRng::seed_from_u64(!seed.wrapping_add(number as u64));
+    pub(super) fn new(workload: &'a Workload) -> Self {
+        let rng = SmallRng::from_os_rng();
         Self { workload, rng, results: LockResults::default() }
     }
 
     pub(super) fn run(mut self) -> LockResults {
-        while !self.workload.stop.load(Ordering::Relaxed) {
+        while self.workload.goes_on() {
             let session = r#"{"TTL": "10s", "LockDelay": "0s"}"#;
             let created = self.send("PUT /v1/session/create", session);
             match created.as_ref().and_then(|answer| answer["ID"].as_str()) {

@@ -11,8 +11,8 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(1_200);
 /// The exchanges between servers that one response may take: a write is forwarded, waits for the batch before it, and
 /// is replicated. The fourth is spare.
 const EXCHANGES_PER_ANSWER: u32 = 4;
-/// The time limit for progress. It covers an election, a client's change of server and a busy machine; a stalled
-/// cluster exceeds any limit.
+/// The time limit for progress. It covers an election and a client's change of server; a stalled cluster exceeds any
+/// limit.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(30);
 /// The exchanges between servers that progress may take: four elections of three exchanges each, and three requests.
 const EXCHANGES_PER_PROGRESS: u32 = 4 * 3 + 3 * EXCHANGES_PER_ANSWER;

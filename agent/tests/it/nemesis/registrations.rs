@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -10,6 +11,7 @@ use super::client::Workload;
 use super::progress::Request;
 
 pub(super) const HEALTH: &str = "/v1/health/service/web";
+const WATCH_PAUSE: Duration = Duration::from_millis(300);
 
 #[derive(Default)]
 pub(super) struct Tally {
@@ -46,7 +48,8 @@ pub(super) fn watch(workload: &Workload, client: SocketAddr) -> Tally {
     let mut tally = Tally::default();
     let mut states = States::default();
     let mut index = 1;
-    for _ in workload.turns() {
+    while workload.goes_on() {
+        std::thread::sleep(WATCH_PAUSE);
         let Some(answer) = workload.succeed(client, &format!("GET {HEALTH}?index={index}&wait=500ms"), "") else {
             continue;
         };

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -14,39 +12,33 @@ use rand::seq::SliceRandom;
 
 use super::checker::{self, Finding};
 use super::client::{CLIENTS, Client, Reads, Recording, Workload};
-use super::cluster::{Cluster, Setup};
 use super::faults::{Fault, ScheduledFault, rounds};
 use super::history::{History, Outcome};
 use super::injector::Nemesis;
 use super::liveness::{Judge, LongestWait};
 use super::locks::{self, LOCKERS, LockResults, Locker};
 use super::progress::Slowness;
+use super::supervision::SupervisedCluster;
 use super::watchers::{Observations, StopWatchers};
 use super::{convergence, now, registrations, transactions, trials};
-use crate::support::{reserve_core, scratch};
 
 /// Pause between rounds, so that not every fault meets a cluster in recovery.
 const REST: Duration = Duration::from_millis(300);
+/// The lines of each agent's log that the report of an anomaly has.
+const LOG_LINES: usize = 40;
 
 pub(super) struct Plan {
     pub(super) servers: usize,
-    pub(super) seed: u64,
-    /// The kinds of trials. The trials come before the rounds, under a light load.
-    pub(super) trials: Vec<&'static str>,
-    /// Repetitions of all short faults.
-    pub(super) repetitions: usize,
-    /// The consistency mode of the clients' reads. With stale reads, the run also isolates a follower for some time.
-    pub(super) reads: Reads,
-    /// The load is light during the rounds too.
-    pub(super) is_light: bool,
-    /// The time after which no further trial or round begins.
-    pub(super) until: Option<Instant>,
+    pub(super) schedule: Schedule,
 }
 
-impl Plan {
-    pub(super) fn has_time(&self) -> bool {
-        self.until.is_none_or(|until| now() < until)
-    }
+pub(super) enum Schedule {
+    /// All short faults, under a heavy load.
+    Rounds,
+    /// Trials of these kinds, under a light load.
+    Trials(&'static [trials::Kind]),
+    /// A follower is isolated, and the clients record stale reads as consistent ones.
+    StaleReads,
 }
 
 #[derive(Default)]
@@ -60,7 +52,6 @@ struct Counts {
 
 pub(super) struct Report {
     servers: usize,
-    seed: u64,
     span: Duration,
     operations: usize,
     acknowledged: u64,
@@ -73,13 +64,12 @@ pub(super) struct Report {
     counts: Counts,
     comparisons: u64,
     faults: BTreeMap<&'static str, usize>,
-    /// Writes and syncs that failed because of injected faults.
-    failed_on_disk: i64,
     /// Keys with contradictory histories.
     pub(super) findings: Vec<Finding>,
     /// All other anomalies.
     pub(super) others: Vec<String>,
-    evidence: Option<PathBuf>,
+    /// The faults, and the ends of the logs.
+    evidence: String,
 }
 
 /// Results of the threads.
@@ -96,12 +86,12 @@ struct ThreadResults {
 }
 
 pub(super) fn run(plan: &Plan) -> Report {
-    reserve_core();
-    let cluster = Cluster::start(plan.servers, Setup::Open);
+    let cluster = SupervisedCluster::start(plan.servers);
     let seen = Observations::default();
     let began = now();
     let addresses = cluster.agents.iter().map(|agent| agent.address).collect();
-    let workload = Workload::new(addresses, plan.reads, began);
+    let reads = if matches!(plan.schedule, Schedule::StaleReads) { Reads::Stale } else { Reads::Consistent };
+    let workload = Workload::new(addresses, reads, began);
     let mut history = History::new();
     let mut results = std::thread::scope(|scope| {
         let _end = StopWatchers(&seen, &cluster);
@@ -109,7 +99,7 @@ pub(super) fn run(plan: &Plan) -> Report {
             let cluster = &cluster;
             let seen = &seen;
             let workload = &workload;
-            scope.spawn(move || cluster.outside().within(|| seen.watch_leaders(cluster, server)));
+            scope.spawn(move || server.host.within(|| seen.watch_leaders(cluster, server)));
             scope.spawn(move || cluster.outside().within(|| seen.watch_keys(server, workload)));
             scope.spawn(move || seen.count_comparisons(server));
         }
@@ -134,9 +124,8 @@ pub(super) fn run(plan: &Plan) -> Report {
     if locks == 0 && !results.has_failed_trial {
         results.others.push("no client ever acquired a lock".to_owned());
     }
-    let mut report = Report {
+    Report {
         servers: plan.servers,
-        seed: plan.seed,
         span,
         operations: history.values().map(Vec::len).sum(),
         acknowledged: workload.acknowledged.load(Ordering::Relaxed),
@@ -149,29 +138,29 @@ pub(super) fn run(plan: &Plan) -> Report {
         counts: results.counts,
         comparisons: seen.comparisons.into_inner(),
         faults: results.faults,
-        failed_on_disk: cluster.agents.iter().map(|agent| agent.page.refused()).sum(),
         findings: checker::findings(&history),
         others: results.others,
-        evidence: None,
-    };
-    if plan.reads == Reads::Consistent && (report.anomalies() > 0 || std::env::var_os("NEMESIS_KEEP").is_some()) {
-        report.evidence = Some(keep(cluster, &history, &results.fault_log));
+        evidence: evidence(&cluster, &results.fault_log),
     }
-    report
 }
 
 /// Runs clients and faults until the faults are over and writes succeed again.
-fn run_clients_and_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observations) -> ThreadResults {
+fn run_clients_and_faults(
+    plan: &Plan,
+    cluster: &SupervisedCluster,
+    workload: &Workload,
+    seen: &Observations,
+) -> ThreadResults {
     let mut results = ThreadResults::default();
     std::thread::scope(|scope| {
         let stop = StopOnDrop(workload);
         let asking = |number| {
-            let client = Client::new(number, workload, plan.seed);
+            let client = Client::new(number, workload);
             scope.spawn(move || cluster.outside().within(|| client.run()))
         };
         let clients: Vec<_> = (0..CLIENTS).map(asking).collect();
-        let locking = |number| {
-            let locker = Locker::new(number, workload, plan.seed);
+        let locking = |_| {
+            let locker = Locker::new(workload);
             scope.spawn(move || cluster.outside().within(|| locker.run()))
         };
         let lockers: Vec<_> = (0..LOCKERS).map(locking).collect();
@@ -200,26 +189,31 @@ fn run_clients_and_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, s
     results
 }
 
-fn run_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observations, results: &mut ThreadResults) {
-    let mut rng = SmallRng::seed_from_u64(plan.seed);
-    let mut trials = trials::draw(&mut rng, &plan.trials, plan.servers);
+fn run_faults(
+    plan: &Plan,
+    cluster: &SupervisedCluster,
+    workload: &Workload,
+    seen: &Observations,
+    results: &mut ThreadResults,
+) {
+    let mut rng = SmallRng::from_os_rng();
+    let (mut trials, rounds) = match plan.schedule {
+        Schedule::Rounds => (Vec::new(), rounds(&mut rng)),
+        Schedule::Trials(kinds) => (trials::draw(&mut rng, kinds, plan.servers), Vec::new()),
+        Schedule::StaleReads => (Vec::new(), vec![vec![cut_off()]; 2]),
+    };
     trials.shuffle(&mut rng);
-    let mut rounds: Vec<_> = (0..plan.repetitions).flat_map(|_| rounds(&mut rng)).collect();
-    if plan.reads == Reads::Stale {
-        // Isolate a follower several times, because on a busy machine one isolation may pass without a stale read.
-        rounds.extend(vec![vec![cut_off()]; 4]);
-    }
-    let mut nemesis = Nemesis::new(cluster, &seen.terms, rng, workload.began);
+    let mut nemesis = Nemesis::new(cluster, &seen.terms, rng, workload);
     let mut judge = Judge::new(cluster, workload);
     let mut inject = || {
         judge.demand_progress(Slowness::default()).map_err(|why| format!("before the faults: {why}"))?;
-        for trial in trials.iter().take_while(|_| plan.has_time()) {
+        for trial in &trials {
             results.counts.trials += 1;
             judge.run(&mut nemesis, trial)?;
         }
         workload.set_answer_limit(Slowness::default().answer_limit());
-        workload.is_heavy.store(!plan.is_light, Ordering::Relaxed);
-        for round in rounds.iter().take_while(|_| plan.has_time()) {
+        workload.is_heavy.store(true, Ordering::Relaxed);
+        for round in &rounds {
             nemesis.round(round);
             results.others.extend(cluster.tend());
             std::thread::sleep(REST);
@@ -259,19 +253,14 @@ fn merged(notes: &mut [Recording]) -> History {
     history
 }
 
-/// Keeps histories, faults and logs, and returns their directory.
-fn keep(mut cluster: Cluster, history: &History, fault_log: &[String]) -> PathBuf {
-    cluster.kill_all();
-    let dir = std::mem::replace(&mut cluster.dir, scratch()).keep();
-    let write = |name: &Path, text: String| std::fs::write(dir.join(name), text).expect("evidence is kept");
-    write(Path::new("faults.txt"), fault_log.join("\n"));
-    let mut text = String::new();
-    for (key, operations) in history {
-        text.push_str(&format!("{key}\n"));
-        operations.iter().for_each(|operation| text.push_str(&format!("    {operation}\n")));
+fn evidence(cluster: &SupervisedCluster, fault_log: &[String]) -> String {
+    let mut text = format!("faults:\n{}\n", fault_log.join("\n"));
+    for agent in &cluster.agents {
+        let log = agent.log();
+        let lines: Vec<&str> = log.lines().collect();
+        text += &format!("log of {}:\n{}\n", agent.name, lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
     }
-    write(Path::new("history.txt"), text);
-    dir
+    text
 }
 
 impl Report {
@@ -279,27 +268,14 @@ impl Report {
         self.findings.len() + self.others.len()
     }
 
-    /// Prints directly to standard output, since the harness hides the output of passing tests.
-    pub(super) fn tell(&self, text: &str) {
-        // Standard output may be closed.
-        let _ = writeln!(std::io::stdout(), "nemesis: {text}");
-    }
-
     /// Prints the report and fails if there are anomalies.
     #[track_caller]
+    #[expect(clippy::print_stderr, reason = "the test harness shows it with --nocapture")]
     pub(super) fn close(&self) {
-        self.tell(&self.to_string());
-        if let Some(dir) = &self.evidence {
-            self.tell(&format!("faults, histories and logs are in {}", dir.display()));
-        }
-        let findings: Vec<String> = self.findings.iter().map(ToString::to_string).collect();
-        assert!(
-            self.anomalies() == 0,
-            "{self}\n{}\n{}\nNEMESIS_SEED={} repeats the faults",
-            findings.join("\n"),
-            self.others.join("\n"),
-            self.seed
-        );
+        let findings = self.findings.iter().map(ToString::to_string);
+        let anomalies: Vec<String> = findings.chain(self.others.iter().cloned()).collect();
+        assert!(anomalies.is_empty(), "{}\n{self}\n{}", self.evidence, anomalies.join("\n"));
+        eprintln!("{self}");
     }
 }
 
@@ -319,12 +295,10 @@ impl fmt::Display for Report {
              {transactions} transactions, {registrations} registrations, {streamed} streamed responses, \
              {comparisons} comparisons of digests; \
              {trials} trials, progress within {wait:.1?} ({percent:.0} % of its limit); \
-             {struck} faults ({}; {} writes and syncs failed); {} anomalies; seed {}",
+             {struck} faults ({}); {} anomalies",
             span.as_secs_f64(),
             faults.join(", "),
-            self.failed_on_disk,
             self.anomalies(),
-            self.seed
         )
     }
 }

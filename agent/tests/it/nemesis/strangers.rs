@@ -1,24 +1,15 @@
 //! Servers that are not of the cluster, but have its datacenter's name and reach its pool. A stranger may exit.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::cluster::{Agent, Cluster, LIMIT, program_under_test};
-use crate::support::{real_consul, within};
+use super::supervision::{SupervisedAgent, SupervisedCluster};
+use crate::support::real_consul::{self, RealConsul};
+use crate::support::{Agent, Cluster, eventually, own_address, scratch};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
-const CONFIG: &str = "-hcl=disable_update_check = true performance { raft_multiplier = 1 }";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Program {
-    /// The stranger runs the same program as the cluster.
-    Same,
-    Consul,
-    EarlierRelease,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
@@ -30,37 +21,31 @@ pub(super) enum Start {
     WithState,
 }
 
-pub(super) fn earlier_release() -> Option<PathBuf> {
-    std::env::var_os("NEMESIS_RELEASE").map(PathBuf::from)
+impl Start {
+    fn flags(self, retry_join: &str) -> Vec<&str> {
+        match self {
+            Self::Dev => vec!["-dev", retry_join],
+            Self::Bootstrap => vec!["-server", "-bootstrap", retry_join],
+            Self::WithState => vec!["-server", "-bootstrap-expect=1"],
+        }
+    }
 }
 
 pub(super) struct Stranger {
-    pub(super) agent: Agent,
+    pub(super) agent: SupervisedAgent,
     /// Describes the join, for the log of faults.
     pub(super) join: String,
 }
 
 impl Stranger {
     /// Starts a stranger, and lets it join any agent of the cluster.
-    pub(super) fn arrive(cluster: &Cluster, name: String, program: Program, start: Start, rng: &mut SmallRng) -> Self {
-        let program = match program {
-            Program::Same => program_under_test(),
-            Program::Consul => real_consul::program(),
-            Program::EarlierRelease => earlier_release().expect("NEMESIS_RELEASE is the path of an earlier agent"),
-        };
+    pub(super) fn arrive(cluster: &SupervisedCluster, name: String, start: Start, rng: &mut SmallRng) -> Self {
         let member = &cluster.agents[rng.random_range(0..cluster.agents.len())];
-        let data_dir = format!("-data-dir={}", cluster.dir.path().join(&name).display());
         let retry_join = format!("-retry-join={}", member.host.address);
-        let flags: &[&str] = match start {
-            Start::Dev => &[CONFIG, "-dev", &retry_join],
-            Start::Bootstrap => &[CONFIG, "-server", "-bootstrap", &data_dir, &retry_join],
-            Start::WithState => &[CONFIG, "-server", "-bootstrap-expect=1", &data_dir],
-        };
-        let agent = cluster.stranger(name, program, flags);
+        let agent = SupervisedAgent::launch(name, cluster.spare_host(), &start.flags(&retry_join));
         if start != Start::WithState {
-            agent.start();
             let has_tried = || agent.has_started() || agent.log().contains(&member.host.address);
-            within(LIMIT, "the stranger starts, or is turned away", has_tried, |has_tried| *has_tried);
+            eventually("the stranger starts, or is turned away", has_tried, |has_tried| *has_tried);
             return Self { join: format!("{} joins {}", agent.name, member.name), agent };
         }
         gain_state(&agent, rng);
@@ -72,13 +57,55 @@ impl Stranger {
 }
 
 /// Gives a stranger terms and writes of its own by restarting it several times, since each start begins a term.
-fn gain_state(agent: &Agent, rng: &mut SmallRng) {
+fn gain_state(agent: &SupervisedAgent, rng: &mut SmallRng) {
     for _ in 0..rng.random_range(1..=4) {
         agent.kill();
         agent.start();
         for key in 0..rng.random_range(1..100) {
             let write = || agent.ask(&format!("PUT /v1/kv/stranger/{key}"), "x", ANSWER_WITHIN).ok();
-            within(LIMIT, "the stranger writes", write, |answer| answer.as_ref().is_some_and(|it| it.status == 200));
+            eventually("the stranger writes", write, |answer| answer.as_ref().is_some_and(|it| it.status == 200));
         }
+    }
+}
+
+/// The trials of strangers on real processes, since a simulation cannot run another program.
+#[test]
+#[ignore = "needs a real Consul"]
+fn no_server_of_another_program_stops_a_cluster() {
+    let spare_address = own_address();
+    let join_spare = format!("-retry-join={spare_address}");
+    let mut cluster = Cluster::launch_with(&[3, 3, 3], &[&join_spare]);
+    cluster.wait_for_voters(0, 3);
+    let dir = scratch();
+    let data_dir = |name: &str| format!("-data-dir={}", dir.path().join(name).display());
+    let join_server = format!("-retry-join={}", cluster.servers[0].address);
+    let client = Agent::start(dir.path(), &["-node=client", &data_dir("client"), &join_server, &join_spare]);
+    let join_client = format!("-retry-join={}", client.address);
+    let make_progress = |value: String| {
+        eventually("a write", || client.put("/v1/kv/progress", &value), |answer| answer.status == 200);
+        eventually("a read", || client.get("/v1/kv/progress?consistent&raw"), |answer| answer.body == value);
+    };
+    make_progress("alone".to_owned());
+    for (at, start) in [Start::WithState, Start::Dev, Start::Bootstrap].into_iter().enumerate() {
+        let name = format!("stranger{at}");
+        let own = [format!("-node={name}"), data_dir(&name), "-hcl=performance { raft_multiplier = 1 }".to_owned()];
+        let flags: Vec<&str> = own.iter().map(String::as_str).chain(start.flags(&join_client)).collect();
+        let stranger = RealConsul::launch_at(spare_address.clone(), &real_consul::program(), &flags);
+        eventually("the stranger writes", || stranger.order("/v1/kv/stranger", "x"), |body| body.trim() == "true");
+        for member in [&client, &cluster.servers[0]] {
+            stranger.order(&format!("/v1/agent/join/{}", member.address), "");
+            member.put(&format!("/v1/agent/join/{spare_address}"), "");
+        }
+        make_progress(format!("beside {name}"));
+        cluster.servers[at].stop(rustix::process::Signal::KILL);
+        cluster.servers[at].start_again();
+        make_progress(format!("after a restart beside {name}"));
+        for server in &cluster.servers {
+            let configuration = server.get("/v1/operator/raft/configuration?stale").body;
+            assert!(start != Start::WithState || !configuration.contains(&name), "{configuration}");
+        }
+        drop(stranger);
+        client.put(&format!("/v1/agent/force-leave/{name}?prune"), "");
+        cluster.wait_for_voters(at, 3);
     }
 }

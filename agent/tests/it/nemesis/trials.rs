@@ -8,32 +8,27 @@ use rand::seq::IndexedRandom;
 
 use super::faults::Target::{AfterLeader, Any, Follower, Leader, Server};
 use super::faults::{self, Fault, ScheduledFault, Scope};
-use super::strangers::{Program, Start};
+use super::strangers::Start;
 
 /// The number of random graphs in a trial. There are several because each is quick to try, and most are harmless.
 const GRAPHS: usize = 3;
 
-/// Draws the trials of one kind for this number of servers.
-type Draw = fn(&mut SmallRng, usize) -> Vec<Vec<Step>>;
+/// A kind of trial: its name, and the function that draws its trials for a number of servers.
+pub(super) type Kind = (&'static str, fn(&mut SmallRng, usize) -> Vec<Vec<Step>>);
 
-/// The kind that needs the program of an earlier release.
-pub(super) const RELEASE: &str = "release";
-/// The kinds of trials, by their names in `NEMESIS_FAULTS`.
-pub(super) const KINDS: [(&str, Draw); 12] = [
-    ("delay", |rng, _| vec![then_lose_a_server(faults::delay(rng), rng)]),
-    ("sync", |rng, _| vec![then_lose_a_server(faults::slow_sync(rng), rng)]),
-    ("loss", |rng, _| vec![then_lose_a_server(faults::loss(rng), rng)]),
-    ("resets", |rng, servers| vec![resets(rng, servers)]),
-    ("graph", |_, _| vec![vec![Step::Hold(vec![Fault::GraphWithMajority])]; GRAPHS]),
-    ("minority", |rng, servers| vec![minority(rng, servers)]),
-    ("combined", |rng, _| vec![combined(rng)]),
-    // Fill each server's disk in turn, so that one trial hits the server that has the client's subscription.
-    ("stuck", |_, servers| (0..servers).map(|at| vec![Step::Hold(vec![Fault::FullDisk(Server(at))])]).collect()),
-    ("dev", |rng, _| vec![stranger(rng, Program::Same, Start::Dev)]),
-    ("foreign", |rng, _| vec![stranger(rng, Program::Same, Start::WithState)]),
-    ("consul", |rng, _| vec![any_stranger(rng, Program::Consul)]),
-    (RELEASE, |rng, _| vec![any_stranger(rng, Program::EarlierRelease)]),
-];
+pub(super) const DELAY: Kind = ("delay", |rng, _| vec![then_lose_a_server(faults::delay(rng), rng)]);
+pub(super) const SYNC: Kind = ("sync", |rng, _| vec![then_lose_a_server(faults::slow_sync(rng), rng)]);
+pub(super) const LOSS: Kind = ("loss", |rng, _| vec![then_lose_a_server(faults::loss(rng), rng)]);
+pub(super) const RESETS: Kind = ("resets", |rng, servers| vec![resets(rng, servers)]);
+pub(super) const GRAPH: Kind = ("graph", |_, _| vec![vec![Step::Hold(vec![Fault::GraphWithMajority])]; GRAPHS]);
+pub(super) const MINORITY: Kind = ("minority", |rng, servers| vec![minority(rng, servers)]);
+pub(super) const COMBINED: Kind = ("combined", |rng, _| vec![combined(rng)]);
+/// Fills each server's disk in turn, so that one trial hits the server that has the client's subscription.
+pub(super) const STUCK: Kind =
+    ("stuck", |_, servers| (0..servers).map(|at| vec![Step::Hold(vec![Fault::FullDisk(Server(at))])]).collect());
+pub(super) const DEV: Kind = ("dev", |rng, _| vec![stranger(rng, Start::Dev)]);
+pub(super) const BOOTSTRAP: Kind = ("bootstrap", |rng, _| vec![stranger(rng, Start::Bootstrap)]);
+pub(super) const FOREIGN: Kind = ("foreign", |rng, _| vec![stranger(rng, Start::WithState)]);
 
 pub(super) struct Trial {
     pub(super) kind: &'static str,
@@ -50,9 +45,9 @@ pub(super) enum Step {
     HarmlessRound(Vec<ScheduledFault>),
 }
 
-pub(super) fn draw(rng: &mut SmallRng, kinds: &[&str], servers: usize) -> Vec<Trial> {
+pub(super) fn draw(rng: &mut SmallRng, kinds: &[Kind], servers: usize) -> Vec<Trial> {
     let mut trials = Vec::new();
-    for (kind, draw) in KINDS.into_iter().filter(|(kind, _)| kinds.contains(kind)) {
+    for (kind, draw) in kinds {
         trials.extend(draw(rng, servers).into_iter().map(|steps| Trial { kind, steps }));
     }
     trials
@@ -60,7 +55,7 @@ pub(super) fn draw(rng: &mut SmallRng, kinds: &[&str], servers: usize) -> Vec<Tr
 
 fn then_lose_a_server(fault: Fault, rng: &mut SmallRng) -> Vec<Step> {
     let target = if rng.random_bool(0.75) { Leader } else { Follower };
-    let loss = if rng.random() { Fault::Kill(target) } else { Fault::Pause(target) };
+    let loss = [Fault::Kill, Fault::PowerFailure, Fault::Pause].choose(rng).expect("three")(target);
     vec![Step::Hold(vec![fault]), Step::Hold(vec![loss])]
 }
 
@@ -78,7 +73,7 @@ fn resets(rng: &mut SmallRng, servers: usize) -> Vec<Step> {
 
 /// Disables as many servers as the cluster can spare, each in some way. The leader is the last of them.
 fn minority(rng: &mut SmallRng, servers: usize) -> Vec<Step> {
-    let ways = [Fault::Kill, Fault::Pause, Fault::Deaf, Fault::Mute, Fault::FullDisk];
+    let ways = [Fault::Kill, Fault::PowerFailure, Fault::Pause, Fault::Deaf, Fault::Mute, Fault::FullDisk];
     let targets = (0..(servers - 1) / 2).rev().map(AfterLeader);
     vec![Step::Hold(targets.map(|target| ways.choose(rng).expect("some")(target)).collect())]
 }
@@ -89,14 +84,9 @@ fn combined(rng: &mut SmallRng) -> Vec<Step> {
     vec![Step::Hold(vec![faults::delay(rng), faults::loss(rng), syncs, Fault::GraphWithMajority])]
 }
 
-fn any_stranger(rng: &mut SmallRng, program: Program) -> Vec<Step> {
-    let start = *[Start::Dev, Start::Bootstrap, Start::WithState].choose(rng).expect("three");
-    stranger(rng, program, start)
-}
-
 /// A stranger joins, and then a server restarts with the stranger's address among those to join.
-fn stranger(rng: &mut SmallRng, program: Program, start: Start) -> Vec<Step> {
+fn stranger(rng: &mut SmallRng, start: Start) -> Vec<Step> {
     let lasts = Duration::from_millis(rng.random_range(0..1_000));
     let restart = ScheduledFault { fault: Fault::Kill(Any), after: Duration::ZERO, lasts };
-    vec![Step::Hold(vec![Fault::Stranger(program, start)]), Step::Round(vec![restart])]
+    vec![Step::Hold(vec![Fault::Stranger(start)]), Step::Round(vec![restart])]
 }

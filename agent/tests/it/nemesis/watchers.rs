@@ -7,8 +7,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use super::client::{Workload, read};
-use super::cluster::{Agent, Cluster};
 use super::request::ask;
+use super::supervision::{SupervisedAgent, SupervisedCluster};
 use super::terms::Terms;
 use super::versions::{ProcessIndexes, Versions};
 use crate::support::Stream;
@@ -19,7 +19,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 const WAIT: &str = "500ms";
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const COMPARISONS: &str = "quorate_raft_digest_comparisons";
-const SCRAPE_INTERVAL: Duration = Duration::from_secs(2);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Observations {
@@ -32,12 +32,12 @@ pub(super) struct Observations {
 }
 
 /// Stops the watchers and the agents, also when the test panics. The streams end with the agents.
-pub(super) struct StopWatchers<'a>(pub(super) &'a Observations, pub(super) &'a Cluster);
+pub(super) struct StopWatchers<'a>(pub(super) &'a Observations, pub(super) &'a SupervisedCluster);
 
 impl Drop for StopWatchers<'_> {
     fn drop(&mut self) {
         self.0.stop.store(true, Ordering::SeqCst);
-        self.1.kill_all();
+        self.1.agents.iter().for_each(SupervisedAgent::kill);
     }
 }
 
@@ -48,7 +48,7 @@ impl Observations {
 
     /// Counts a server's comparisons of replicas from its metrics. Those between the last scrape of a process and its
     /// end are not counted.
-    pub(super) fn count_comparisons(&self, server: &Agent) {
+    pub(super) fn count_comparisons(&self, server: &SupervisedAgent) {
         let mut by_life = BTreeMap::new();
         while self.goes_on() {
             let life = server.lives();
@@ -65,8 +65,9 @@ impl Observations {
         self.comparisons.fetch_add(by_life.values().sum(), Ordering::Relaxed);
     }
 
-    /// Records the leaders that a server's event stream reports. Must run on the host of the test clients.
-    pub(super) fn watch_leaders(&self, cluster: &Cluster, server: &Agent) {
+    /// Records the leaders that a server's event stream reports. Must run on the server's host, so that a power failure
+    /// ends the stream at once.
+    pub(super) fn watch_leaders(&self, cluster: &SupervisedCluster, server: &SupervisedAgent) {
         let names = cluster.servers().iter().map(|server| server.name.clone());
         let ids: BTreeMap<String, String> = names.zip(cluster.ids.iter().cloned()).collect();
         let address = server.address.to_string();
@@ -84,7 +85,7 @@ impl Observations {
 
     /// Follows the keys at a server with blocking stale reads, and checks their indexes. Must run on the host of the
     /// test clients.
-    pub(super) fn watch_keys(&self, server: &Agent, workload: &Workload) {
+    pub(super) fn watch_keys(&self, server: &SupervisedAgent, workload: &Workload) {
         let mut life = ProcessIndexes::default();
         let mut lived = 0;
         let mut prefix = String::new();
@@ -112,7 +113,8 @@ impl Observations {
             let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
             index = answer.index().unwrap_or(0);
             versions.follow(&mut life, &format!("answers about {prefix}"), index, &server.name);
-            for pair in answer.json().as_array().into_iter().flatten() {
+            let pairs = if answer.status == 200 { answer.json() } else { serde_json::Value::Null };
+            for pair in pairs.as_array().into_iter().flatten() {
                 if let (Some(key), Some((value, index))) = (pair["Key"].as_str(), read(pair)) {
                     versions.see_in(&mut life, key, value, index, &server.name);
                 }

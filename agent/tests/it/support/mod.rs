@@ -8,7 +8,6 @@ pub(crate) mod real_consul;
 pub(crate) mod real_serf;
 pub(crate) mod secured;
 pub(crate) mod single_server;
-mod tcp_reset;
 
 pub(crate) use agent_launcher::*;
 pub(crate) use agent_simulator::simulate;

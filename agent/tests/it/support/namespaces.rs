@@ -1,64 +1,31 @@
-//! A test network: each host is a network namespace, and a thread of this process carries the packets between them.
-//! It can lose, delay and block them, in each direction separately, and reset TCP connections.
+//! Real hosts for tests that need the kernel's network: each is a network namespace, and a thread of this process
+//! carries the packets between them. For faults, use the launcher's simulated `Lan`.
 //!
 //! The namespaces have no names and no interfaces on the machine, so the kernel removes them with their last process.
-//! Needs root, `ip` and /dev/net/tun. netem is not used, since not every kernel has it.
+//! Needs root, `ip` and /dev/net/tun.
 
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fs::File;
 use std::io::{Read, Write};
-use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use agent_launcher::Host;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::thread::UnshareFlags;
-
-use super::tcp_reset::{Connections, Resets, resets};
 
 /// The network of the guides and of the `Vagrantfile`.
 const NETWORK: [u8; 3] = [172, 20, 20];
 const FIRST: u8 = 10;
 const HOSTS_MAX: usize = 100;
 /// Interval at which the thread checks whether to stop.
-const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-const PACKETS_AT_ONCE: usize = 64;
+const STOP_CHECK_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 /// The size of the packet buffer, larger than any packet with the default MTU.
 const PACKET_BYTES: usize = 2_048;
-/// Maximum number of delayed packets; further ones are lost.
-const ON_THE_WAY_MAX: usize = 100_000;
-
-/// The faults of the network.
-#[derive(Debug, Default)]
-struct Weather {
-    /// Blocked directions: from, to.
-    cut: BTreeSet<(usize, usize)>,
-    /// The faults of each link, by sending and receiving host.
-    links: BTreeMap<(usize, usize), LinkFaults>,
-    carried: u64,
-    lost: u64,
-}
-
-/// The faults of a link that is not blocked.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LinkFaults {
-    /// Probability of losing a packet.
-    pub(crate) loss: f64,
-    /// Delay in one direction.
-    pub(crate) delay: Duration,
-    /// TCP connections are reset at both ends, and new ones are refused.
-    pub(crate) resets: bool,
-}
 
 pub(crate) struct Namespaces {
     pub(crate) hosts: Vec<Arc<Host>>,
-    weather: Arc<Mutex<Weather>>,
     ended: Arc<AtomicBool>,
     wire: Option<JoinHandle<()>>,
 }
@@ -75,61 +42,9 @@ impl Namespaces {
             hosts.push(Arc::new(host));
             links.push(link);
         }
-        let weather = Arc::new(Mutex::new(Weather::default()));
         let ended = Arc::new(AtomicBool::new(false));
-        let wire = Wire {
-            links,
-            weather: Arc::clone(&weather),
-            ended: Arc::clone(&ended),
-            on_the_way: BinaryHeap::new(),
-            connections: BTreeMap::new(),
-        };
-        Self { hosts, weather, ended, wire: Some(std::thread::spawn(move || wire.carry())) }
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Weather)) {
-        change(&mut self.weather.lock().unwrap_or_else(PoisonError::into_inner));
-    }
-
-    /// Blocks packets in one direction.
-    pub(crate) fn cut(&self, from: &[usize], to: &[usize]) {
-        self.change(|weather| weather.cut.extend(from.iter().flat_map(|&a| to.iter().map(move |&b| (a, b)))));
-    }
-
-    /// Blocks packets between two groups of hosts, in both directions.
-    pub(crate) fn part(&self, these: &[usize], those: &[usize]) {
-        self.cut(these, those);
-        self.cut(those, these);
-    }
-
-    /// Removes all faults.
-    pub(crate) fn heal(&self) {
-        self.change(|weather| {
-            let Weather { carried, lost, .. } = *weather;
-            *weather = Weather { carried, lost, ..Weather::default() };
-        });
-    }
-
-    /// Sets the loss probability and the delay of all packets.
-    pub(crate) fn worsen(&self, loss: f64, delay: Duration) {
-        for a in 0..self.hosts.len() {
-            for b in 0..a {
-                self.change_link(a, b, |link| *link = LinkFaults { loss, delay, ..*link });
-            }
-        }
-    }
-
-    /// Changes both directions of the link between two hosts.
-    pub(crate) fn change_link(&self, a: usize, b: usize, change: impl Fn(&mut LinkFaults)) {
-        for direction in [(a, b), (b, a)] {
-            self.change(|weather| change(weather.links.entry(direction).or_default()));
-        }
-    }
-
-    /// Returns the number of delivered and lost packets.
-    pub(crate) fn packets(&self) -> (u64, u64) {
-        let weather = self.weather.lock().unwrap_or_else(PoisonError::into_inner);
-        (weather.carried, weather.lost)
+        let has_ended = Arc::clone(&ended);
+        Self { hosts, ended, wire: Some(std::thread::spawn(move || carry(&links, &has_ended))) }
     }
 }
 
@@ -188,101 +103,18 @@ fn interface() -> Result<File, String> {
     Ok(link)
 }
 
-/// A delayed packet. The earliest one compares as the greatest, for the heap.
-#[derive(PartialEq, Eq)]
-struct Late {
-    due: Instant,
-    to: usize,
-    bytes: Vec<u8>,
-}
-
-impl Late {
-    fn resets(due: Instant, from: usize, to: usize, resets: Resets) -> [Self; 2] {
-        [Self { due, to: from, bytes: resets.to_sender }, Self { due, to, bytes: resets.to_receiver }]
-    }
-}
-
-impl Ord for Late {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        other.due.cmp(&self.due)
-    }
-}
-
-impl PartialOrd for Late {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-struct Wire {
-    links: Vec<File>,
-    weather: Arc<Mutex<Weather>>,
-    ended: Arc<AtomicBool>,
-    on_the_way: BinaryHeap<Late>,
-    /// The open TCP connections, by sending and receiving host.
-    connections: BTreeMap<(usize, usize), Connections>,
-}
-
-impl Wire {
-    fn carry(mut self) {
-        let mut dice = SmallRng::seed_from_u64(u64::from(std::process::id()));
-        while !self.ended.load(Ordering::Relaxed) {
-            for from in self.wait() {
-                for _ in 0..PACKETS_AT_ONCE {
-                    let mut bytes = vec![0; PACKET_BYTES];
-                    let Ok(length) = (&self.links[from]).read(&mut bytes) else { break };
-                    bytes.truncate(length);
-                    self.take(from, bytes, &mut dice);
-                }
-            }
-            self.reset_open_connections();
-            let now = now();
-            while self.on_the_way.peek().is_some_and(|late| late.due <= now) {
-                let late = self.on_the_way.pop().expect("it was there just now");
+fn carry(links: &[File], ended: &AtomicBool) {
+    let mut packet = [0; PACKET_BYTES];
+    while !ended.load(Ordering::Relaxed) {
+        let mut ends: Vec<_> = links.iter().map(|link| PollFd::new(link, PollFlags::IN)).collect();
+        // An interrupted poll is ignored, since the loop polls again.
+        let _ = poll(&mut ends, Some(&STOP_CHECK_INTERVAL));
+        for mut from in links {
+            let Ok(length) = from.read(&mut packet) else { continue };
+            if let Some(mut to) = destination(&packet[..length]).and_then(|to| links.get(to)) {
                 // A host whose queue is full loses the packet.
-                let _ = (&self.links[late.to]).write(&late.bytes);
+                let _ = to.write(&packet[..length]);
             }
-        }
-    }
-
-    fn reset_open_connections(&mut self) {
-        let weather = self.weather.lock().unwrap_or_else(PoisonError::into_inner);
-        for (&(from, to), _) in weather.links.iter().filter(|(_, link)| link.resets) {
-            let open = self.connections.remove(&(from, to)).unwrap_or_default();
-            self.on_the_way.extend(open.into_resets().flat_map(|resets| Late::resets(now(), from, to, resets)));
-        }
-    }
-
-    /// Waits for packets or for the next delayed one, and returns the hosts with packets to read.
-    fn wait(&self) -> Vec<usize> {
-        let until_due =
-            self.on_the_way.peek().map_or(STOP_CHECK_INTERVAL, |late| late.due.saturating_duration_since(now()));
-        let limit = Timespec::try_from(until_due.min(STOP_CHECK_INTERVAL)).expect("a short time");
-        let mut ends: Vec<_> = self.links.iter().map(|link| PollFd::new(link, PollFlags::IN)).collect();
-        // An interrupted poll is ignored, since the caller polls again.
-        let _ = poll(&mut ends, Some(&limit));
-        let ready = ends.iter().enumerate().filter(|(_, end)| !end.revents().is_empty());
-        ready.map(|(place, _)| place).collect()
-    }
-
-    fn take(&mut self, from: usize, bytes: Vec<u8>, dice: &mut SmallRng) {
-        let Some(to) = destination(&bytes).filter(|to| *to < self.links.len()) else { return };
-        let mut weather = self.weather.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_cut = weather.cut.contains(&(from, to)) || self.on_the_way.len() >= ON_THE_WAY_MAX;
-        let link = weather.links.get(&(from, to)).copied().unwrap_or_default();
-        if is_cut || dice.random_bool(link.loss) {
-            weather.lost += 1;
-            return;
-        }
-        weather.carried += 1;
-        let due = now() + link.delay;
-        if link.resets
-            && let Some(resets) = resets(&bytes)
-        {
-            self.on_the_way.extend(Late::resets(due, from, to, resets));
-        } else {
-            self.connections.entry((from, to)).or_default().track(&bytes);
-            self.on_the_way.push(Late { due, to, bytes });
         }
     }
 }
@@ -294,9 +126,4 @@ fn destination(packet: &[u8]) -> Option<usize> {
         return None;
     }
     packet.get(19)?.checked_sub(FIRST).map(usize::from)
-}
-
-#[expect(clippy::disallowed_methods, reason = "a wire takes time")]
-fn now() -> Instant {
-    Instant::now()
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use console_config::options::Options;
 use console_verbs::{status, wait};
 
-use super::production::ConsoleSetup;
-use super::verdict_judge::{Claim, Truth};
+use super::judge::{Claim, Truth};
+use super::setups::ConsoleSetup;
 
 #[derive(Debug)]
 pub(super) struct Codes {
@@ -48,7 +48,7 @@ impl Codes {
 
 #[test]
 fn success_of_a_wait_needs_evidence_after_the_question() {
-    let truth = super::verdict_judge::two_leaders();
+    let truth = super::judge::two_leaders();
     let are_true = |second, wait, status| {
         let at = Duration::from_secs(second);
         Codes { setup: "", wait, status, waited: at..at, status_at: at }.are_true(&truth)

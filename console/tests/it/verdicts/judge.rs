@@ -5,8 +5,8 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-/// How late a verdict may be. The console needs 5 s to give up on an agent that hangs, and the rest is for a busy
-/// machine.
+/// How late a verdict may be. The console needs 5 s to give up on an agent that hangs, and the rest is for the
+/// servers to notice a fault.
 pub(super) const LATE_MAX: Duration = Duration::from_secs(9);
 /// A console may see a new leader this long before a writer that waited for the old one.
 const EARLY_MAX: Duration = Duration::from_secs(3);

@@ -1,8 +1,13 @@
 //! The console's answers about access, compared with what a server does: `who-may` for logins, and authors.
 
-use std::collections::{BTreeMap, BTreeSet};
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on says where and ends")]
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use agent_launcher::{Agent, eventually, http_request_with, scratch};
 use agent_login::testing::Issuer;
+use agent_simulator::simulate;
 use console_client::{Contexts, inquiry};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -13,8 +18,7 @@ use shared_client::{Client, Settings};
 use shared_cluster::inquiry::{Question, Subject};
 use shared_cluster::mark::Mark;
 
-use crate::login::{ROOT, as_root, ask, wait_for_access_control};
-use crate::support::{Agent, eventually, scratch, simulate};
+use crate::dev_agent::TOKEN as ROOT;
 
 /// The number of random binding rules. Testing each takes about twenty logins.
 const RANDOM_RULES: usize = 24;
@@ -31,8 +35,23 @@ fn start(dir: &std::path::Path, default_policy: &str) -> Agent {
     let tokens = format!(r#"tokens {{ master = "{ROOT}" agent = "{ROOT}" }}"#);
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "{default_policy}" {tokens} }}"#);
     let agent = Agent::start(dir, &["-dev", "-log-level=warn", &acl]);
-    wait_for_access_control(&agent.http());
+    let own_token = || ask(&agent.http(), ROOT, "GET /v1/acl/token/self", &Value::Null);
+    eventually("the first token", own_token, |(status, _)| *status == 200);
     agent
+}
+
+fn ask(address: &str, token: &str, line: &str, body: &Value) -> (u16, Value) {
+    let header = format!("X-Consul-Token: {token}\r\n");
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let answer = http_request_with(address, line, &header, &body, Duration::from_secs(30)).unwrap();
+    (answer.status, serde_json::from_str(&answer.body).unwrap_or(answer.body.into()))
+}
+
+#[track_caller]
+fn as_root(address: &str, line: &str, body: &Value) -> Value {
+    let (status, answer) = ask(address, ROOT, line, body);
+    assert_eq!(status, 200, "{line}: {answer}");
+    answer
 }
 
 fn permissions() -> Vec<Permission> {

@@ -1,27 +1,33 @@
-//! Consoles watch a production cluster through different kinds of connection, under kills, pauses, partitions, one-way
-//! links and restarts. Each of their verdicts and exit codes is compared with what writers saw.
+//! Consoles watch a simulated production cluster through different kinds of connection, under kills, pauses,
+//! partitions, one-way links and restarts. Each of their verdicts and exit codes is compared with what writers saw.
 
-use std::io::Write as _;
+mod exit_codes;
+mod judge;
+mod proxies;
+mod setups;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use agent_launcher::{Agent, Production, within};
+use agent_simulator::simulate;
 use console_client::headless::{Observer, Target};
 use console_ui::model::Model;
 use console_ui::model::discovery::Discover;
 use rustix::process::Signal;
 use shared_cluster::quorum::Verdict;
 
-use super::cluster::{Agent, Cluster, LIMIT, Setup};
-use super::now;
-use super::production::ConsoleSetup;
-use super::verdict_codes::Codes;
-use super::verdict_judge::{Claim, LATE_MAX, Truth};
-use crate::support::{reserve_cores, within};
+use self::exit_codes::Codes;
+use self::judge::{Claim, LATE_MAX, Truth};
+use self::setups::ConsoleSetup;
 
+/// The time limit of each wait for the cluster.
+const LIMIT: Duration = Duration::from_secs(120);
 /// How long each fault lasts: longer than a verdict may be late, so that a wrong verdict cannot pass for a late one.
 const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
-const WRITE_PAUSE: Duration = Duration::from_millis(80);
+const WRITE_PAUSE: Duration = Duration::from_millis(250);
+const CONTROL_PAUSE: Duration = Duration::from_millis(500);
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// Time without a fault, in which the writers see the state that the consoles see.
 const REST: Duration = Duration::from_secs(2);
@@ -30,50 +36,43 @@ const LAST_READ: Duration = Duration::from_millis(300);
 
 /// A fault: its name, the server that must lead when it begins, and the function that injects it, given the minority
 /// and the majority. The consoles use server 0; the minority is server 0 and the servers right after it.
-type Fault = (&'static str, usize, fn(&Cluster, &[usize], &[usize]));
+type Fault = (&'static str, usize, fn(&Production, &[Agent], &[usize], &[usize]));
 
 const FAULTS: [Fault; 7] = [
-    ("cut-off follower", 2, |cluster, minority, majority| {
-        cluster.lan.part(minority, &[majority, &[client(cluster)]].concat());
+    ("cut-off follower", 2, |cluster, _, minority, majority| {
+        cluster.lan.part(minority, &[majority, &[cluster.client()]].concat());
     }),
-    ("cut-off leader", 0, |cluster, minority, majority| {
-        cluster.lan.part(&[minority, &[client(cluster)]].concat(), majority);
+    ("cut-off leader", 0, |cluster, _, minority, majority| {
+        cluster.lan.part(&[minority, &[cluster.client()]].concat(), majority);
     }),
-    ("one-way link", 2, |cluster, _, _| cluster.lan.cut(&[2], &[0])),
-    ("paused leader", 1, |cluster, _, _| cluster.agents[1].signal(Signal::STOP)),
-    ("killed majority", 2, |cluster, _, majority| majority.iter().for_each(|at| cluster.agents[*at].kill())),
-    ("every server alone", 1, |cluster, minority, majority| {
+    ("one-way link", 2, |cluster, _, _, _| cluster.lan.cut(&[2], &[0])),
+    ("paused leader", 1, |_, agents, _, _| agents[1].signal(Signal::STOP)),
+    ("killed majority", 2, |_, agents, _, majority| majority.iter().for_each(|at| agents[*at].signal(Signal::KILL))),
+    ("every server alone", 1, |cluster, _, minority, majority| {
         let all = [minority, majority].concat();
-        cluster.lan.part(&all, &all);
+        (1..all.len()).for_each(|at| cluster.lan.part(&all[..at], &[at]));
     }),
-    ("killed agent in use", 0, |cluster, _, _| cluster.agents[0].kill()),
+    ("killed agent in use", 0, |_, agents, _, _| agents[0].signal(Signal::KILL)),
 ];
 
-fn client(cluster: &Cluster) -> usize {
-    cluster.servers().len()
-}
-
 #[test]
-#[ignore = "needs root"]
 fn verdicts_about_three_servers_are_never_wrong() {
+    simulate!();
     run(3);
 }
 
 #[test]
-#[ignore = "needs root"]
 fn verdicts_about_five_servers_are_never_wrong() {
+    simulate!();
     run(5);
 }
 
+#[expect(clippy::print_stderr, reason = "the test harness shows the table with --nocapture")]
 fn run(count: usize) {
-    // Reserve two cores, because writers that starve cannot confirm a true verdict.
-    reserve_cores(2);
-    let cluster = Cluster::start(count, Setup::Production);
+    let (cluster, mut agents) = Production::start(count);
     // Keep dead servers in the configuration, so that the number of voters stays the same.
     let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "ServerStabilizationTime": "0s"}"#;
-    let set =
-        || cluster.agents[0].ask("PUT /v1/operator/autopilot/configuration", rules, LIMIT).map(|it| it.status).ok();
-    within(LIMIT, "autopilot keeps dead servers", set, |status| *status == Some(200));
+    cluster.succeed(0, "PUT /v1/operator/autopilot/configuration", rules);
     let consoles = [
         ConsoleSetup::servers(&cluster, "one server", 1, Discover::Off),
         ConsoleSetup::servers(&cluster, "two servers", 2, Discover::Off),
@@ -82,16 +81,17 @@ fn run(count: usize) {
         ConsoleSetup::balancer(&cluster),
         ConsoleSetup::tunnel(&cluster),
     ];
+    #[expect(clippy::disallowed_methods, reason = "verdicts and writes are ordered by time")]
     let run = Run {
         cluster: &cluster,
         consoles: &consoles,
-        began: now(),
+        began: Instant::now(),
         is_watching: AtomicBool::new(true),
         is_writing: AtomicBool::new(true),
     };
     let healthy = run.exit_codes(LIMIT);
     assert!(healthy.iter().all(|codes| codes.wait == 0), "a healthy cluster: {healthy:?}");
-    let (truth, readings, faults) = run.observe();
+    let Observations { truth, readings, control, faults } = run.observe(&mut agents);
     let mut text = format!("verdicts about {count} servers\n");
     let mut is_right = true;
     for (fault, codes) in &faults {
@@ -110,20 +110,14 @@ fn run(count: usize) {
         let is_decided = target.discover != Discover::WithToken || judgement.longest_unknown < LATE_MAX;
         is_right &= judgement.wrong.is_empty() && is_decided && judgement.unknown < judgement.checked;
     }
-    // As a control, judge a console that claims that writes always succeed. It must be found wrong, since no load on
-    // the machine can make that true without a quorum.
-    let hopeful = |claim: &Claim| Claim { at: claim.at, has_writes: Some(true), ..Claim::default() };
-    let mut control: Vec<Claim> = readings.iter().flatten().map(hopeful).collect();
-    control.sort_by_key(|claim| claim.at);
     let control = truth.judge(&control);
-    text += &format!("  control, which never sees an outage: {control}\n");
-    // Write directly to standard output, since the harness hides the output of passing tests.
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    text += &format!("  control, which believes its agent: {control}\n");
     assert!(is_right && !control.wrong.is_empty(), "{text}");
+    eprint!("{text}");
 }
 
 struct Run<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a Production,
     consoles: &'a [ConsoleSetup],
     began: Instant,
     is_watching: AtomicBool,
@@ -136,41 +130,33 @@ type Readings = Vec<Claim>;
 /// The name and the time of a fault, and the exit codes under it.
 type Injected = (String, Vec<Codes>);
 
-/// Clears the flags also when a fault panics, so that the other threads end.
-struct StopOnDrop<'a>([&'a AtomicBool; 2]);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.iter().for_each(|flag| flag.store(false, Ordering::SeqCst));
-    }
+struct Observations {
+    truth: Truth,
+    readings: Vec<Readings>,
+    control: Readings,
+    faults: Vec<Injected>,
 }
 
 impl Run<'_> {
-    fn elapsed(&self) -> Duration {
-        now() - self.began
-    }
-
     /// Returns what the writers saw, what each console said, and when each fault began.
-    fn observe(&self) -> (Truth, Vec<Readings>, Vec<Injected>) {
+    fn observe(&self, agents: &mut [Agent]) -> Observations {
         std::thread::scope(|scope| {
-            let stop = StopOnDrop([&self.is_watching, &self.is_writing]);
-            let servers = self.cluster.servers().iter();
-            let writers: Vec<_> = servers.map(|it| scope.spawn(move || self.write(it))).collect();
+            let writers: Vec<_> = (0..self.cluster.ids.len()).map(|at| scope.spawn(move || self.write(at))).collect();
             std::thread::sleep(REST);
             let mut watchers = Vec::new();
             for console in self.consoles {
                 let (connected, is_connected) = mpsc::sync_channel(1);
                 watchers.push(scope.spawn(move || console.host.within(|| self.watch(&console.target, &connected))));
-                // Start the consoles one at a time. Their TLS handshakes all at once would stall the writers, and reach
-                // into the first fault.
+                // Wait for each console, so that none connects during the first fault.
                 is_connected.recv().expect("the console connects");
             }
-            let faults = FAULTS.iter().map(|fault| self.inject(fault)).collect();
+            let control = scope.spawn(|| self.believe_one_agent());
+            let faults = FAULTS.iter().map(|fault| self.inject(agents, fault)).collect();
             self.is_watching.store(false, Ordering::SeqCst);
             let readings = watchers.into_iter().map(|it| it.join().expect("a console runs")).collect();
             // Keep writing for a while, because the last verdicts are judged by the writes after them.
             std::thread::sleep(REST);
-            drop(stop);
+            self.is_writing.store(false, Ordering::SeqCst);
             let mut truth = Truth::default();
             for (server, writer) in writers.into_iter().enumerate() {
                 let (writes, replicated) = writer.join().expect("a writer runs");
@@ -178,38 +164,43 @@ impl Run<'_> {
                 truth.replicated.push(replicated);
             }
             truth.writes.sort_unstable();
-            (truth, readings, faults)
+            Observations { truth, readings, control: control.join().expect("the control runs"), faults }
         })
     }
 
-    fn inject(&self, (name, leader, begin): &Fault) -> Injected {
+    fn inject(&self, agents: &mut [Agent], (name, leader, begin): &Fault) -> Injected {
         let cluster = self.cluster;
-        let servers: Vec<usize> = (0..cluster.servers().len()).collect();
+        let servers: Vec<usize> = (0..cluster.ids.len()).collect();
         let (minority, majority) = servers.split_at(servers.len() / 2);
-        let (leader, id) = (&cluster.agents[*leader], &cluster.ids[*leader]);
+        let transfer = format!("POST /v1/operator/raft/transfer-leader?id={}", cluster.ids[*leader]);
         let take_over = || {
-            let is_leading = is_leading(leader);
+            let is_leading = self.is_leading(*leader);
             if !is_leading {
-                let _ = leader.ask(&format!("POST /v1/operator/raft/transfer-leader?id={id}"), "", WRITE_WITHIN * 5);
+                let _ = cluster.ask(*leader, &transfer, "", WRITE_WITHIN * 5);
             }
             is_leading
         };
         std::thread::sleep(REST);
         within(LIMIT, "the planned server leads", take_over, |leads| *leads);
         std::thread::sleep(REST);
-        let began = self.elapsed();
-        begin(cluster, minority, majority);
+        let began = self.began.elapsed();
+        begin(cluster, agents, minority, majority);
         let codes = std::thread::scope(|scope| {
             scope.spawn(|| {
                 std::thread::sleep(FAULT_TIME);
                 cluster.lan.heal();
-                cluster.agents.iter().for_each(|agent| agent.signal(Signal::CONT));
-                cluster.agents.iter().for_each(Agent::start);
+                for agent in agents {
+                    match agent.exit_status() {
+                        None => agent.signal(Signal::CONT),
+                        Some(status) if status.code().is_none() => agent.launch_again(),
+                        Some(status) => panic!("an agent ended unasked, with {status}:\n{}", agent.log()),
+                    }
+                }
             });
             std::thread::sleep(LAST_READ);
             self.exit_codes(LATE_MAX)
         });
-        let health = || cluster.agents[0].ask("GET /v1/operator/autopilot/health", "", WRITE_WITHIN * 5).ok();
+        let health = || cluster.ask(0, "GET /v1/operator/autopilot/health", "", WRITE_WITHIN * 5).ok();
         within(LIMIT, "all servers are healthy", || health().map(|it| it.status), |status| *status == Some(200));
         (format!("{name} at {began:.0?}"), codes)
     }
@@ -217,7 +208,7 @@ impl Run<'_> {
     /// Collects the exit codes of `wait` and `status` concurrently, from each setup in which a console has one address
     /// and no flag.
     fn exit_codes(&self, timeout: Duration) -> Vec<Codes> {
-        let ask = |console| Codes::ask(console, self.cluster.servers().len(), timeout, self.began);
+        let ask = |console| Codes::ask(console, self.cluster.ids.len(), timeout, self.began);
         let plain = self.consoles.iter().filter(|console| console.target.discover == Discover::WithoutToken);
         std::thread::scope(|scope| {
             let threads: Vec<_> = plain.map(|console| scope.spawn(move || ask(console))).collect();
@@ -227,23 +218,23 @@ impl Run<'_> {
 
     /// Keeps writing at a server whenever it leads. Returns the times at which writes succeeded, and the times at which
     /// a stale read at the server showed a newer write.
-    fn write(&self, server: &Agent) -> (Vec<Duration>, Vec<Duration>) {
+    fn write(&self, server: usize) -> (Vec<Duration>, Vec<Duration>) {
         let mut writes = Vec::new();
         let mut replicated = Vec::new();
         let mut index = None;
-        let ask = |line: &str, body: &str| server.ask(line, body, WRITE_WITHIN).ok();
+        let ask = |line: &str, body: &str| self.cluster.ask(server, line, body, WRITE_WITHIN).ok();
         while self.is_writing.load(Ordering::SeqCst) {
-            let value = self.elapsed().as_micros().to_string();
-            if is_leading(server)
+            let value = self.began.elapsed().as_micros().to_string();
+            if self.is_leading(server)
                 && ask("PUT /v1/kv/clock", &value).is_some_and(|it| it.status == 200)
-                && is_leading(server)
+                && self.is_leading(server)
             {
-                writes.push(self.elapsed());
+                writes.push(self.began.elapsed());
             }
             let read = ask("GET /v1/kv/clock?stale", "").and_then(|answer| answer.index());
             if read > index {
                 index = read;
-                replicated.push(self.elapsed());
+                replicated.push(self.began.elapsed());
             }
             std::thread::sleep(WRITE_PAUSE);
         }
@@ -263,7 +254,7 @@ impl Run<'_> {
 
     /// Returns what the first line of the console's screen claims about the cluster.
     fn claim(&self, model: &Model) -> Claim {
-        let at = self.elapsed();
+        let at = self.began.elapsed();
         if !model.cluster.is_live() || model.cluster.is_catching_up() {
             return Claim { at, ..Claim::default() };
         }
@@ -278,9 +269,27 @@ impl Run<'_> {
         };
         Claim { at, has_writes: verdict.has_writes(), leader, spare }
     }
-}
 
-fn is_leading(server: &Agent) -> bool {
-    let own = format!("\"{}:8300\"", server.host.address);
-    server.ask("GET /v1/status/leader", "", WRITE_WITHIN).is_ok_and(|it| it.body.trim() == own)
+    /// The control: a console that repeats what server 0 says about the leader. Its verdicts must be found wrong, since
+    /// a server that is cut off knows no leader while the others take writes.
+    fn believe_one_agent(&self) -> Readings {
+        let mut readings = Vec::new();
+        while self.is_watching.load(Ordering::SeqCst) {
+            let named = self.leader_named_by(0);
+            let has_writes = named.map(|leader| leader.is_some());
+            readings.push(Claim { at: self.began.elapsed(), has_writes, leader: named.flatten(), spare: None });
+            std::thread::sleep(CONTROL_PAUSE);
+        }
+        readings
+    }
+
+    fn is_leading(&self, server: usize) -> bool {
+        self.leader_named_by(server) == Some(Some(server))
+    }
+
+    /// Returns none without an answer, and otherwise the leader, if the server knows one.
+    fn leader_named_by(&self, server: usize) -> Option<Option<usize>> {
+        let answer = self.cluster.ask(server, "GET /v1/status/leader", "", WRITE_WITHIN).ok()?;
+        Some(self.cluster.lan.hosts.iter().position(|host| answer.body.trim() == format!("\"{}:8300\"", host.address)))
+    }
 }
