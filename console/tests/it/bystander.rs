@@ -8,14 +8,16 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use agent_launcher::{Agent, scratch};
 use console_ui::keymap::commands::{self, Run};
 use console_ui::msg::Action;
+use tempfile::TempDir;
 
 use crate::dev_agent::{DevAgent, GOSSIP_KEY, TOKEN};
 use crate::fixture;
@@ -40,18 +42,19 @@ const BACK_TAB: &str = "\x1b[Z";
 const LEFT: &str = "\x1b[D";
 
 /// One agent that the console is given, and two members whose HTTP ports belong to bystanders.
-struct Cluster {
+struct Bystanders {
     agent: DevAgent,
-    members: Vec<Child>,
+    members: Vec<(Agent, TempDir)>,
     /// The first three bytes of the members' addresses.
     network: String,
     /// The address and the first line of each request with the token.
     arrivals: Arc<Mutex<BTreeSet<String>>>,
 }
 
-impl Cluster {
+impl Bystanders {
     fn start() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(100);
+        // The launcher's addresses stay below 127.100 until a process has started 254 agents.
         let network = format!("127.{}.{}", NEXT.fetch_add(1, Ordering::Relaxed), std::process::id() % 250);
         let mut cluster = Self { agent: DevAgent::start(""), members: Vec::new(), network, arrivals: Arc::default() };
         for (node, byte) in MEMBERS {
@@ -86,12 +89,12 @@ impl Cluster {
         let ip = format!("{}.{byte}", self.network);
         let role = if node == SERVER { "server = true".into() } else { format!(r#"service {{ name = "{SERVICE}" }}"#) };
         let acl = format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ default = "{TOKEN}" }} }}"#);
-        let mut command = Command::new(PROGRAM);
-        command.args(["agent", "-node", node, "-bind", &ip, "-client", &ip, "-encrypt", GOSSIP_KEY]);
-        command.args(["-retry-join", shared_api::address::host(&self.agent.address)]);
-        command.args(["-hcl", "ports { http = -1 }", "-hcl", &acl, "-hcl", &role]);
-        command.arg("-data-dir").arg(self.agent.directory.path().join(node));
-        self.members.push(command.stdout(Stdio::null()).spawn().expect("the agent starts"));
+        let dir = scratch();
+        let data_dir = format!("-data-dir={}", dir.path().join("data").display());
+        let mut arguments = vec!["-node", node, &data_dir, "-encrypt", GOSSIP_KEY];
+        arguments.extend(["-retry-join", shared_api::address::host(&self.agent.address)]);
+        arguments.extend(["-hcl", "ports { http = -1 }", "-hcl", &acl, "-hcl", &role]);
+        self.members.push((Agent::launch_at(ip, None, dir.path(), &arguments), dir));
     }
 
     fn launch(&self, arguments: &[&str]) -> Console {
@@ -134,15 +137,6 @@ impl Cluster {
             sleep(TYPING_PAUSE);
         }
         self.address(&byte)
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for member in &mut self.members {
-            let _ = member.kill();
-            let _ = member.wait();
-        }
     }
 }
 
@@ -191,7 +185,7 @@ fn assert_none(leaks: &[String]) {
 /// Runs each command of the palette with this row selected. Each gets a new console, because a command may leave a
 /// dialog or a filter open, or the screen in the past.
 fn check_every_command(place: &str) {
-    let cluster = Cluster::start();
+    let cluster = Bystanders::start();
     let mut leaks = Vec::new();
     let mut typed = 0;
     for command in commands::all(&fixture::three().model) {
@@ -239,7 +233,7 @@ fn no_command_on_an_instance_sends_the_token_to_a_bystander() {
 #[test]
 #[ignore = "slow"]
 fn no_verb_sends_the_token_to_a_bystander() {
-    let cluster = Cluster::start();
+    let cluster = Bystanders::start();
     let mut leaks = Vec::new();
     // `demo` and `agent` are skipped, because they start agents and connect to no given one.
     for verb in console_verbs::cli::verbs().filter(|verb| !["demo", "agent"].contains(&verb.name)) {
@@ -274,7 +268,7 @@ fn no_verb_sends_the_token_to_a_bystander() {
 
 #[test]
 fn a_typed_address_gets_the_token_only_when_it_is_accepted() {
-    let cluster = Cluster::start();
+    let cluster = Bystanders::start();
     for (flags, key) in [(&[][..], "M"), (&["--no-discover"], "L")] {
         let console = cluster.screen(flags);
         select(&console, CLIENT);
@@ -293,7 +287,7 @@ fn a_typed_address_gets_the_token_only_when_it_is_accepted() {
 
 #[test]
 fn a_deregistration_and_a_log_say_that_the_token_is_withheld() {
-    let cluster = Cluster::start();
+    let cluster = Bystanders::start();
     let console = cluster.screen(&[]);
     select(&console, SERVICE);
     console.press("X");

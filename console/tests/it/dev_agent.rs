@@ -1,20 +1,22 @@
-//! A real agent with ACLs and a gossip key, on a loopback address of its own.
+//! A real server with ACLs and a gossip key, on a loopback address of its own. It keeps its state in memory, as with
+//! `-dev`, but has the launcher's patient timers.
 
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
 
+use agent_launcher::{Agent, own_address, scratch};
 use serde_json::Value;
 use shared_client::{Client, Settings};
 use tempfile::TempDir;
 
-use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
+use crate::pseudo_terminal::{Console, Launch, eventually};
 use crate::pty::run_without_terminal;
 
 pub(crate) const TOKEN: &str = "6f1d2a9e-0000-4000-8000-00000000c0de";
 pub(crate) const GOSSIP_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+const ANONYMOUS_TOKEN: &str = "acl/token/00000000-0000-0000-0000-000000000002";
 
 pub(crate) struct DevAgent {
-    child: Child,
+    _process: Process,
     pub(crate) address: String,
     /// The working directory of the consoles that are started for this agent.
     pub(crate) directory: TempDir,
@@ -27,26 +29,26 @@ impl DevAgent {
     }
 
     pub(crate) fn start_as(node: &str, hcl: &str) -> Self {
-        Self::start_program(PROGRAM, node, hcl)
+        let logs = scratch();
+        let agent = Agent::launch(logs.path(), &arguments(node, hcl).each_ref().map(String::as_str));
+        Self::wait_for(node, agent.http(), Process::Quorate { _agent: agent, _logs: logs })
     }
 
-    pub(crate) fn start_program(program: &str, node: &str, hcl: &str) -> Self {
-        static NEXT: AtomicU8 = AtomicU8::new(1);
-        let ip = format!("127.78.{}.{}", std::process::id() % 250, NEXT.fetch_add(1, Ordering::Relaxed));
-        let acl = format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ master = "{TOKEN}" }} }}"#);
-        let child = Command::new(program)
-            .env("CHECKPOINT_DISABLE", "1")
-            .args([
-                "agent", "-dev", "-node", node, "-bind", &ip, "-client", &ip, "-encrypt", GOSSIP_KEY, "-hcl", &acl,
-                "-hcl", hcl,
-            ])
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the agent starts");
-        let agent = Self { child, address: format!("{ip}:8500"), directory: tempfile::tempdir().expect("a directory") };
-        eventually("the token works", || {
-            agent.get("acl/token/self").is_some() && agent.get(&format!("catalog/node/{node}")).is_some()
-        });
+    /// Starts the real Consul in `QUORATE_REAL_CONSUL` in the same way.
+    pub(crate) fn start_consul(node: &str) -> Self {
+        let program = std::env::var_os("QUORATE_REAL_CONSUL").expect("QUORATE_REAL_CONSUL names the program");
+        let ip = own_address();
+        let mut command = Command::new(program);
+        command.args(["agent", "-bind", &ip, "-client", &ip]).args(arguments(node, "disable_update_check = true"));
+        let child = command.env("CHECKPOINT_DISABLE", "1").stdout(Stdio::null()).spawn().expect("Consul starts");
+        Self::wait_for(node, format!("{ip}:8500"), Process::Consul(child))
+    }
+
+    fn wait_for(node: &str, address: String, process: Process) -> Self {
+        let agent = Self { _process: process, address, directory: scratch() };
+        // The anonymous token is created after the management token.
+        let paths = ["acl/token/self", ANONYMOUS_TOKEN, &format!("catalog/node/{node}")];
+        eventually("the tokens and the node exist", || paths.iter().all(|path| agent.get(path).is_some()));
         agent
     }
 
@@ -98,9 +100,22 @@ impl DevAgent {
     }
 }
 
-impl Drop for DevAgent {
+/// Killed when dropped.
+enum Process {
+    Quorate { _agent: Agent, _logs: TempDir },
+    Consul(Child),
+}
+
+impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        if let Self::Consul(child) = self {
+            // The errors are ignored, because the process may have ended already.
+            drop(child.kill().and_then(|()| child.wait()));
+        }
     }
+}
+
+fn arguments(node: &str, hcl: &str) -> [String; 5] {
+    let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{TOKEN}" }} }}"#);
+    ["-dev".to_owned(), format!("-node={node}"), format!("-encrypt={GOSSIP_KEY}"), acl, format!("-hcl={hcl}")]
 }

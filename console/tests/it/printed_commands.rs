@@ -11,14 +11,6 @@ use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
 
 const CANCEL: &str = "[ Cancel  esc ]";
 const KEYS: [&str; 4] = ["a", "b c", "sub/x", "sub/y"];
-/// Slower WAN gossip, because with the timers of `-dev` a busy machine fails the only server of a datacenter.
-const PATIENT_WAN: &str = r#"gossip_wan { probe_interval = "30s" probe_timeout = "20s" }"#;
-/// Both pools with the LAN's default timers, which find a stopped server within seconds. With the timers of `-dev`, a
-/// busy machine fails running servers too.
-const DEFAULT_GOSSIP: &str = r#"
-    gossip_lan { probe_interval = "1s" probe_timeout = "500ms" }
-    gossip_wan { probe_interval = "1s" probe_timeout = "500ms" }
-"#;
 const AUTOPILOT: &str =
     r#"autopilot { server_stabilization_time = "1s" last_contact_threshold = "10s" cleanup_dead_servers = false }"#;
 
@@ -39,9 +31,9 @@ const CASES: [(&str, &[(&str, &str)]); 8] = [
 /// the agent's own datacenter.
 const RESTORE: &[(&str, &str)] = &[("v", "- earlier"), ("j", "  earlier"), ("R", "-preview-index")];
 
-fn federation(hcl: &str) -> (DevAgent, DevAgent) {
-    let home = DevAgent::start(&format!(r#"datacenter = "fra1" primary_datacenter = "fra1" {hcl}"#));
-    let remote = DevAgent::start(&format!("{} {hcl}", secondary(&home)));
+fn federation() -> (DevAgent, DevAgent) {
+    let home = DevAgent::start(r#"datacenter = "fra1" primary_datacenter = "fra1""#);
+    let remote = DevAgent::start(&secondary(&home));
     (home, remote)
 }
 
@@ -171,7 +163,7 @@ fn compare(gateway: &DevAgent, remote: &DevAgent, case: &str, steps: &[(&str, &s
 #[test]
 #[ignore = "slow"]
 fn commands_for_keys_do_what_their_dialogs_do() {
-    let (home, remote) = federation(PATIENT_WAN);
+    let (home, remote) = federation();
     for folder in folders("restore") {
         remote.put(&format!("kv-history/{folder}/"), "");
     }
@@ -192,8 +184,8 @@ fn commands_for_keys_do_what_their_dialogs_do() {
 #[test]
 #[ignore = "slow"]
 fn commands_for_servers_reach_the_second_datacenter() {
-    let (home, first) = federation(DEFAULT_GOSSIP);
-    let joining = format!(r#"{} {DEFAULT_GOSSIP} retry_join = ["{}"]"#, secondary(&home), host(&first));
+    let (home, first) = federation();
+    let joining = format!(r#"{} retry_join = ["{}"]"#, secondary(&home), host(&first));
     let _second = DevAgent::start_as("two", &joining);
     let third = DevAgent::start_as("three", &joining);
     let servers = |field: &str| -> Vec<Value> {

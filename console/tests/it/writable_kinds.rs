@@ -15,15 +15,15 @@ use serde_json::{Value, json};
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fixture::{self, answer};
 use crate::guarded_changes::Operator;
-use crate::pseudo_terminal::{PROGRAM, eventually};
+use crate::pseudo_terminal::eventually;
 use crate::scenarios::assert_hides;
 
 /// The node of the agent in use, in the fixture and for real.
 const NODE: &str = "srv-1";
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAERgZahjJOqQuHGW8GV1emh1/ZFJbX\nhrNC4zFlcodLZeu8H+KGBiOojF/K6HDFDTBi9LX5YcuNFn9C2eCCNfk6VQ==\n-----END PUBLIC KEY-----\n";
 
-fn operator(program: &str, kind: AgentKind) -> Operator {
-    let agent = DevAgent::start_program(program, NODE, "disable_update_check = true");
+fn operator(kind: AgentKind) -> Operator {
+    let agent = if kind == AgentKind::HashiCorp { DevAgent::start_consul(NODE) } else { DevAgent::start_as(NODE, "") };
     let mut scenario = fixture::three();
     scenario.impact = None;
     scenario.model.cluster.agents[0].address.clone_from(&agent.address);
@@ -150,19 +150,18 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
 
 #[test]
 fn every_writable_kind_is_created_edited_and_deleted() {
-    create_edit_and_delete_each_kind(operator(PROGRAM, AgentKind::Quorate), false);
+    create_edit_and_delete_each_kind(operator(AgentKind::Quorate), false);
 }
 
 #[test]
 #[ignore = "needs a real Consul"]
 fn every_writable_kind_of_consul_is_created_edited_and_deleted() {
-    let consul = std::env::var("QUORATE_REAL_CONSUL").expect("QUORATE_REAL_CONSUL names the program");
-    create_edit_and_delete_each_kind(operator(&consul, AgentKind::HashiCorp), true);
+    create_edit_and_delete_each_kind(operator(AgentKind::HashiCorp), true);
 }
 
 #[test]
 fn secret_of_a_query_is_neither_shown_nor_lost() {
-    let mut operator = operator(PROGRAM, AgentKind::Quorate);
+    let mut operator = operator(AgentKind::Quorate);
     operator.open(&QUERIES, "web");
     operator.press("E");
     operator.save_fields(&json!({"Name": "web", "Token": TOKEN, "Service": {"Service": "web"}}));
@@ -185,7 +184,7 @@ fn secret_of_a_query_is_neither_shown_nor_lost() {
 
 #[test]
 fn refused_text_is_kept_and_a_concurrent_change_is_not_overwritten() {
-    let mut operator = operator(PROGRAM, AgentKind::Quorate);
+    let mut operator = operator(AgentKind::Quorate);
     let role = operator.put("acl/role", &json!({"Name": "ops"}));
     let path = format!("acl/role/{}", role["ID"].as_str().expect("an ID"));
     operator.open(&ROLES, "ops");
@@ -208,7 +207,7 @@ fn refused_text_is_kept_and_a_concurrent_change_is_not_overwritten() {
 
 #[test]
 fn no_write_replaces_another_object_or_goes_where_it_would_be_undone() {
-    let mut operator = operator(PROGRAM, AgentKind::Quorate);
+    let mut operator = operator(AgentKind::Quorate);
     operator.put("acl/auth-method", &jwt_method("ci"));
     operator.put("acl/binding-rule", &json!({"AuthMethod": "ci", "BindType": "role", "BindName": "deploy"}));
     let cases = [
@@ -236,7 +235,7 @@ fn no_write_replaces_another_object_or_goes_where_it_would_be_undone() {
 
 #[test]
 fn whole_snapshot_is_verified_compared_and_restored() {
-    let mut operator = operator(PROGRAM, AgentKind::Quorate);
+    let mut operator = operator(AgentKind::Quorate);
     operator.agent.put("kv/old", "1");
     let snapshot = operator.agent.request("snapshot", None).expect("a snapshot");
     operator.agent.put("kv/new", "2");
