@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::browser::Browser;
-use super::cluster::{Cluster, page};
+use super::cluster::{GuideCluster, page};
 
 /// Every kind of page and dialog.
 const PAGES: &[&str] = &[
@@ -41,7 +41,7 @@ fn pages_pass_the_rules_of_accessibility() {
     let axe = std::env::var_os("QUORATE_AXE").and_then(|path| std::fs::read_to_string(path).ok());
     let axe = axe.expect("QUORATE_AXE is the path of axe.min.js");
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[0];
     let check = json!({ "Name": "up", "TTL": "600s", "Status": "critical" });
     let service = json!({ "Name": "web", "Tags": ["v1"], "Check": check });

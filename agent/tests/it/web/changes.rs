@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::browser::Browser;
-use super::cluster::{Cluster, page};
+use super::cluster::{GuideCluster, page};
 use crate::support::{Agent, eventually, http_request_with, scratch, simulate};
 
 #[test]
@@ -75,7 +75,7 @@ fn keys_are_created_changed_and_deleted() {
 #[ignore = "needs a browser"]
 fn members_join_are_forced_out_and_leave() {
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[0];
     let dir = scratch();
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -123,7 +123,7 @@ fn members_join_are_forced_out_and_leave() {
 #[ignore = "needs a browser"]
 fn the_leadership_is_transferred_and_a_fatal_leave_asks_for_words() {
     let browser = Browser::start("en");
-    let mut cluster = Cluster::started();
+    let mut cluster = GuideCluster::started();
     let leader = cluster.leader();
     let next = (cluster.leader() + 1) % 3;
     browser.open(&page(&cluster.servers[leader], &format!("dc1/nodes/srv-{}", next + 1)));
@@ -183,7 +183,7 @@ fn only_forms_of_our_pages_change_something() {
 #[ignore = "needs a browser"]
 fn pages_and_forms_work_without_the_script() {
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[2];
     browser.disable_scripts();
     browser.open(&page(server, ""));

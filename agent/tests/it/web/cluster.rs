@@ -5,13 +5,13 @@ use tempfile::TempDir;
 
 use crate::support::{Agent, eventually, own_address, scratch};
 
-pub(super) struct Cluster {
+pub(super) struct GuideCluster {
     pub(super) servers: Vec<Agent>,
     addresses: Vec<String>,
     dirs: Vec<TempDir>,
 }
 
-impl Cluster {
+impl GuideCluster {
     /// Chooses the addresses of three servers. None of them runs yet.
     pub(super) fn planned() -> Self {
         let addresses = (0..3).map(|_| own_address()).collect();

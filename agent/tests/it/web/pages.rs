@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::browser::Browser;
-use super::cluster::{Cluster, page};
+use super::cluster::{GuideCluster, page};
 use crate::support::{Agent, Stream, eventually, simulate};
 
 /// Text that would run as a script or break out of an attribute.
@@ -19,7 +19,7 @@ fn register(agent: &Agent, service: &serde_json::Value) {
 #[ignore = "needs a browser"]
 fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
     let browsers = ["en", "en", "zh-CN"].map(Browser::start);
-    let mut cluster = Cluster::planned();
+    let mut cluster = GuideCluster::planned();
     cluster.start_next();
     browsers[0].open(&page(&cluster.servers[0], ""));
     browsers[0].wait_for("NO LEADER");
@@ -65,7 +65,7 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
 #[ignore = "needs a browser"]
 fn every_page_shows_text_of_anybody_as_text() {
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[0];
     let check = json!({ "Name": HOSTILE, "TTL": "600s", "Notes": HOSTILE });
     let meta = json!({ "note": HOSTILE });
@@ -130,7 +130,7 @@ fn every_page_shows_text_of_anybody_as_text() {
 #[ignore = "needs a browser"]
 fn tabs_of_one_browser_share_a_stream_and_stay_current() {
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[0];
     let mut tabs = Vec::new();
     // A browser opens at most six connections to a host, so the seventh tab would not load if each held a stream.
@@ -152,7 +152,7 @@ fn tabs_of_one_browser_share_a_stream_and_stay_current() {
 #[ignore = "needs a browser"]
 fn links_filters_and_the_back_button_work() {
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[1];
     for (at, agent) in cluster.servers.iter().enumerate() {
         let status = if at == 2 { "critical" } else { "passing" };
@@ -190,7 +190,7 @@ fn links_filters_and_the_back_button_work() {
 #[test]
 fn a_healthy_overview_raises_no_alarm() {
     simulate!();
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let overview = || cluster.servers[0].get("/ui/").body;
     let page = eventually("three healthy voters", overview, |page| page.contains("any 2 voters"));
     let panel = page.split("<section").find(|part| part.contains("If this node fails")).expect("the panel");
@@ -200,7 +200,7 @@ fn a_healthy_overview_raises_no_alarm() {
 #[test]
 fn a_deposed_leader_forgets_its_reports_of_replication() {
     simulate!();
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let old = cluster.leader();
     let server = &cluster.servers[old];
     eventually("a transfer", || server.post("/v1/operator/raft/transfer-leader").status, |status| *status == 200);

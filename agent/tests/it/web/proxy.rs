@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::access_control::{MASTER, start};
-use super::cluster::Cluster;
+use super::cluster::GuideCluster;
 use crate::support::{Agent, Answer, http_request_with, scratch, simulate};
 
 pub(super) fn send(agent: &Agent, line: &str, headers: &str, body: &str) -> Answer {
@@ -21,7 +21,7 @@ pub(super) fn hidden_fields(page: &Answer) -> String {
 #[test]
 fn a_form_for_one_agent_is_refused_by_any_other() {
     simulate!();
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let meant = &cluster.servers[0];
     let other = &cluster.servers[1];
     for (page, fields) in

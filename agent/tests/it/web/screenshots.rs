@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
 
 use super::browser::Browser;
-use super::cluster::{Cluster, page};
+use super::cluster::{GuideCluster, page};
 use crate::support::eventually;
 
 const SIZES: &[(u32, u32)] = &[(1440, 900), (360, 740)];
@@ -15,7 +15,7 @@ const SIZES: &[(u32, u32)] = &[(1440, 900), (360, 740)];
 #[ignore = "needs a browser"]
 fn pages_fit_the_screen_in_both_colour_schemes() {
     let browser = Browser::start("en");
-    let cluster = Cluster::started();
+    let cluster = GuideCluster::started();
     let server = &cluster.servers[0];
     let (web, _dir) = cluster.client("web-1");
     for (name, port, status) in [("api", 8080, "passing"), ("checkout", 8081, "critical"), ("search", 9200, "warning")]
