@@ -118,7 +118,6 @@ fn the_changes_of_hashicorps_client_are_audited() {
 
 #[test]
 fn full_stalled_and_unwritable_sinks_stop_neither_the_agent_nor_another_sink() {
-    simulate!();
     let dir = scratch();
     let [pipe, blocked, good] = ["pipe", "blocked", "audit"].map(|name| dir.path().join(name));
     rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("a pipe");

@@ -53,7 +53,6 @@ fn only_the_leader_saves_and_the_next_one_goes_on() {
 
 #[test]
 fn a_hanging_command_is_ended_and_its_file_is_shipped_after_a_kill() {
-    simulate!();
     let dir = scratch();
     let backups = dir.path().join("it's $here");
     let remote = dir.path().join("remote");

@@ -53,7 +53,6 @@ fn a_data_directory_that_cannot_be_used_is_named() {
 
 #[test]
 fn a_data_directory_in_use_or_of_another_node_is_refused() {
-    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -68,7 +67,6 @@ fn a_data_directory_in_use_or_of_another_node_is_refused() {
 
 #[test]
 fn a_port_in_use_is_named_and_nothing_is_written() {
-    simulate!();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port();
     let dir = scratch();

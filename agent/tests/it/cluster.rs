@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, Cluster, Stream, eventually, own_address, run_alone, scratch, simulate, within};
+use crate::support::{Agent, Cluster, Stream, eventually, own_address, scratch, simulate, within};
 
 /// Acknowledged values by key.
 type Acknowledged = Mutex<BTreeMap<String, String>>;
@@ -280,7 +280,6 @@ fn newest_snapshot(data: &Path) -> u64 {
 fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all() {
     simulate!();
     const BYTES: usize = 63 << 20;
-    run_alone();
     let config = scratch();
     let file = config.path().join("config.json");
     // Raise `raft_multiplier` as compat.md advises: on a busy machine, copying such a value delays heartbeats.

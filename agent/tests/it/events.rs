@@ -7,7 +7,7 @@ use agent_swim::codec::{Alive, State};
 use agent_swim::member::to_meta;
 use agent_swim::stream::push_pull;
 
-use crate::support::{Agent, Stream, eventually, run_alone, scratch, simulate};
+use crate::support::{Agent, Stream, eventually, scratch, simulate};
 
 fn is_end(event: &str, _: &serde_json::Value) -> bool {
     event == "snapshot-end"
@@ -32,7 +32,6 @@ fn stream_starts_with_a_complete_snapshot() {
 #[test]
 fn snapshot_has_all_members_of_a_large_pool_that_arrived_at_once() {
     simulate!();
-    run_alone();
     let dir = scratch();
     let agent = Agent::start(dir.path(), &["-data-dir", &dir.path().join("data").to_string_lossy()]);
     let names: Vec<String> = (0..10_000).map(|n| format!("n{n}")).collect();

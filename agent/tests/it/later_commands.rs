@@ -173,7 +173,14 @@ fn a_ca_has_the_given_name_and_cluster() {
 fn the_bare_state_of_a_raft_snapshot_is_inspected() {
     let shell = Shell::start();
     shell.check("snapshot save a.snap", 0, "Saved");
-    assert!(std::process::Command::new("tar").args(["-xzf", "a.snap"]).current_dir(&shell.dir).status().expect("tar").success());
+    assert!(
+        std::process::Command::new("tar")
+            .args(["-xzf", "a.snap"])
+            .current_dir(&shell.dir)
+            .status()
+            .expect("tar")
+            .success()
+    );
     let of_archive = shell.check("snapshot inspect a.snap", 0, "ACLToken");
     shell.check("snapshot inspect state.bin", 0, &of_archive);
     shell.write("meta.json", r#"{"Size": 1}"#);

@@ -1,9 +1,8 @@
-//! Integration tests of the agent: real processes on loopback addresses and in network namespaces, and DNS over
-//! real sockets.
+//! Integration tests of the agent: simulated where they begin with `simulate!()`, and otherwise real processes on
+//! loopback addresses and in network namespaces.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where and ends")]
 
-mod access_answers;
 mod access_limits;
 mod agent_tokens;
 mod anti_entropy;

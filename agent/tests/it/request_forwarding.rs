@@ -104,7 +104,6 @@ fn a_client_fails_over_when_servers_die() {
 
 #[test]
 fn services_in_files_are_registered_and_deregistered() {
-    simulate!();
     let dir = scratch();
     let server = Agent::server(dir.path());
     let files = dir.path().join("files");

@@ -40,7 +40,6 @@ fn a_restart_keeps_who_it_is_and_what_it_knows() {
 
 #[test]
 fn an_interrupt_leaves_and_a_terminate_stops() {
-    simulate!();
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let ended = agent.stop(Signal::INT);
@@ -75,7 +74,6 @@ fn the_leave_endpoint_answers_and_the_agent_ends() {
 
 #[test]
 fn a_hang_up_reads_the_configuration_again() {
-    simulate!();
     let dir = scratch();
     let file = dir.path().join("level.json");
     std::fs::write(&file, r#"{"log_level": "ERR"}"#).expect("written");

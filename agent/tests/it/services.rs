@@ -380,7 +380,6 @@ fn the_stream_tells_what_happens_to_services_and_checks() {
 
 #[test]
 fn scripts_are_run_bounded_and_ended_as_a_group() {
-    simulate!();
     let dir = scratch();
     let agent = server(dir.path(), &json!({"enable_script_checks": true}));
     let script = |id: &str, text: &str, more: &Value| {

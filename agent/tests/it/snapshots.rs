@@ -29,7 +29,6 @@ fn snapshot(program: &PathBuf, address: &str, action: &str, file: &Path) -> (Str
 
 #[test]
 fn a_client_restores_and_saves_the_state_of_its_servers() {
-    simulate!();
     let dir = scratch();
     let addresses: Vec<_> = (0..2).map(|_| own_address()).collect();
     let start = |name: &str, address: &str, more: &[&str]| {

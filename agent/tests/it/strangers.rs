@@ -13,7 +13,7 @@ use crate::recovery::{has, id, kill, write};
 use crate::support::Cluster;
 use crate::support::pool::seen_by;
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, Stream, eventually, own_address, run_alone, scratch, simulate};
+use crate::support::{Agent, Stream, eventually, own_address, scratch, simulate};
 use crate::tls::succeeds;
 
 /// Starts an agent with `flags` and a new data directory. A `-dev` agent gets one only if `flags` contain a bare
@@ -82,8 +82,6 @@ fn dev_agents_that_join_the_first_form_one_cluster() {
 #[test]
 fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
     simulate!();
-    // Take the whole machine, because the response to a join must get out while the agent restarts its HTTP server.
-    run_alone();
     for flags in ["-dev", "-dev -data-dir"] {
         let [(a, _a), (b, _b), (c, _c), (d, _d)] =
             ["a", "b", "c", "d"].map(|name| start(&format!("-node={name} {flags}")));

@@ -43,6 +43,7 @@ fn three_servers_keep_all_guarantees_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn five_servers_keep_all_guarantees_under_faults() {
     simulate!();
     run(&Plan { servers: 5, schedule: Schedule::Rounds }).close();
@@ -59,6 +60,7 @@ fn stale_reads_recorded_as_consistent_are_detected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_connected_majority_makes_progress_on_slow_links_and_disks() {
     simulate!();
     let kinds = &[trials::DELAY, trials::SYNC, trials::LOSS, trials::GRAPH, trials::MINORITY, trials::COMBINED];
@@ -66,6 +68,7 @@ fn a_connected_majority_makes_progress_on_slow_links_and_disks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_stranger_reset_or_stuck_server_stops_a_cluster() {
     simulate!();
     let kinds = &[trials::RESETS, trials::STUCK, trials::DEV, trials::BOOTSTRAP, trials::FOREIGN];

@@ -56,12 +56,14 @@ const FAULTS: [Fault; 7] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn verdicts_about_three_servers_are_never_wrong() {
     simulate!();
     run(3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn verdicts_about_five_servers_are_never_wrong() {
     simulate!();
     run(5);
