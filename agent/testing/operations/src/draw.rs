@@ -270,6 +270,9 @@ fn restore_on_new_servers(operator: &mut Operator) -> Procedure {
 fn recover_quorum(operator: &mut Operator) -> Procedure {
     let mut servers = operator.shuffled_servers();
     let lost = servers.split_off((servers.len() / 2).max(1));
+    if lost.is_empty() {
+        return outage(operator);
+    }
     let new = operator.new_hosts("s", lost.len());
     operator.servers = [&servers[..], &new].concat();
     let mut steps = vec![format!("{} {}", operator.one_of(&LOSSES), lost.join(" "))];
@@ -279,10 +282,10 @@ fn recover_quorum(operator: &mut Operator) -> Procedure {
 }
 
 fn rebuild_secondary(operator: &mut Operator) -> Procedure {
-    let loss = format!("{} {}", operator.one_of(&LOSSES), operator.remote_servers.join(" "));
     if operator.remote_servers.is_empty() {
         return single_steps(operator);
     }
+    let loss = format!("{} {}", operator.one_of(&LOSSES), operator.remote_servers.join(" "));
     operator.remote_servers = operator.new_hosts("t", operator.remote_servers.len());
     vec![loss, format!("rebuild {}", operator.remote_servers.join(" "))]
 }
@@ -314,6 +317,7 @@ fn laptop(operator: &mut Operator) -> Procedure {
     let mut steps = vec![operator.halt(&servers), format!("start {}", servers.join(" "))];
     let target = if operator.rng.random_bool(0.7) { operator.client() } else { operator.server() };
     steps.insert(operator.rng.random_range(0..2), format!("dev {laptop} {target}"));
+    steps.extend(["wait 12".to_owned(), operator.halt(&[laptop])]);
     steps
 }
 

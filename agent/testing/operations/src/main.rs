@@ -1,11 +1,12 @@
 //! Operators' procedures and faults on whole simulated clusters, while programs use the clients.
 //!
-//! `draw` makes a sequence of `steps` from a seed, `perform` takes them on a `site`, `recovery` demands that the cluster
-//! serves again, and `judge` checks what the `programs` were told. The tests run fixed seeds and named cases, and this
-//! program any others: see `assets/docs/testing.md`.
+//! `draw` makes a sequence of `steps` from a seed, `perform` takes them on a `site`, `recovery` demands that the
+//! cluster serves again, and `judge` checks what the `programs` were told. `assets/docs/testing.md` has the steps and
+//! the verdicts.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that reports its runs")]
 
+mod cases;
 mod draw;
 mod judge;
 mod known_faults;
@@ -22,13 +23,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::ExitCode;
 
-use agent_simulator::Simulator;
+use agent_simulator::{Simulator, seeds};
 
 use self::steps::Steps;
 use self::trial::{Trial, in_parallel};
 
+const SEEDS_PER_CASE: u64 = 2;
 const USAGE: &str = "\
-Usage: agent-operations draw FIRST_SEED COUNT   runs drawn sequences, and shrinks the shortest new failure
+Usage: agent-operations cases                   runs the named sequences, and the examples of known faults
+       agent-operations draw FIRST_SEED COUNT   runs drawn sequences, and shrinks the shortest new failure
        agent-operations run SEED [STEPS]        runs the drawn or the given sequence, and prints its steps
        agent-operations shrink SEED [STEPS]     the same, after removing all that its failure does not need
 
@@ -43,6 +46,7 @@ fn main() -> ExitCode {
         Trial::run(&simulator, seed, steps)
     };
     let shown = match (arguments.first().map(String::as_str), number(1), number(2)) {
+        (Some("cases"), None, None) => return run_cases(&simulator),
         (Some("draw"), Some(first), Some(count)) => draw_all(&simulator, first..first.saturating_add(count)),
         (Some("run"), Some(seed), None) => Some(trial(seed)),
         (Some("shrink"), Some(seed), None) => Some(trial(seed).shrink(&simulator)),
@@ -53,6 +57,22 @@ fn main() -> ExitCode {
     };
     shown.iter().for_each(|trial| println!("{}", trial.report()));
     ExitCode::from(u8::from(shown.as_ref().is_some_and(Trial::has_failed)))
+}
+
+fn run_cases(simulator: &Simulator) -> ExitCode {
+    let examples = known_faults::KNOWN_FAULTS.iter().flat_map(|fault| fault.examples);
+    let runs = cases::CASES.iter().chain(examples).flat_map(|case| seeds(SEEDS_PER_CASE).map(move |seed| (case, seed)));
+    let results = in_parallel(runs, |((expected, steps), seed)| {
+        let trial = Trial::run(simulator, seed, Steps::parse(steps));
+        let is_expected = trial.verdict() == *expected || (trial.has_failed() && trial.kind() == *expected);
+        if !is_expected {
+            println!("expected `{expected}`, and got {}", trial.report());
+        }
+        is_expected
+    });
+    let unexpected = results.iter().filter(|is_expected| !**is_expected).count();
+    println!("{} passed, {unexpected} failed", results.len() - unexpected);
+    ExitCode::from(u8::from(unexpected > 0))
 }
 
 /// Runs the sequences of these seeds. Returns the shortest failure that is not known, shrunk.

@@ -78,6 +78,10 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("peers", Whole(|run, step| run.write_peers(&step.hosts()))),
 ];
 
+/// Only after one of these may the cluster need more than the operator's patience.
+const RISKY_VERBS: [&str; 9] =
+    ["wipe", "roll-back", "new-id", "copy", "leave", "retire", "restore", "rebuild", "peers"];
+
 fn milliseconds(step: &Step) -> Duration {
     Duration::from_secs_f64(step.number() / 1_000.0)
 }
@@ -102,6 +106,8 @@ pub(crate) struct Run {
     pub forfeits: BTreeMap<&'static str, Forfeits>,
     /// Servers have new addresses, so that the operator has to finish with joins.
     pub needs_joins: bool,
+    /// The operator has changed the data or the identity of an agent since the last recovery.
+    pub may_need_advice: bool,
     /// The keys in the saved snapshot.
     saved: Option<BTreeSet<Key>>,
     /// The keys in the snapshot that the current servers are starting from.
@@ -118,6 +124,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         followed: BTreeSet::new(),
         forfeits: [PRIMARY, SECONDARY].map(|datacenter| (datacenter, Forfeits::default())).into(),
         needs_joins: false,
+        may_need_advice: false,
         saved: None,
         restored: BTreeSet::new(),
     };
@@ -138,6 +145,7 @@ impl Run {
 
     pub(crate) fn take(&mut self, step: &Step) {
         self.note(step);
+        self.may_need_advice |= RISKY_VERBS.contains(&step.verb.as_str());
         let (_, action) = VERBS.iter().find(|(verb, _)| *verb == step.verb).expect("a known verb");
         let hosts = step.hosts();
         let known: Vec<_> = hosts.iter().copied().filter(|host| self.site.machines.contains_key(*host)).collect();
@@ -161,18 +169,21 @@ impl Run {
             if founders.is_empty() {
                 break;
             }
-            self.install_founders(&founders);
+            self.install_founders(&founders, step.has("bootstrap"));
             for client in clients.iter().filter(|host| datacenter_of(host) == datacenter) {
                 self.programs.start(client, &self.site.install(client, Role::Member).host);
             }
         }
         self.failure = self.recover().err();
+        // A server counts as having data if it has a key, also in a datacenter without clients.
+        for server in servers {
+            self.site.value(server, &format!("PUT /v1/kv/{}", Key::default()), "");
+        }
         // The writers must have keys to lose.
         sleep(Duration::from_secs(2));
     }
 
-    fn install_founders(&mut self, hosts: &[&str]) {
-        let has_bootstrap = self.site.form.has("bootstrap");
+    fn install_founders(&mut self, hosts: &[&str], has_bootstrap: bool) {
         for (at, host) in hosts.iter().enumerate() {
             let settings = &mut self.site.install(host, Role::Member).settings;
             if has_bootstrap {
@@ -420,7 +431,7 @@ impl Run {
             self.forfeit(datacenter, &keys_on_disk(&data_dir(host)) - &self.restored);
             remove_directory(&data_dir(host));
         }
-        self.install_founders(hosts);
+        self.install_founders(hosts, false);
         for host in hosts {
             self.site.machine(host).settings["bootstrap_snapshot"] = json!(snapshot);
             self.start(host);

@@ -21,7 +21,7 @@ const DEFAULT_READ_LAG: Duration = Duration::from_secs(3);
 const SESSION: &str = r#"{"TTL": "10s", "LockDelay": "0s"}"#;
 
 /// A key that is written once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key(u32);
 
 impl Key {
@@ -79,6 +79,9 @@ struct Client {
     host: Arc<Host>,
 }
 
+/// One turn of a program. It ends early if a request fails, or has nothing to record.
+type Turn = fn(&Client) -> Option<()>;
+
 impl Programs {
     #[expect(clippy::disallowed_methods, reason = "the responses are ordered by the simulated clock")]
     pub(crate) fn new() -> Self {
@@ -96,7 +99,7 @@ impl Programs {
     /// Starts the programs on a host. They run until the simulation ends.
     pub(crate) fn start(&self, name: &str, host: &Arc<Host>) {
         let client = Client { programs: self.clone(), name: name.to_owned(), host: Arc::clone(host) };
-        let programs: [&[fn(&Client) -> Option<()>]; 2] =
+        let programs: [&[Turn]; 2] =
             [&[Client::write], &[Client::read_consistently, Client::read, Client::read_catalog, Client::lock]];
         for turns in programs {
             let client = client.clone();

@@ -15,7 +15,7 @@ use crate::judge::{self, Failure, Kind};
 use crate::perform::Run;
 use crate::programs::{KEY_PREFIX, Key, SERVICE};
 use crate::site::{Role, address, data_dir, keys_on_disk, remove_directory, request};
-use crate::steps::{PRIMARY, SECONDARY, datacenter_of, is_server};
+use crate::steps::{PRIMARY, SECONDARY, datacenter_of, is_server, other_than};
 
 /// The time in which everything must serve again. The longest wait on the way is anti-entropy's minute.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
@@ -36,7 +36,7 @@ struct Advice {
 /// The operator tries the advice that destroys least first.
 const ADVICE: [Advice; 6] = [
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
-    Advice { name: "stop the copy", text: "is a copy", follow: replace_cluster },
+    Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
     Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
     Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
     Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
@@ -94,8 +94,8 @@ impl Run {
         let mut followed = Vec::new();
         while let Err(obstacle) = self.await_service() {
             self.note(format_args!("  {obstacle}"));
-            let found = self.find_advice(&followed).filter(|_| followed.len() < ADVICE_ROUNDS_MAX);
-            let Some((advice, host, line)) = found else {
+            let may_follow = self.may_need_advice && followed.len() < ADVICE_ROUNDS_MAX;
+            let Some((advice, host, line)) = self.find_advice(&followed).filter(|_| may_follow) else {
                 return Err(Failure { kind: Kind::NoRecovery, text: obstacle });
             };
             self.note(format_args!("  follows the advice of {host}: {line}"));
@@ -204,7 +204,7 @@ impl Run {
             require(read == format!("{mark} {host}"), host, &format!("writes to another cluster than {first}"))?;
             require(is_server(host) || self.resolves_itself(host), host, "is not in the DNS answer for its service")?;
             if !self.site.servers(SECONDARY).is_empty() {
-                let other = if datacenter_of(host) == PRIMARY { SECONDARY } else { PRIMARY };
+                let other = other_than(datacenter_of(host));
                 let forwarded = self.site.value(host, &format!("PUT /v1/kv/forwarded?dc={other}"), "");
                 require(forwarded.is_some(), host, "does not reach the other datacenter")?;
             }
@@ -229,7 +229,8 @@ impl Run {
         answers.iter().flatten().any(|record| matches!(&record.data, RData::A(ip) if ip.to_string() == address(client)))
     }
 
-    /// From now on, the replaced servers are outsiders. Their writes are given up, unless the restored snapshot has them.
+    /// From now on, the replaced servers are outsiders. Their writes are given up, unless the restored snapshot has
+    /// them.
     fn finish_replacements(&mut self) {
         for host in self.site.with_role(Role::Replaced) {
             let members = self.site.servers(datacenter_of(&host));
@@ -242,6 +243,7 @@ impl Run {
         }
         self.restored.clear();
         self.needs_joins = false;
+        self.may_need_advice = false;
         let now = self.programs.now();
         let periods = self.forfeits.values_mut().flat_map(|forfeits| &mut forfeits.periods);
         periods.for_each(|period| period.end = period.end.min(now));

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::programs::{KEY_PREFIX, Key, SERVICE};
-use crate::steps::{PRIMARY, Step, datacenter_of, is_server};
+use crate::steps::{PRIMARY, Step, datacenter_of, is_server, other_than};
 use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
 
 /// The token of agents, programs and the operator.
@@ -189,8 +189,8 @@ impl Site {
         !self.is_running(name)
     }
 
-    /// Returns the whole configuration. The join addresses are those of the current servers, as configuration management
-    /// writes them.
+    /// Returns the whole configuration. The join addresses are those of the current servers, as configuration
+    /// management writes them.
     fn config(&self, name: &str) -> Value {
         let machine = &self.machines[name];
         let datacenter = datacenter_of(name);
@@ -216,8 +216,9 @@ impl Site {
         }
         if !is_server(name) {
             config["service"] = json!({ "name": SERVICE, "port": 80 });
-        } else if datacenter != PRIMARY {
-            config["retry_join_wan"] = self.servers(PRIMARY).iter().map(|server| address(server)).collect();
+        } else if machine.role == Role::Member {
+            config["retry_join_wan"] =
+                self.servers(other_than(datacenter)).iter().map(|server| address(server)).collect();
         }
         let security = self.form.has("secured").then(|| security(datacenter, machine.settings["server"] == true));
         for part in security.iter().chain([&machine.settings]) {

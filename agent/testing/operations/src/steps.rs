@@ -30,6 +30,10 @@ pub(crate) fn datacenter_of(host: &str) -> &'static str {
     if host.starts_with(['t', 'd']) { SECONDARY } else { PRIMARY }
 }
 
+pub(crate) fn other_than(datacenter: &str) -> &'static str {
+    if datacenter == PRIMARY { SECONDARY } else { PRIMARY }
+}
+
 impl Step {
     pub(crate) fn hosts(&self) -> Vec<&str> {
         self.words.iter().map(String::as_str).filter(|word| is_host(word)).collect()
@@ -52,11 +56,6 @@ impl Steps {
             Some(Step { verb: words.next()?, words: words.collect() })
         };
         Self(text.split(';').filter_map(step).collect())
-    }
-
-    /// Whether a step has this verb, or this word after its verb.
-    pub(crate) fn has(&self, word: &str) -> bool {
-        self.0.iter().any(|step| step.verb == word || step.has(word))
     }
 
     /// Returns the sequences that lack one part of this one, the shortest first. Each keeps the first step, `form`.

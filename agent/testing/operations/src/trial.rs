@@ -5,11 +5,11 @@ use std::sync::Mutex;
 
 use agent_simulator::{Outcome, Simulator};
 
-use crate::perform;
 use crate::steps::Steps;
+use crate::{known_faults, perform};
 
 const SHRINK_RUNS_MAX: usize = 80;
-pub(crate) const PASSED: &str = "passed";
+const PASSED: &str = "passed";
 const EXCUSED: &str = "passed after advice";
 
 /// Must be the first statement of the program or of a test.
@@ -54,7 +54,8 @@ impl Trial {
     }
 
     pub(crate) fn shrink(self, simulator: &Simulator) -> Self {
-        let fails_alike = |steps: &Steps| Self::run(simulator, self.seed, steps.clone()).kind() == self.kind();
+        let symptom = |trial: &Self| (trial.verdict().replace(char::is_numeric, ""), known_faults::explain(trial));
+        let fails_alike = |steps: &Steps| symptom(&Self::run(simulator, self.seed, steps.clone())) == symptom(&self);
         Self::run(simulator, self.seed, self.steps.clone().shrink(SHRINK_RUNS_MAX, fails_alike))
     }
 

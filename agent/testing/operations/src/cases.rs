@@ -1,0 +1,44 @@
+//! Sequences that every build runs, each with its verdict.
+
+pub(crate) const CASES: &[(&str, &str)] = &[
+    // The control: the judge must notice disks that lose what they have synced.
+    ("NoRecovery", "form s1 s2 s3 c1 lying-disks; wait 35; power-cut s1 s2 s3"),
+    // Outages
+    (
+        "passed",
+        "form s1 s2 s3 c1 c2 short-log; wait 10; power-cut s1 s2 s3; start s1 s2 s3; wait 5; power-cut s1 s2 s3",
+    ),
+    ("passed", "form s1 s2 s3 c1; interrupt s1; wait 5; interrupt s2; wait 5; interrupt s3"),
+    ("passed", "form s1 s2 s3 c1 t1 d1 secured; interrupt s1 s2 s3; wait 15"),
+    ("passed", "form s1 s2 s3 c1 firewall; freeze c1; wait 2; heal; wait 3; freeze c1; wait 2"),
+    ("passed", "form s1 s2 s3 c1; kill s1 s2 s3; move s1 s4; move s2 s5; move s3 s6"),
+    // Lost data
+    ("passed", "form s1 s2 s3 c1 bootstrap; stop s1; wipe s1; start s1"),
+    ("passed", "form s1 s2 s3 c1 fixed-ids; stop s3; wait 2; stop s1 s2; wipe s1; start s1 s3; wait 1; start s2"),
+    ("passed", "form s1 s2 s3 c1; image s2; wait 2; kill s2; roll-back s2"),
+    ("passed after advice: peers.json", "form s1 s2 s3 c1 short-log; wait 20; power-cut s1 s2 s3; wipe s1 s2"),
+    ("passed after advice: old node ID", "form s1 s2 s3 c1; stop s1; new-id s1"),
+    (
+        "passed after advice: join at the client",
+        "form s1 c1 dead-join; stop s1; stop c1; wipe s1; start s1; wait 5; start c1",
+    ),
+    // Replacements
+    ("passed", "form s1 s2 s3 c1 secured; save s1; silence s1 s2 s3; restore s4 s5 s6"),
+    ("passed", "form s1 s2 s3 c1; stop s2 s3; save s1; restore s4 s5 s6; wait 3; join s4 c1; wait 15; stop s1"),
+    (
+        "passed",
+        "form s1 s2 s3 c1; save s1; kill s1 s2 s3; restore s4 s5 s6; await; start s1 s2 s3; wait 15; kill s4 s5 s6",
+    ),
+    ("passed", "form s1 s2 s3 c1; kill s2 s3; stop s1; peers s1; start s1; add s4 s5"),
+    ("passed", "form s1 c1 t1 t2 t3 d1; silence t1 t2 t3; rebuild t4 t5 t6"),
+    ("passed", "form s1 s2 s3 c1; add s4; catch-up s4; wait 12; leave s1"),
+    // Strangers
+    ("passed", "form s1 s2 s3 c1; dev x1 c1; wait 5; silence s1 s2 s3; wait 20"),
+    ("passed", "form s1 s2 s3 c1; dev x1 s1; wait 5; kill s1 s2 s3; wait 15"),
+    ("passed", "form s1 s2 s3 c1; image s3; copy s3 x1; start x1; wait 5; kill s3 s1"),
+    (
+        "passed",
+        "form s1 s2 s3 c1; image s1 s2 s3; copy s1 x1; copy s2 x2; copy s3 x3; peers x1 x2 x3; start x1 x2 x3; wait 5; \
+         join x1 c1; wait 3; kill s1 s2 s3; wait 15",
+    ),
+];
