@@ -49,11 +49,11 @@ jobs:
   release:
     runs-on: ubuntu-latest
     container: *privileged
-    timeout-minutes: 60
+    timeout-minutes: 95
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: .ci/run release package
+      - run: .ci/run release operations package
       - uses: actions/upload-artifact@v6
         with:
           name: programs
@@ -83,7 +83,7 @@ jobs:
       - run: chmod 755 target/release/agent target/release/console
       - run: .ci/run ${{ matrix.steps }}
 
-  # The integration tests need Linux: network namespaces and /proc.
+  # The integration tests need Linux: the simulator, network namespaces and /proc.
   macos:
     runs-on: macos-latest
     timeout-minutes: 60
@@ -91,7 +91,9 @@ jobs:
       - uses: actions/checkout@v7
       - run: rustup toolchain install stable --profile minimal
       - uses: Swatinem/rust-cache@v2
-      - run: cargo test --locked --workspace --lib --bins --no-fail-fast
+      - run: >-
+          cargo test --locked --workspace --lib --bins --no-fail-fast
+          --exclude agent-simulator --exclude agent-launcher --exclude agent-operations
       - run: cargo build --locked -p agent -p console
       - name: Use an agent through HTTP, DNS and the console
         run: |

@@ -125,8 +125,33 @@ impl Stream {
         Ok((answer, Self { reader, buffer: String::new() }))
     }
 
+    /// Reads the rest, and returns whether the agent closed the connection before the time limit.
+    pub fn is_closed(&mut self) -> bool {
+        self.reader.read_to_end(&mut Vec::new()).is_ok()
+    }
+
+    /// Returns the frames up to the first one that `is_last` accepts, which is included.
+    pub fn until(
+        &mut self,
+        mut is_last: impl FnMut(&str, &serde_json::Value) -> bool,
+    ) -> Vec<(String, String, serde_json::Value)> {
+        let mut seen = Vec::new();
+        for frame in self {
+            let last = is_last(&frame.1, &frame.2);
+            seen.push(frame);
+            if last {
+                return seen;
+            }
+        }
+        panic!("the stream ended after {seen:#?}");
+    }
+}
+
+impl Iterator for Stream {
+    type Item = (String, String, serde_json::Value);
+
     /// Returns the next frame as (id, event, data), or none at the end of the stream.
-    pub fn next(&mut self) -> Option<(String, String, serde_json::Value)> {
+    fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some((frame, rest)) = self.buffer.split_once("\n\n") {
                 let field = |name: &str| {
@@ -142,26 +167,5 @@ impl Stream {
             let more = chunk(&mut self.reader).ok()??;
             self.buffer.push_str(&more);
         }
-    }
-
-    /// Reads the rest, and returns whether the agent closed the connection before the time limit.
-    pub fn is_closed(&mut self) -> bool {
-        self.reader.read_to_end(&mut Vec::new()).is_ok()
-    }
-
-    /// Returns the frames up to the first one that `is_last` accepts, which is included.
-    pub fn until(
-        &mut self,
-        mut is_last: impl FnMut(&str, &serde_json::Value) -> bool,
-    ) -> Vec<(String, String, serde_json::Value)> {
-        let mut seen = Vec::new();
-        while let Some(frame) = self.next() {
-            let last = is_last(&frame.1, &frame.2);
-            seen.push(frame);
-            if last {
-                return seen;
-            }
-        }
-        panic!("the stream ended after {seen:#?}");
     }
 }

@@ -17,7 +17,7 @@ pub(crate) type ObjectId = u64;
 
 /// What a descriptor refers to.
 pub(crate) enum Object {
-    Socket(Socket),
+    Socket(Box<Socket>),
     EventFd(u64),
     Epoll(Epoll),
 }

@@ -98,7 +98,8 @@ pub struct Outcome {
 }
 
 impl Simulator {
-    /// Must be the first statement of a test or of `main`: in the process of a simulation, it runs `body` and does not return.
+    /// Must be the first statement of a test or of `main`: in the process of a simulation, it runs `body` and does not
+    /// return.
     pub fn new(body: impl FnOnce(&str) -> String) -> Self {
         if let Some(mut simulation) = Simulation::enter() {
             simulation.result = body(&fs::read_to_string(INPUT_FILE).expect("the input"));

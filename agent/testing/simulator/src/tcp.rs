@@ -311,7 +311,7 @@ impl Kernel {
         let options = listener.options.clone();
         let accepted =
             Socket { local: to, peer: Some(from), options, ..Socket::new(destination, listener.is_v6, state) };
-        let accepted = self.add_object(Object::Socket(accepted));
+        let accepted = self.add_object(Object::Socket(Box::new(accepted)));
         if let State::Listening(backlog) = &mut self.socket(listener_id)?.state {
             backlog.push_back(accepted);
         }

@@ -72,10 +72,10 @@ impl Observations {
         let ids: BTreeMap<String, String> = names.zip(cluster.ids.iter().cloned()).collect();
         let address = server.address.to_string();
         while self.goes_on() {
-            if let Ok((answer, mut stream)) = Stream::open(&address, "/v1/agent/events?kind=raft&kind=election", None)
+            if let Ok((answer, stream)) = Stream::open(&address, "/v1/agent/events?kind=raft&kind=election", None)
                 && answer.status == 200
             {
-                while let Some((_, _, event)) = stream.next() {
+                for (_, _, event) in stream {
                     self.terms.lock().unwrap_or_else(PoisonError::into_inner).see(&event, &ids);
                 }
             }

@@ -60,12 +60,16 @@ pub(super) unsafe fn write_value<T>(value: T, into: *mut T, length: *mut socklen
 
 replace! {
     // The only known name is `localhost`, and no name server is asked.
-    fn getaddrinfo(name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo) -> c_int {
+    fn getaddrinfo(
+        name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo
+    ) -> c_int {
         let is_localhost = !name.is_null() && CStr::from_ptr(name) == c"localhost";
         let name = if is_localhost { c"127.0.0.1".as_ptr() } else { name };
         let mut numeric = hints.as_ref().copied().unwrap_or(std::mem::zeroed());
         numeric.ai_flags |= AI_NUMERICHOST;
         let hints = &raw const numeric;
-        Ok(real!(getaddrinfo(name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo) -> c_int))
+        Ok(real!(getaddrinfo(
+            name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo
+        ) -> c_int))
     }
 }

@@ -138,10 +138,11 @@ replace! {
 
     fn fcntl(fd: c_int, command: c_int, argument: usize) -> c_int where (is_virtual(fd)) {
         let id = kernel::with(|kernel| kernel.object_id(fd))?;
+        let is_nonblocking = || kernel::with(|kernel| kernel.socket(id).is_ok_and(|socket| socket.is_nonblocking));
         match command {
             F_DUPFD | F_DUPFD_CLOEXEC => Ok(kernel::with(|kernel| kernel.add_descriptor(id))),
             F_GETFD | F_SETFD => Ok(0),
-            F_GETFL if kernel::with(|kernel| kernel.socket(id).is_ok_and(|it| it.is_nonblocking)) => Ok(O_RDWR | O_NONBLOCK),
+            F_GETFL if is_nonblocking() => Ok(O_RDWR | O_NONBLOCK),
             F_GETFL => Ok(O_RDWR),
             F_SETFL => set_nonblocking(fd, argument as c_int & O_NONBLOCK != 0),
             other => panic!("the command {other} of fcntl is not simulated"),

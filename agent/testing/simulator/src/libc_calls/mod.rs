@@ -20,8 +20,8 @@ macro_rules! real {
     }};
 }
 
-/// Defines functions of the C library. A body runs on a simulated thread if its condition holds, and gives the result or
-/// an `errno`. It reaches the library's function through [`real!`].
+/// Defines functions of the C library. A body runs on a simulated thread if its condition holds, and gives the result
+/// or an `errno`. It reaches the library's function through [`real!`].
 macro_rules! replace {
     ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty $(where ($condition:expr))? $body:block)*) => {$(
         #[unsafe(no_mangle)]

@@ -23,7 +23,8 @@ replace! {
         Ok(kernel::with(|kernel| kernel.open(Object::Epoll(Epoll::default()))))
     }
 
-    fn epoll_ctl(epoll: c_int, operation: c_int, fd: c_int, event: *mut epoll_event) -> c_int where (is_virtual(epoll)) {
+    fn epoll_ctl(epoll: c_int, operation: c_int, fd: c_int, event: *mut epoll_event) -> c_int
+    where (is_virtual(epoll)) {
         // A real descriptor never becomes ready. That suits the socket on which each tokio runtime receives signals.
         if !is_virtual(fd) {
             let mut status: libc::stat = std::mem::zeroed();
@@ -31,12 +32,15 @@ replace! {
             assert!(is_socket, "a simulation cannot wait for a child process: remove simulate!() from the test");
             return Ok(0);
         }
-        let interest = (operation != EPOLL_CTL_DEL).then(|| Interest { events: (*event).events as c_int, token: (*event).u64 });
+        let wanted = || Interest { events: (*event).events as c_int, token: (*event).u64 };
+        let interest = (operation != EPOLL_CTL_DEL).then(wanted);
         assert!(interest.is_none_or(|it| it.events & EPOLLET != 0), "level-triggered epoll is not simulated");
-        kernel::with(|kernel| kernel.set_interest(kernel.object_id(epoll)?, kernel.object_id(fd)?, interest)).map(|()| 0)
+        kernel::with(|kernel| kernel.set_interest(kernel.object_id(epoll)?, kernel.object_id(fd)?, interest))?;
+        Ok(0)
     }
 
-    fn epoll_wait(epoll: c_int, events: *mut epoll_event, count_max: c_int, timeout_ms: c_int) -> c_int where (is_virtual(epoll)) {
+    fn epoll_wait(epoll: c_int, events: *mut epoll_event, count_max: c_int, timeout_ms: c_int) -> c_int
+    where (is_virtual(epoll)) {
         let id = kernel::with(|kernel| kernel.object_id(epoll))?;
         let deadline = deadline(timeout_ms);
         loop {
@@ -50,7 +54,8 @@ replace! {
         }
     }
 
-    fn poll(polled: *mut pollfd, count: nfds_t, timeout_ms: c_int) -> c_int where (count > 0 && is_virtual((*polled).fd)) {
+    fn poll(polled: *mut pollfd, count: nfds_t, timeout_ms: c_int) -> c_int
+    where (count > 0 && is_virtual((*polled).fd)) {
         assert_eq!(count, 1, "a poll of several sockets is not simulated");
         let polled = &mut *polled;
         let id = kernel::with(|kernel| kernel.object_id(polled.fd))?;

@@ -21,7 +21,8 @@ fn on_socket<T>(fd: c_int, act: impl FnOnce(&mut Kernel, ObjectId) -> Result<T>)
     kernel::with(|kernel| act(kernel, kernel.object_id(fd)?))
 }
 
-/// Repeats an attempt that gives `EAGAIN` whenever the socket changes, until the time in the option `timeout` has passed.
+/// Repeats an attempt that gives `EAGAIN` whenever the socket changes, until the time in the option `timeout` has
+/// passed.
 fn blocking<T>(
     fd: c_int,
     flags: c_int,
@@ -101,7 +102,7 @@ replace! {
         let state = if is_udp { State::Datagrams(VecDeque::new()) } else { State::New };
         Ok(kernel::with(|kernel| {
             let socket = Socket::new(kernel.scheduler.current().host, family == AF_INET6, state);
-            kernel.open(Object::Socket(Socket { is_nonblocking: kind & SOCK_NONBLOCK != 0, ..socket }))
+            kernel.open(Object::Socket(Box::new(Socket { is_nonblocking: kind & SOCK_NONBLOCK != 0, ..socket })))
         }))
     }
 
@@ -114,7 +115,8 @@ replace! {
         on_socket(fd, Kernel::listen).map(|()| 0)
     }
 
-    fn accept4(fd: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int where (is_virtual(fd)) {
+    fn accept4(fd: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int
+    where (is_virtual(fd)) {
         blocking(fd, 0, SO_RCVTIMEO, |kernel, listener| {
             let id = kernel.accept(listener)?;
             kernel.socket(id)?.is_nonblocking = flags & SOCK_NONBLOCK != 0;
@@ -142,14 +144,16 @@ replace! {
         Ok(0)
     }
 
-    fn setsockopt(fd: c_int, level: c_int, name: c_int, value: *const c_void, length: socklen_t) -> c_int where (is_virtual(fd)) {
+    fn setsockopt(fd: c_int, level: c_int, name: c_int, value: *const c_void, length: socklen_t) -> c_int
+    where (is_virtual(fd)) {
         on_socket(fd, |kernel, id| {
             kernel.socket(id)?.options.insert((level, name), bytes(value, length as usize).to_vec());
             kernel.arm_keepalive(id).map(|()| 0)
         })
     }
 
-    fn getsockopt(fd: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut socklen_t) -> c_int where (is_virtual(fd)) {
+    fn getsockopt(fd: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut socklen_t) -> c_int
+    where (is_virtual(fd)) {
         on_socket(fd, |kernel, id| {
             let socket = kernel.socket(id)?;
             if (level, name) == (SOL_SOCKET, SO_ERROR) {
@@ -166,7 +170,9 @@ replace! {
         send_to(fd, bytes(buffer, length), flags, None)
     }
 
-    fn sendto(fd: c_int, buffer: *const c_void, length: usize, flags: c_int, to: *const sockaddr, to_length: socklen_t) -> isize where (is_virtual(fd)) {
+    fn sendto(
+        fd: c_int, buffer: *const c_void, length: usize, flags: c_int, to: *const sockaddr, to_length: socklen_t
+    ) -> isize where (is_virtual(fd)) {
         send_to(fd, bytes(buffer, length), flags, addresses::read(to))
     }
 
@@ -179,7 +185,9 @@ replace! {
         receive(fd, bytes_mut(buffer, length), flags).map(|(received, _)| received)
     }
 
-    fn recvfrom(fd: c_int, buffer: *mut c_void, length: usize, flags: c_int, from: *mut sockaddr, from_length: *mut socklen_t) -> isize where (is_virtual(fd)) {
+    fn recvfrom(
+        fd: c_int, buffer: *mut c_void, length: usize, flags: c_int, from: *mut sockaddr, from_length: *mut socklen_t
+    ) -> isize where (is_virtual(fd)) {
         let (received, sender) = receive(fd, bytes_mut(buffer, length), flags)?;
         addresses::write(sender, from, from_length);
         Ok(received)

@@ -86,11 +86,15 @@ unsafe fn futex(word: usize, operation: c_int, value: u32, timeout: *const times
 }
 
 replace! {
-    fn pthread_create(handle: *mut pthread_t, attributes: *const pthread_attr_t, routine: Routine, argument: *mut c_void) -> c_int {
+    fn pthread_create(
+        handle: *mut pthread_t, attributes: *const pthread_attr_t, routine: Routine, argument: *mut c_void
+    ) -> c_int {
         let (thread, gate) = kernel::with(|kernel| kernel.scheduler.add_thread());
         let argument = Box::into_raw(Box::new(Start { gate, routine, argument })).cast();
         let routine: Routine = start_thread;
-        let error = real!(pthread_create(handle: *mut pthread_t, attributes: *const pthread_attr_t, routine: Routine, argument: *mut c_void) -> c_int);
+        let error = real!(pthread_create(
+            handle: *mut pthread_t, attributes: *const pthread_attr_t, routine: Routine, argument: *mut c_void
+        ) -> c_int);
         assert_eq!(error, 0, "start a real thread");
         kernel::with(|kernel| kernel.scheduler.threads[thread].handle = Some(*handle));
         Ok(0)
