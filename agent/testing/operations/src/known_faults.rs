@@ -6,16 +6,17 @@ use crate::trial::Trial;
 
 pub(crate) struct KnownFault {
     pub name: &'static str,
-    /// Whether a sequence has the circumstances of the fault.
-    applies: fn(&Steps) -> bool,
-    /// Each kind of failure that the fault causes, with a sequence that shows it.
+    /// Whether a sequence and its verdict have the circumstances of the fault.
+    applies: fn(&Steps, &str) -> bool,
+    /// Each kind of failure that the fault causes, with a sequence that shows it. A rare race has no example, since any
+    /// change of the agent would make it pass.
     pub examples: &'static [(&'static str, &'static str)],
 }
 
 pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
     KnownFault {
         name: "a second client claims a node",
-        applies: |steps| steps.has("clone"),
+        applies: |steps, _| steps.has("clone"),
         examples: &[
             ("LostService", "form s1 c1; clone c1 x1 same-name; wait 3; kill x1"),
             ("LostService", "form s1 c1; clone c1 x1 same-id; wait 3; kill x1"),
@@ -23,7 +24,7 @@ pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
     },
     KnownFault {
         name: "a -dev agent is trusted in an outage",
-        applies: |steps| steps.has("dev"),
+        applies: |steps, _| steps.has("dev"),
         examples: &[
             ("LostWrite", "form s1 c1; kill s1; dev x1 c1; wait 6; start s1"),
             ("NoRecovery", "form s1 c1; kill s1; dev x1 c1; wait 0.5; start s1; wait 20; kill x1"),
@@ -31,7 +32,7 @@ pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
     },
     KnownFault {
         name: "a copy of the only server takes its clients in an outage",
-        applies: |steps| steps.has("copy") && steps.founders() == 1,
+        applies: |steps, _| steps.has("copy") && steps.founders() == 1,
         examples: &[
             ("LostWrite", "form s1 c1; image s1; copy s1 x1; start x1; kill s1; wait 0.2"),
             ("NoRecovery", "form s1 c1; image s1; copy s1 x1; peers x1; start x1; kill s1; wait 3"),
@@ -39,12 +40,12 @@ pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
     },
     KnownFault {
         name: "two servers with bootstrap_expect=1 do not overlap",
-        applies: |steps| steps.has("add") && steps.founders() == 1 && !steps.has("bootstrap"),
+        applies: |steps, _| steps.has("add") && steps.founders() == 1 && !steps.has("bootstrap"),
         examples: &[("NoRecovery", "form s1 c1; add s2")],
     },
     KnownFault {
         name: "a wiped bootstrap server is trusted",
-        applies: |steps| steps.has("bootstrap") && steps.has("wipe"),
+        applies: |steps, _| steps.has("bootstrap") && steps.has("wipe"),
         examples: &[
             ("LostWrite", "form s1 s2 c1 bootstrap; kill s1 s2; wipe s1; start s1; wait 8; start s2"),
             ("NoRecovery", "form s1 s2 c1 bootstrap no-join; power-cut s1 s2 c1; wipe s1; start s1 c1; wait 8"),
@@ -52,7 +53,7 @@ pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
     },
     KnownFault {
         name: "servers that are wiped in turn lose their votes",
-        applies: |steps| steps.has("catch-up") && steps.count(|step| step.verb == "wipe") > 1,
+        applies: |steps, _| steps.has("catch-up") && steps.count(|step| step.verb == "wipe") > 1,
         examples: &[(
             "NoRecovery",
             "form s1 s2 s3 c1 fixed-ids; stop s1; wipe s1; start s1; catch-up s1; wait 2; \
@@ -61,15 +62,23 @@ pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
     },
     KnownFault {
         name: "a follower without a quorum logs no advice",
-        applies: |steps| steps.has("retire") && steps.founders() == 2,
+        applies: |steps, _| steps.has("retire") && steps.founders() == 2,
         examples: &[("NoRecovery", "form s1 s2 c1 bootstrap; retire s1")],
+    },
+    KnownFault {
+        name: "a server that peers.json left out is added again while it wins an election",
+        applies: |steps, verdict| steps.has("peers") && verdict.contains("their Raft logs have diverged"),
+        examples: &[],
     },
 ];
 
 /// Returns the name of a known fault that may have caused the failure of this run.
 pub(crate) fn explain(trial: &Trial) -> Option<&'static str> {
-    let causes = |fault: &&KnownFault| fault.examples.iter().any(|(kind, _)| *kind == trial.kind());
-    KNOWN_FAULTS.iter().filter(causes).find(|fault| (fault.applies)(&trial.steps)).map(|fault| fault.name)
+    let causes = |fault: &&KnownFault| {
+        let has_kind = fault.examples.is_empty() || fault.examples.iter().any(|(kind, _)| *kind == trial.kind());
+        has_kind && (fault.applies)(&trial.steps, trial.verdict())
+    };
+    KNOWN_FAULTS.iter().find(causes).map(|fault| fault.name)
 }
 
 impl Steps {

@@ -77,15 +77,15 @@ fn run_cases(simulator: &Simulator) -> ExitCode {
 
 /// Runs the sequences of these seeds. Returns the shortest failure that is not known, shrunk.
 fn draw_all(simulator: &Simulator, seeds: Range<u64>) -> Option<Trial> {
+    let known = |name| format!("known fault: {name}");
     let trials = in_parallel(seeds, |seed| {
         let trial = Trial::run(simulator, seed, draw::draw(seed));
-        println!("seed {seed}: {}\n    {}", trial.verdict(), trial.steps);
+        println!("seed {seed}: {}", known_faults::explain(&trial).map_or_else(|| trial.verdict().to_owned(), known));
         trial
     });
     let mut counts = BTreeMap::<String, usize>::new();
     for trial in &trials {
-        let known = known_faults::explain(trial).map(|name| format!(", known: {name}"));
-        *counts.entry(format!("{}{}", trial.kind(), known.unwrap_or_default())).or_default() += 1;
+        *counts.entry(known_faults::explain(trial).map_or_else(|| trial.kind().to_owned(), known)).or_default() += 1;
     }
     counts.iter().for_each(|(verdict, count)| println!("{count:6} {verdict}"));
     let new_failures = trials.into_iter().filter(|trial| trial.has_failed() && known_faults::explain(trial).is_none());
