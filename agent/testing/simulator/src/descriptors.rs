@@ -15,7 +15,7 @@ pub(crate) const FIRST_FD: RawFd = 1 << 24;
 
 pub(crate) type ObjectId = u64;
 
-/// What a descriptor refers to.
+/// The kernel object behind a descriptor.
 pub(crate) enum Object {
     Socket(Box<Socket>),
     EventFd(u64),

@@ -1,7 +1,7 @@
 //! The disks of hosts. Files are real, but never synced: the kernel keeps what each unsynced write has replaced, and a
 //! power failure puts any part of that back.
 //!
-//! Creations, renames, removals and allocations of space count as durable at once.
+//! Creations, renames, removals, truncations and allocations of space count as durable at once.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -47,11 +47,14 @@ impl Default for Disk {
     }
 }
 
+/// The writes to a file between the beginnings of two syncs.
 pub(crate) struct DirtyFile {
     /// A descriptor of the kernel's own, which outlives renames and the writer.
     file: File,
     inode: u64,
     written_at: Duration,
+    /// The time at which the first sync after these writes began.
+    synced_from: Option<Duration>,
     durable_length: u64,
     /// The durable contents of the overwritten sectors, by offset.
     sectors: BTreeMap<u64, Vec<u8>>,
@@ -71,13 +74,15 @@ impl Kernel {
         if host.disk.is_full && (host.disk.copies_on_write || bytes.end > metadata.len()) {
             return Err(ENOSPC);
         }
-        let known = host.dirty_files.iter().position(|dirty| dirty.inode == metadata.ino());
+        let known =
+            host.dirty_files.iter().position(|dirty| dirty.inode == metadata.ino() && dirty.synced_from.is_none());
         let mut dirty = match known {
             Some(at) => host.dirty_files.remove(at),
             None => DirtyFile {
                 file: File::options().read(true).write(true).open(path_of(fd)).map_err(|_| EIO)?,
                 inode: metadata.ino(),
                 written_at: now,
+                synced_from: None,
                 durable_length: metadata.len(),
                 sectors: BTreeMap::new(),
             },
@@ -99,7 +104,7 @@ impl Kernel {
     pub(crate) fn lose_unsynced_writes(&mut self, host: Host) {
         let now = self.now;
         let dirty_files = std::mem::take(&mut self.host(host).dirty_files);
-        for dirty in dirty_files.into_iter().filter(|dirty| now - dirty.written_at < WRITEBACK) {
+        for dirty in dirty_files.into_iter().rev().filter(|dirty| now - dirty.written_at < WRITEBACK) {
             let loss = self.rng.random_range(0.0..=1.0);
             for (offset, sector) in &dirty.sectors {
                 if self.rng.random_bool(loss) {
@@ -114,27 +119,32 @@ impl Kernel {
         }
     }
 
-    /// Closes the real files of a process that has ended, which releases its locks.
+    /// Closes the real files of a process that has exited, which releases its locks.
     pub(crate) fn close_files_of(&mut self, process: Process) {
         self.files.extract_if(.., |_, owner| *owner == process).for_each(|(fd, _)| close_real(fd));
     }
 }
 
-/// Blocks for the time of a sync, and makes the writes to the file durable.
+/// Blocks for the time of a sync, and makes the writes durable that the file had when the sync began.
 pub(crate) fn sync(fd: RawFd) -> Result<()> {
-    let host = kernel::with(|kernel| kernel.process().host);
+    let inode = kernel::with(|_| std::fs::metadata(path_of(fd))).map_err(|_| EIO)?.ino();
+    let (host, began) = kernel::with(|kernel| (kernel.process().host, kernel.now));
+    kernel::with(|kernel| {
+        for dirty in kernel.host(host).dirty_files.iter_mut().filter(|dirty| dirty.inode == inode) {
+            dirty.synced_from.get_or_insert(began);
+        }
+    });
     scheduler::sleep(kernel::with(|kernel| kernel.rng.random_range(kernel.hosts[host.0].disk.sync_time.clone())));
     while kernel::with(|kernel| kernel.host(host).disk.hangs) {
         scheduler::block(Wait::Disk(host), None);
     }
     kernel::with(|kernel| {
-        let inode = std::fs::metadata(path_of(fd)).map_err(|_| EIO)?.ino();
         let host = kernel.host(host);
         if host.disk.is_broken {
             return Err(EIO);
         }
         if !host.disk.ignores_syncs {
-            host.dirty_files.retain(|dirty| dirty.inode != inode);
+            host.dirty_files.retain(|dirty| dirty.inode != inode || dirty.synced_from.is_none_or(|from| from > began));
         }
         Ok(())
     })

@@ -18,7 +18,7 @@ pub(crate) struct HostState {
     pub clock_error_ms: i64,
     pub rejected_tcp_ports: BTreeSet<u16>,
     pub disk: Disk,
-    /// The files with unsynced writes, in the order of their last write.
+    /// The unsynced writes. Those of one file are in their order.
     pub dirty_files: Vec<DirtyFile>,
 }
 

@@ -21,7 +21,7 @@ pub(crate) type EventKey = (Duration, u64);
 /// The futex on which a real thread sleeps while another one runs.
 pub(crate) type Gate = &'static AtomicU32;
 
-/// What a blocked thread waits for.
+/// The cause for which a blocked thread is woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wait {
     Deadline,

@@ -14,6 +14,8 @@ use crate::{kernel, libc_calls};
 
 /// Set in the process of a simulation, to its seed.
 const SEED_VARIABLE: &str = "QUORATE_SIMULATION";
+/// Parts of the names of variables that would change what the simulated programs do.
+const HIDDEN_VARIABLES: [&str; 6] = ["CONSUL_", "TOKIO_", "_PROXY", "NOTIFY_SOCKET", "WATCHDOG_", "JOURNAL_STREAM"];
 const INPUT_FILE: &str = "simulation-input";
 /// Has the trace, and then the result. It is missing if the simulation has not reached its end.
 const RESULT_FILE: &str = "simulation-result";
@@ -127,6 +129,10 @@ impl Simulator {
     fn command(&self, seed: u64, directory: &Path) -> Command {
         let mut command = Command::new(env::current_exe().expect("the test binary"));
         command.args(["--exact", &self.test, "--include-ignored", "--nocapture", "--test-threads=1"]);
+        let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| HIDDEN_VARIABLES.iter().any(|part| name.to_uppercase().contains(part))) {
+            command.env_remove(name);
+        }
         command.env(SEED_VARIABLE, seed.to_string()).env("TMPDIR", directory).env("TZ", "UTC");
         // Hides the instruction RDRAND from aws-lc, which would mix it into the keys of TLS.
         command.env("OPENSSL_ia32cap", "~0x4000000000000000");

@@ -187,8 +187,11 @@ impl Kernel {
 
     /// Closes a connection with a reset.
     pub(crate) fn abort(&mut self, id: ObjectId) {
-        if let Ok(connection) = self.connection(id) {
-            connection.is_closed = true;
+        let Ok(connection) = self.connection(id) else { return };
+        connection.is_closed = true;
+        if connection.has_failed {
+            self.fail(id, ECONNRESET);
+        } else {
             self.enqueue(id, Segment::Reset).expect("a connection");
         }
     }

@@ -183,8 +183,11 @@ fn a_power_failure_keeps_what_was_synced_and_any_part_of_the_rest() {
         spawn(machine, || {
             let mut file = File::create("log").unwrap();
             file.try_lock().unwrap();
-            file.write_all(&[1; 1_000]).and_then(|()| file.sync_data()).unwrap();
-            file.write_all(&[2; 1_000]).unwrap();
+            file.write_all(&[1; 1_000]).unwrap();
+            let mut other = File::options().append(true).open("log").unwrap();
+            // This thread runs when the sync has begun.
+            thread::spawn(move || other.write_all(&[2; 1_000]).unwrap());
+            file.sync_data().unwrap();
             thread::park();
         });
         machine.power_off();
