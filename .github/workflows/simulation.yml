@@ -23,4 +23,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: SIM_SEED="${GITHUB_RUN_NUMBER}00" SIM_RUNS=20 cargo test --locked -p agent --test it nemesis
+      - run: >-
+          SIM_SEED="${GITHUB_RUN_NUMBER}00" SIM_RUNS=20
+          cargo test --locked -p agent --test it nemesis:: -- --include-ignored --skip another_program

@@ -1,5 +1,5 @@
-//! Strangers, as a server and a client see them in the states that other members send. `tests/sim/operators.rs` has
-//! whole pools.
+//! Strangers, as a server and a client see them in the states that other members send. `tests/sim/cluster_choice.rs`
+//! has whole pools.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

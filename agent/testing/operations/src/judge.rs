@@ -36,7 +36,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What the operator has given up in a datacenter by choosing an older state.
+/// The writes and guarantees that the operator has given up in a datacenter by choosing an older state.
 #[derive(Default)]
 pub(crate) struct Forfeits {
     pub keys: BTreeSet<Key>,
@@ -102,9 +102,24 @@ fn overlapping_tenures_and_missed_keys_fail_unless_the_operator_chose_an_older_s
     let mut history = History::default();
     history.tenures = vec![tenure(3, 4), tenure(1, 2)];
     assert_eq!(kind(&history, Vec::new()), None);
+    history.unlisted.push(seen(5));
+    assert_eq!(kind(&history, Vec::new()), Some(Kind::LostService));
     history.missed.push((Key::parse("000001").unwrap(), "default", seen(5)));
     assert_eq!(kind(&history, Vec::new()), Some(Kind::StaleRead));
     history.tenures.push(tenure(2, 6));
     assert_eq!(kind(&history, Vec::new()), Some(Kind::TwoHolders));
     assert_eq!(kind(&history, Vec::from_iter(Some(seconds(2)..seconds(6)))), None);
+}
+
+#[test]
+fn an_acknowledged_key_must_be_stored_unless_it_is_forfeited_or_newer_than_the_read() {
+    let key = Key::default();
+    let mut history = History::default();
+    history.acknowledged.insert(key, Seen { client: "c1".to_owned(), at: Duration::from_secs(5) });
+    let is_lost = |stored: &[Key], forfeited: &[Key], read_at| {
+        let forfeits = Forfeits { keys: forfeited.iter().copied().collect(), periods: Vec::new() };
+        writes(&history, "fra", &forfeits, &stored.iter().copied().collect(), Duration::from_secs(read_at)).is_err()
+    };
+    assert!(is_lost(&[], &[], 6));
+    assert!(!is_lost(&[key], &[], 6) && !is_lost(&[], &[key], 6) && !is_lost(&[], &[], 4));
 }

@@ -7,6 +7,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that reports its runs")]
 
 mod cases;
+mod data_loss;
 mod draw;
 mod judge;
 mod known_faults;
@@ -26,7 +27,7 @@ use std::process::ExitCode;
 use agent_simulator::{Simulator, seeds};
 
 use self::steps::Steps;
-use self::trial::{Trial, in_parallel};
+use self::trial::{KNOWN, Trial, in_parallel};
 
 const SEEDS_PER_CASE: u64 = 2;
 const USAGE: &str = "\
@@ -60,11 +61,14 @@ fn main() -> ExitCode {
 }
 
 fn run_cases(simulator: &Simulator) -> ExitCode {
-    let examples = known_faults::KNOWN_FAULTS.iter().flat_map(|fault| fault.examples);
-    let runs = cases::CASES.iter().chain(examples).flat_map(|case| seeds(SEEDS_PER_CASE).map(move |seed| (case, seed)));
+    let mut cases = Vec::from_iter(cases::CASES.iter().map(|(verdict, steps)| (verdict.to_string(), *steps)));
+    for fault in known_faults::KNOWN_FAULTS {
+        cases.extend(fault.examples.iter().map(|steps| (format!("{KNOWN}: {}", fault.name), *steps)));
+    }
+    let runs = cases.iter().flat_map(|case| seeds(SEEDS_PER_CASE).map(move |seed| (case, seed)));
     let results = in_parallel(runs, |((expected, steps), seed)| {
         let trial = Trial::run(simulator, seed, Steps::parse(steps));
-        let is_expected = trial.verdict() == *expected || (trial.has_failed() && trial.kind() == *expected);
+        let is_expected = trial.verdict() == expected || (trial.has_failed() && trial.kind() == expected);
         if !is_expected {
             println!("expected `{expected}`, and got {}", trial.report());
         }
@@ -77,17 +81,16 @@ fn run_cases(simulator: &Simulator) -> ExitCode {
 
 /// Runs the sequences of these seeds. Returns the shortest failure that is not known, shrunk.
 fn draw_all(simulator: &Simulator, seeds: Range<u64>) -> Option<Trial> {
-    let known = |name| format!("known fault: {name}");
     let trials = in_parallel(seeds, |seed| {
         let trial = Trial::run(simulator, seed, draw::draw(seed));
-        println!("seed {seed}: {}", known_faults::explain(&trial).map_or_else(|| trial.verdict().to_owned(), known));
+        println!("seed {seed}: {}", trial.verdict());
         trial
     });
-    let mut counts = BTreeMap::<String, usize>::new();
+    let mut counts = BTreeMap::<&str, usize>::new();
     for trial in &trials {
-        *counts.entry(known_faults::explain(trial).map_or_else(|| trial.kind().to_owned(), known)).or_default() += 1;
+        *counts.entry(if trial.kind() == KNOWN { trial.verdict() } else { trial.kind() }).or_default() += 1;
     }
     counts.iter().for_each(|(verdict, count)| println!("{count:6} {verdict}"));
-    let new_failures = trials.into_iter().filter(|trial| trial.has_failed() && known_faults::explain(trial).is_none());
+    let new_failures = trials.into_iter().filter(|trial| trial.has_failed() && trial.kind() != KNOWN);
     new_failures.min_by_key(|trial| trial.steps.0.len()).map(|shortest| shortest.shrink(simulator))
 }

@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::judge::{Failure, Forfeits};
+use crate::known_faults::Circumstance;
 use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, copy_directory, data_dir, keys_on_disk, remove_directory};
 use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
@@ -78,10 +79,6 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("peers", Whole(|run, step| run.write_peers(&step.hosts()))),
 ];
 
-/// Only after one of these may the cluster need more than the operator's patience.
-const RISKY_VERBS: [&str; 9] =
-    ["wipe", "roll-back", "new-id", "copy", "leave", "retire", "restore", "rebuild", "peers"];
-
 fn milliseconds(step: &Step) -> Duration {
     Duration::from_secs_f64(step.number() / 1_000.0)
 }
@@ -98,7 +95,7 @@ fn image(host: &str) -> PathBuf {
 pub(crate) struct Run {
     pub site: Site,
     pub programs: Programs,
-    /// What the operator did and saw, with the times.
+    /// The operator's steps and observations, with their times.
     pub transcript: Vec<String>,
     pub failure: Option<Failure>,
     /// The names of the advice that the operator had to follow.
@@ -108,9 +105,14 @@ pub(crate) struct Run {
     pub needs_joins: bool,
     /// The operator has changed the data or the identity of an agent since the last recovery.
     pub may_need_advice: bool,
+    /// The number of times that a server has lost its data since the last recovery.
+    pub disks_lost: usize,
+    pub circumstances: BTreeSet<Circumstance>,
+    /// A `restore` had no snapshot.
+    pub has_skipped_restore: bool,
     /// The keys in the saved snapshot.
     saved: Option<BTreeSet<Key>>,
-    /// The keys in the snapshot that the current servers are starting from.
+    /// The keys that the current servers are starting from, in a snapshot or after a `peers.json`.
     pub restored: BTreeSet<Key>,
 }
 
@@ -125,6 +127,9 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         forfeits: [PRIMARY, SECONDARY].map(|datacenter| (datacenter, Forfeits::default())).into(),
         needs_joins: false,
         may_need_advice: false,
+        disks_lost: 0,
+        circumstances: BTreeSet::new(),
+        has_skipped_restore: false,
         saved: None,
         restored: BTreeSet::new(),
     };
@@ -145,7 +150,6 @@ impl Run {
 
     pub(crate) fn take(&mut self, step: &Step) {
         self.note(step);
-        self.may_need_advice |= RISKY_VERBS.contains(&step.verb.as_str());
         let (_, action) = VERBS.iter().find(|(verb, _)| *verb == step.verb).expect("a known verb");
         let hosts = step.hosts();
         let known: Vec<_> = hosts.iter().copied().filter(|host| self.site.machines.contains_key(*host)).collect();
@@ -156,6 +160,14 @@ impl Run {
             (Whole(act), _) => act(self, step),
             _ => {}
         }
+    }
+
+    fn note_if(&mut self, holds: bool, circumstance: Circumstance) {
+        self.circumstances.extend(holds.then_some(circumstance));
+    }
+
+    fn has_one_server(&self) -> bool {
+        self.site.servers(PRIMARY).len() == 1
     }
 
     fn simulated(&mut self, host: &str) -> agent_simulator::Host {
@@ -273,40 +285,20 @@ impl Run {
         }
     }
 
-    /// Records that the operator has chosen a state without these keys.
-    pub(crate) fn forfeit(&mut self, datacenter: &'static str, keys: impl IntoIterator<Item = Key>) {
-        let now = self.programs.now();
-        let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
-        forfeits.keys.extend(keys);
-        forfeits.periods.push(now..Duration::MAX);
-    }
-
-    /// Gives up the keys that a server holds and no other member does, before its data is destroyed.
-    fn forfeit_sole_copies(&mut self, host: &str) {
-        if !is_server(host) || self.site.machine(host).role == Role::Outsider {
-            return;
-        }
-        let datacenter = datacenter_of(host);
-        let others = self.site.servers(datacenter).into_iter().filter(|other| other != host);
-        let kept: BTreeSet<Key> = others.flat_map(|other| keys_on_disk(&data_dir(&other))).collect();
-        let sole_copies = &keys_on_disk(&data_dir(host)) - &kept;
-        if kept.is_empty() || !sole_copies.is_empty() {
-            self.forfeit(datacenter, sole_copies);
-        }
-    }
-
     fn wipe(&mut self, host: &str) {
         if self.site.has_stopped(host) {
-            self.forfeit_sole_copies(host);
+            self.before_destroying(host);
             remove_directory(&data_dir(host));
+            let has_peers = is_server(host) && self.site.servers(datacenter_of(host)).len() > 1;
+            let has_bootstrap = self.site.machine(host).settings["bootstrap"] == true;
+            self.note_if(has_peers && has_bootstrap, Circumstance::WipedBootstrapServer);
+            self.note_if(has_peers && self.disks_lost > 1, Circumstance::SecondWipe);
         }
     }
 
     fn roll_back(&mut self, host: &str) {
         if image(host).exists() && self.site.has_stopped(host) {
-            if is_server(host) {
-                self.forfeit(datacenter_of(host), &keys_on_disk(&data_dir(host)) - &keys_on_disk(&image(host)));
-            }
+            self.before_rolling_back(host, &keys_on_disk(&image(host)));
             copy_directory(&image(host), &data_dir(host));
         }
     }
@@ -324,6 +316,7 @@ impl Run {
             let _ = fs::remove_file(data_dir(host).join("node-id"));
             let fixed_id = self.site.form.has("fixed-ids").then(|| self.site.new_id());
             self.site.machine(host).settings["node_id"] = json!(fixed_id);
+            self.may_need_advice = true;
         }
     }
 
@@ -347,6 +340,8 @@ impl Run {
             settings["node_name"] = copy.into();
             self.site.install(copy, Role::Outsider).settings = settings;
             copy_directory(&image(original), &data_dir(copy));
+            self.may_need_advice = true;
+            self.note_if(self.has_one_server(), Circumstance::CopyOfOnlyServer);
         }
     }
 
@@ -361,6 +356,7 @@ impl Run {
             settings["node_name"] = node_name;
         }
         self.start(clone);
+        self.circumstances.insert(Circumstance::ClonedClient);
     }
 
     fn start_dev(&mut self, step: &Step) {
@@ -371,6 +367,7 @@ impl Run {
             machine.is_dev = true;
             machine.settings["retry_join"] = targets.iter().map(|target| address(target)).collect();
             self.start(laptop);
+            self.note_if(self.has_one_server() || self.saved.is_some(), Circumstance::DevAgent);
         }
     }
 
@@ -380,6 +377,7 @@ impl Run {
             let servers = self.site.servers(datacenter_of(host));
             if let Some(model) = servers.first().filter(|_| !self.site.machines.contains_key(host)) {
                 let expect = self.site.machine(model).settings["bootstrap_expect"].clone();
+                self.note_if(expect == 1, Circumstance::SecondBootstrapServer);
                 self.site.install(host, Role::Member).settings["bootstrap_expect"] = expect;
                 self.start(host);
             }
@@ -398,8 +396,9 @@ impl Run {
     fn retire(&mut self, host: &str) {
         if is_server(host) && self.site.servers(datacenter_of(host)).iter().any(|other| other != host) {
             self.cut_power(host);
-            self.forfeit_sole_copies(host);
+            self.before_destroying(host);
             self.site.machine(host).role = Role::Outsider;
+            self.note_if(self.has_one_server(), Circumstance::OneOfTwoRetired);
         }
     }
 
@@ -411,10 +410,12 @@ impl Run {
     }
 
     fn restore(&mut self, step: &Step) {
-        if let Some(saved) = self.saved.clone() {
-            self.restored = saved;
-            self.replace_servers(&step.hosts(), Some(SNAPSHOT));
-        }
+        let Some(saved) = self.saved.clone() else {
+            self.has_skipped_restore = true;
+            return;
+        };
+        self.restored = saved;
+        self.replace_servers(&step.hosts(), Some(SNAPSHOT));
     }
 
     /// Starts a new cluster on these hosts in place of the current servers.
@@ -454,10 +455,13 @@ impl Run {
         peers.keys().for_each(|host| fs::write(data_dir(host).join("raft/peers.json"), &text).expect("a file"));
         let Some(member) = peers.keys().find(|host| self.site.machines[*host].role == Role::Member) else { return };
         let datacenter = datacenter_of(member);
+        self.restored.extend(peers.keys().flat_map(|host| keys_on_disk(&data_dir(host))));
+        self.may_need_advice = true;
         for other in self.site.servers(datacenter) {
             if !peers.contains_key(&other) && !keys_on_disk(&data_dir(&other)).is_empty() {
                 self.site.machine(&other).role = Role::Replaced;
                 self.forfeit(datacenter, []);
+                self.circumstances.insert(Circumstance::LeftOutOfPeers);
             }
         }
     }

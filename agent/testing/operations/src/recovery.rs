@@ -1,8 +1,10 @@
 //! The step `await`: the operator ends the faults and starts all members, and the cluster must serve again.
 //!
-//! If it does not, the operator follows the advice in the agents' logs, and has no other knowledge of what is wrong.
+//! If it does not, the operator follows the advice in the agents' logs. Where advice leaves a choice between two
+//! clusters, the operator knows which one is meant.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::UdpSocket;
 use std::thread::sleep;
 use std::time::Duration;
@@ -23,6 +25,24 @@ const POLL: Duration = Duration::from_secs(1);
 /// The operator repeats the joins of a procedure after this many polls.
 const POLLS_BETWEEN_JOINS: usize = 10;
 const ADVICE_ROUNDS_MAX: usize = 3;
+/// The end of the advice for a damaged log or snapshot. It excuses nothing, since no fault here may cause such damage.
+const DAMAGE: &str = "and let it join again";
+
+/// The first thing that does not serve.
+struct Obstacle {
+    host: String,
+    lack: String,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.host, self.lack)
+    }
+}
+
+fn require(holds: bool, host: &str, lack: &str) -> Result<(), Obstacle> {
+    if holds { Ok(()) } else { Err(Obstacle { host: host.to_owned(), lack: lack.to_owned() }) }
+}
 
 /// A next step that an agent logs with a documented refusal.
 struct Advice {
@@ -96,7 +116,8 @@ impl Run {
             self.note(format_args!("  {obstacle}"));
             let may_follow = self.may_need_advice && followed.len() < ADVICE_ROUNDS_MAX;
             let Some((advice, host, line)) = self.find_advice(&followed).filter(|_| may_follow) else {
-                return Err(Failure { kind: Kind::NoRecovery, text: obstacle });
+                self.judge_responses()?;
+                return Err(Failure { kind: Kind::NoRecovery, text: obstacle.to_string() });
             };
             self.note(format_args!("  follows the advice of {host}: {line}"));
             (advice.follow)(self, &host, &line);
@@ -105,7 +126,12 @@ impl Run {
         }
         self.note("  everything serves");
         self.finish_replacements();
-        self.judge()
+        self.judge_writes()?;
+        self.judge_responses()?;
+        if !self.site.with_role(Role::Outsider).iter().any(|host| self.site.is_running(host)) {
+            self.circumstances.clear();
+        }
+        Ok(())
     }
 
     /// Starts an agent that the operator has stopped, or whose disk has failed. Any other exit needs advice.
@@ -132,13 +158,18 @@ impl Run {
         };
         let pairs = ADVICE.iter().flat_map(|advice| members.iter().map(move |host| (advice, host)));
         pairs.filter(|(advice, host)| is_new(advice, host)).find_map(|(advice, host)| {
-            let line = self.site.log(host).lines().rfind(|line| line.contains(advice.text))?.to_owned();
+            let line = self
+                .site
+                .log(host)
+                .lines()
+                .rfind(|line| line.contains(advice.text) && !line.contains(DAMAGE))?
+                .to_owned();
             Some((advice, host.clone(), line))
         })
     }
 
     /// Waits until everything serves. The error is what did not at the end of the limit.
-    fn await_service(&mut self) -> Result<(), String> {
+    fn await_service(&mut self) -> Result<(), Obstacle> {
         let deadline = self.programs.now() + RECOVERY_LIMIT;
         for poll in 1.. {
             sleep(POLL);
@@ -147,7 +178,7 @@ impl Run {
                 if !self.site.is_running(&host) {
                     let log = self.site.log(&host);
                     let error = log.lines().rfind(|line| line.contains("[ERROR]")).or(log.lines().last());
-                    return Err(format!("{host} has exited: {}", error.unwrap_or_default()));
+                    return Err(Obstacle { host, lack: format!("has exited: {}", error.unwrap_or_default()) });
                 }
             }
             if self.needs_joins && poll % POLLS_BETWEEN_JOINS == 1 {
@@ -173,9 +204,8 @@ impl Run {
         }
     }
 
-    fn check_service(&self) -> Result<(), String> {
+    fn check_service(&self) -> Result<(), Obstacle> {
         let members = self.site.with_role(Role::Member);
-        let require = |holds: bool, host: &str, lack: &str| holds.then_some(()).ok_or_else(|| format!("{host} {lack}"));
         let rpc_address = |host: &str| format!("{}:8300", address(host));
         for host in &members {
             let servers = self.site.servers(datacenter_of(host));
@@ -233,9 +263,7 @@ impl Run {
     /// them.
     fn finish_replacements(&mut self) {
         for host in self.site.with_role(Role::Replaced) {
-            let members = self.site.servers(datacenter_of(&host));
-            let kept: BTreeSet<_> = members.iter().flat_map(|member| keys_on_disk(&data_dir(member))).collect();
-            self.forfeit(datacenter_of(&host), &(&keys_on_disk(&data_dir(&host)) - &self.restored) - &kept);
+            self.forfeit(datacenter_of(&host), &keys_on_disk(&data_dir(&host)) - &self.restored);
             self.site.machine(&host).role = Role::Outsider;
         }
         for machine in self.site.machines.values_mut() {
@@ -244,6 +272,7 @@ impl Run {
         self.restored.clear();
         self.needs_joins = false;
         self.may_need_advice = false;
+        self.disks_lost = 0;
         let now = self.programs.now();
         let periods = self.forfeits.values_mut().flat_map(|forfeits| &mut forfeits.periods);
         periods.for_each(|period| period.end = period.end.min(now));
@@ -256,20 +285,23 @@ impl Run {
         [200, 404].contains(&answer.status).then(|| keys.collect())
     }
 
-    fn judge(&self) -> Result<(), Failure> {
+    fn judge_responses(&self) -> Result<(), Failure> {
         for host in self.site.machines.keys() {
             if let Some(line) = self.site.whole_log(host).lines().find(|line| line.contains("state differs")) {
                 return Err(Failure { kind: Kind::Diverged, text: format!("{host}: {line}") });
             }
         }
+        let history = self.programs.history();
+        self.forfeits.iter().try_for_each(|(datacenter, forfeits)| judge::responses(&history, datacenter, forfeits))
+    }
+
+    fn judge_writes(&self) -> Result<(), Failure> {
         for (datacenter, forfeits) in &self.forfeits {
             let Some(server) = self.site.servers(datacenter).into_iter().next() else { continue };
             let read_at = self.programs.now();
             let no_read = || Failure { kind: Kind::NoRecovery, text: format!("{server} has stopped serving again") };
             let stored = self.keys(&server, "consistent").ok_or_else(no_read)?;
-            let history = self.programs.history();
-            judge::writes(&history, datacenter, forfeits, &stored, read_at)?;
-            judge::responses(&history, datacenter, forfeits)?;
+            judge::writes(&self.programs.history(), datacenter, forfeits, &stored, read_at)?;
         }
         Ok(())
     }

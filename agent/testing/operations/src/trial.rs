@@ -10,6 +10,7 @@ use crate::{known_faults, perform};
 
 const SHRINK_RUNS_MAX: usize = 80;
 const PASSED: &str = "passed";
+pub(crate) const KNOWN: &str = "known fault";
 const EXCUSED: &str = "passed after advice";
 
 /// Must be the first statement of the program or of a test.
@@ -20,7 +21,11 @@ pub(crate) fn simulator() -> Simulator {
             run.site.machines.keys().for_each(|host| eprintln!("=== {host}\n{}", run.site.whole_log(host)));
         }
         let verdict = match run.failure {
-            Some(failure) => failure.to_string(),
+            Some(failure) => match known_faults::explain(&failure, &run.circumstances) {
+                Some(name) => format!("{KNOWN}: {name}\n{failure}"),
+                None => failure.to_string(),
+            },
+            None if run.has_skipped_restore => format!("{PASSED} without its restore"),
             None if run.followed.is_empty() => PASSED.to_owned(),
             None => format!("{EXCUSED}: {}", Vec::from_iter(run.followed).join(", ")),
         };
@@ -44,7 +49,7 @@ impl Trial {
         self.outcome.result.as_ref().and_then(|result| result.lines().next()).unwrap_or("Panic")
     }
 
-    /// Returns `PASSED`, `EXCUSED`, or the kind of the failure.
+    /// Returns the verdict without its details.
     pub(crate) fn kind(&self) -> &str {
         self.verdict().split(':').next().unwrap_or_default()
     }
@@ -54,7 +59,7 @@ impl Trial {
     }
 
     pub(crate) fn shrink(self, simulator: &Simulator) -> Self {
-        let symptom = |trial: &Self| (trial.verdict().replace(char::is_numeric, ""), known_faults::explain(trial));
+        let symptom = |trial: &Self| trial.verdict().replace(char::is_numeric, "");
         let fails_alike = |steps: &Steps| symptom(&Self::run(simulator, self.seed, steps.clone())) == symptom(&self);
         Self::run(simulator, self.seed, self.steps.clone().shrink(SHRINK_RUNS_MAX, fails_alike))
     }

@@ -1,0 +1,64 @@
+//! Decides which writes the operator gives up by destroying a server's data. The evidence is what the disks hold.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::perform::Run;
+use crate::programs::Key;
+use crate::site::{Role, data_dir, keys_on_disk};
+use crate::steps::{datacenter_of, is_server};
+
+/// Returns the size of a quorum in the Raft configuration that a server last had.
+fn quorum_at(server: &str) -> usize {
+    let text = fs::read_to_string(data_dir(server).join("raft/peers.info.json")).unwrap_or_default();
+    let peers: Vec<Value> = serde_json::from_str(&text).unwrap_or_default();
+    peers.iter().filter(|peer| peer["non_voter"] != true).count() / 2 + 1
+}
+
+impl Run {
+    /// Records that the operator has chosen a state without these keys.
+    pub(crate) fn forfeit(&mut self, datacenter: &'static str, keys: impl IntoIterator<Item = Key>) {
+        let now = self.programs.now();
+        let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
+        forfeits.keys.extend(keys);
+        forfeits.periods.push(now..Duration::MAX);
+        self.may_need_advice = true;
+    }
+
+    /// Counts a server whose data is about to be lost. Returns the keys on the disk of each other member, or none if
+    /// the cluster does not depend on this host.
+    fn lose_disk(&mut self, host: &str) -> Option<Vec<BTreeSet<Key>>> {
+        if !is_server(host) || self.site.machine(host).role == Role::Outsider {
+            return None;
+        }
+        self.disks_lost += 1;
+        self.may_need_advice = true;
+        let others = self.site.servers(datacenter_of(host)).into_iter().filter(|other| other != host);
+        Some(others.map(|other| keys_on_disk(&data_dir(&other))).collect())
+    }
+
+    /// Gives up the keys whose last copy is on this host, but only once a whole quorum has lost its data: until then,
+    /// another server must have every acknowledged write.
+    pub(crate) fn before_destroying(&mut self, host: &str) {
+        let Some(others) = self.lose_disk(host) else { return };
+        let kept: BTreeSet<Key> = others.into_iter().flatten().collect();
+        let last_copies = &keys_on_disk(&data_dir(host)) - &kept;
+        if self.disks_lost >= quorum_at(host) && (kept.is_empty() || !last_copies.is_empty()) {
+            self.forfeit(datacenter_of(host), last_copies);
+        }
+    }
+
+    /// Gives up the keys that an older image takes from a quorum. Unlike a wiped server, this one still votes.
+    pub(crate) fn before_rolling_back(&mut self, host: &str, in_image: &BTreeSet<Key>) {
+        let Some(others) = self.lose_disk(host) else { return };
+        let quorum = quorum_at(host);
+        let mut outvoted = &keys_on_disk(&data_dir(host)) - in_image;
+        outvoted.retain(|key| 1 + others.iter().filter(|keys| !keys.contains(key)).count() >= quorum);
+        if !outvoted.is_empty() {
+            self.forfeit(datacenter_of(host), outvoted);
+        }
+    }
+}
