@@ -10,7 +10,6 @@ use crate::judge::Kind::{self, LostService, LostWrite, NoRecovery, StaleRead};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Circumstance {
     ClonedClient,
-    /// A `-dev` agent joins while the cluster has one server, or is being replaced.
     DevAgent,
     CopyOfOnlyServer,
     SecondBootstrapServer,
@@ -49,6 +48,7 @@ pub(crate) const KNOWN_FAULTS: &[KnownFault] = &[
         symptom: "",
         examples: &[
             "form s1 c1; kill s1; dev x1 c1; wait 6; start s1",
+            "form s1 s2 s3 c1; kill s1 s2 s3; dev x1 c1; wait 6; start s1 s2 s3",
             "form s1 c1; kill s1; dev x1 c1; wait 0.5; start s1; wait 20; kill x1",
         ],
     },

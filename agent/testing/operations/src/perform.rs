@@ -367,7 +367,7 @@ impl Run {
             machine.is_dev = true;
             machine.settings["retry_join"] = targets.iter().map(|target| address(target)).collect();
             self.start(laptop);
-            self.note_if(self.has_one_server() || self.saved.is_some(), Circumstance::DevAgent);
+            self.circumstances.insert(Circumstance::DevAgent);
         }
     }
 
