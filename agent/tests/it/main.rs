@@ -50,6 +50,7 @@ mod node_path;
 mod pool;
 mod pool_lan;
 mod pool_mixed;
+mod raft_faults;
 mod real_cli;
 mod recovery;
 mod rejoin;

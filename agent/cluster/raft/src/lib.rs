@@ -18,8 +18,6 @@ mod proposal_queue;
 mod read_index;
 mod recovery;
 mod replica_check;
-#[cfg(test)]
-pub(crate) mod sim;
 pub(crate) mod storage;
 #[cfg(test)]
 mod tests;

@@ -132,7 +132,7 @@ impl Raft {
     }
 
     /// [`Raft::prepare`] on storage that was just opened.
-    pub(super) async fn prepare_on(
+    async fn prepare_on(
         storage: Storage,
         options: Options,
         pool: Pool,
@@ -142,7 +142,7 @@ impl Raft {
     ) -> Result<Self, OpenError> {
         let id = ServerId::from(options.node_id);
         let own = Peer { name: options.node_name.clone(), address: options.address.clone() };
-        let Storage { log, snapshots, incoming, agreement, chunk_bytes, seed } = storage;
+        let Storage { log, snapshots, incoming, agreement, seed } = storage;
         let takeover = seed.as_ref().map(|seed| seed.takeover.clone());
         let published = Arc::new(seed.map(|seed| PublishedStore::with_seed(seed.store)).unwrap_or_default());
         let timing = Timing::new(options.multiplier);
@@ -151,8 +151,7 @@ impl Raft {
             timing: timing.clone(),
             ..Observations::new(id, own.clone(), notices.clone())
         };
-        let clients =
-            ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone(), chunk_bytes };
+        let clients = ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone() };
         let on_applied = sharing_cluster_id(on_applied, pool.clone());
         let machine = StateMachine::new(Arc::clone(&published), on_applied, Arc::clone(&snapshots));
         let core = OpenRaft::new(id, Arc::new(openraft_config(&timing)?), clients.clone(), log.clone(), machine)
@@ -457,11 +456,6 @@ impl Raft {
     #[cfg(test)]
     pub(super) fn core(&self) -> &OpenRaft {
         &self.inner.core
-    }
-
-    #[cfg(test)]
-    pub(super) fn is_copy(&self) -> bool {
-        self.inner.observed.elections.is_copy()
     }
 
     /// The time that an entry would get now. Only a leader may call this, because the first call in a term starts the

@@ -14,7 +14,6 @@ use super::storage::file::{Disk, MemoryDisk, RealDisk, blocking};
 use super::storage::log::{self, LogStore, RecoverError};
 use super::storage::server_id;
 use super::storage::snapshot::{self, Snapshots};
-use super::transport::client::CHUNK_BYTES;
 use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::types::{ServerId, Vote};
 use super::{OpenError, Options};
@@ -25,8 +24,6 @@ pub(super) struct Storage {
     pub(super) snapshots: Arc<Snapshots>,
     pub(super) incoming: IncomingSnapshot,
     pub(super) agreement: Agreement,
-    /// Bytes of a snapshot in one message.
-    pub(super) chunk_bytes: usize,
     pub(super) seed: Option<Seed>,
 }
 
@@ -103,16 +100,16 @@ fn open_dir(
     Ok((storage, cut_bytes, recovery))
 }
 
-pub(super) struct Disks {
-    pub(super) log: Arc<dyn Disk>,
-    pub(super) snapshots: Arc<dyn Disk>,
-    pub(super) segment_bytes: u64,
+struct Disks {
+    log: Arc<dyn Disk>,
+    snapshots: Arc<dyn Disk>,
+    segment_bytes: u64,
     /// Whether this server has had a log before, so that a missing log counts as damage.
-    pub(super) is_log_expected: bool,
+    is_log_expected: bool,
 }
 
 /// Opens the log and the snapshots. Also returns the number of bytes of an unsynced tail that were cut off the log.
-pub(super) fn open_disks(
+fn open_disks(
     disks: Disks,
     agreement: Agreement,
     on_failure: log::OnFailure,
@@ -143,7 +140,6 @@ pub(super) fn open_disks(
         snapshot::OpenSnapshotsError::Io(source) => io(source),
         snapshot::OpenSnapshotsError::Refused(text) => OpenError::Damaged(text),
     })?;
-    let storage =
-        Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, chunk_bytes: CHUNK_BYTES, seed: None };
+    let storage = Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, seed: None };
     Ok((storage, cut_bytes))
 }

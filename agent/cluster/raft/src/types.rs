@@ -19,14 +19,8 @@ openraft::declare_raft_types!(
         NodeId = ServerId,
         Node = Peer,
         LeaderId = LeaderId<Self::Term, Self::NodeId>,
-        AsyncRuntime = Runtime,
+        AsyncRuntime = openraft::impls::TokioRuntime,
 );
-
-#[cfg(not(test))]
-type Runtime = openraft::impls::TokioRuntime;
-/// The async runtime in tests, with random numbers that a simulation controls.
-#[cfg(test)]
-type Runtime = super::sim::runtime::Runtime;
 
 // These types are written out: with openraft's aliases, our `impl From<_>` for them conflicts with generic ones in
 // other crates.

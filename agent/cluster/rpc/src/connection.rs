@@ -140,25 +140,6 @@ impl Connection {
         })
     }
 
-    /// A connection of a simulated network. It reports when it is `closed` and fails every call.
-    #[cfg(feature = "simulation")]
-    pub(super) fn simulated(address: SocketAddr, priority: Priority, closed: CancellationToken) -> Self {
-        let (out, _) = mpsc::channel(1);
-        let pending = Mutex::new(PendingCalls { is_closed: true, ..PendingCalls::default() });
-        let shared = Arc::new(Shared { pending, closed });
-        Self {
-            inner: Arc::new(Inner {
-                address,
-                is_encrypted: false,
-                is_legacy: false,
-                priority,
-                out,
-                shared,
-                next: AtomicU64::new(1),
-            }),
-        }
-    }
-
     pub fn address(&self) -> SocketAddr {
         self.inner.address
     }

@@ -31,8 +31,6 @@ use shared_time::Moment;
 
 pub use self::connection::{Connection, flush};
 pub use self::consul_calls::{AUTO_ENCRYPT_SIGN, ConsulAnswer, read_message};
-#[cfg(feature = "simulation")]
-pub use self::pool::SimulatedNetwork;
 pub use self::pool::{LONG_CALLS_MAX, Pool};
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;

@@ -12,16 +12,12 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_tls::{Certificates, Outgoing, RpcClient};
 use bytes::Bytes;
-#[cfg(feature = "simulation")]
-use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use shared_events::MemberState;
 use shared_events::consul_server::ConsulServer;
 use shared_time::Moment;
 use tokio::sync::watch;
 use tokio::time::timeout;
-#[cfg(feature = "simulation")]
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::connection::IN_FLIGHT_MAX;
@@ -62,22 +58,6 @@ pub(super) struct Inner {
     pub(super) consul: ConsulConnections,
     /// The number of long calls in progress for each of the long-call connections, summed over all addresses.
     long_calls: Mutex<[usize; LONG_CALL_CONNECTIONS]>,
-    #[cfg(feature = "simulation")]
-    route: Option<Arc<dyn SimulatedNetwork>>,
-}
-
-/// A simulated network, which carries the calls instead of sockets.
-#[cfg(feature = "simulation")]
-pub trait SimulatedNetwork: Send + Sync {
-    fn call(
-        &self,
-        address: SocketAddr,
-        service: Service,
-        payload: Bytes,
-        within: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, Error>>;
-    /// Opens a connection, and returns the token that is cancelled when it closes.
-    fn open(&self, address: SocketAddr) -> BoxFuture<'static, Result<CancellationToken, DialError>>;
 }
 
 type Dialled = Result<Connection, DialError>;
@@ -138,25 +118,6 @@ impl Pool {
             slots: Mutex::default(),
             consul: ConsulConnections::default(),
             long_calls: Mutex::default(),
-            #[cfg(feature = "simulation")]
-            route: None,
-        };
-        Self { inner: Arc::new(inner) }
-    }
-
-    #[cfg(feature = "simulation")]
-    pub fn simulated(route: Arc<dyn SimulatedNetwork>, tasks: &Tasks) -> Self {
-        let inner = Inner {
-            source: None,
-            certificates: Certificates::default(),
-            members: OnceLock::new(),
-            wan_members: OnceLock::new(),
-            cluster_id: Mutex::default(),
-            tasks: tasks.clone(),
-            slots: Mutex::default(),
-            consul: ConsulConnections::default(),
-            long_calls: Mutex::default(),
-            route: Some(route),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -265,10 +226,6 @@ impl Pool {
 
     async fn call_over(&self, key: Key, service: Service, payload: Bytes, within: Duration) -> Result<Bytes, Error> {
         let address = key.0;
-        #[cfg(feature = "simulation")]
-        if let Some(route) = &self.inner.route {
-            return route.call(address, service, payload, within).await;
-        }
         let deadline = clock::now() + within;
         let never = |reason| Error::NeverSent { address, reason };
         let mut is_retry = false;
@@ -288,10 +245,6 @@ impl Pool {
 
     /// Returns a connection. Dials if there is none, even right after a failed dial.
     pub async fn open(&self, address: SocketAddr, priority: Priority) -> Result<Connection, DialError> {
-        #[cfg(feature = "simulation")]
-        if let Some(route) = &self.inner.route {
-            return route.open(address).await.map(|closed| Connection::simulated(address, priority, closed));
-        }
         self.connection((address, priority, 0), true).await
     }
 

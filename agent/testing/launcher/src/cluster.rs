@@ -21,8 +21,12 @@ impl Cluster {
 
     /// Starts a server on each host of a network.
     pub fn launch_on(lan: &Lan) -> Self {
+        Self::launch_on_with(lan, &[])
+    }
+
+    pub fn launch_on_with(lan: &Lan, more: &[&str]) -> Self {
         let expect = u32::try_from(lan.hosts.len()).expect("a few");
-        Self::launch_at(lan.hosts.iter().map(|host| (host.address.clone(), Some(host), expect)).collect(), &[])
+        Self::launch_at(lan.hosts.iter().map(|host| (host.address.clone(), Some(host), expect)).collect(), more)
     }
 
     /// Starts servers with their addresses, hosts and `bootstrap_expect`.

@@ -16,6 +16,7 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 s2 s3 c1 bootstrap; stop s1; wipe s1; start s1"),
     ("passed", "form s1 s2 s3 c1 fixed-ids; stop s3; wait 2; stop s1 s2; wipe s1; start s1 s3; wait 1; start s2"),
     ("passed", "form s1 s2 s3 c1; image s2; wait 2; kill s2; roll-back s2"),
+    ("passed", "form s1 s2 s3 c1; add s4; image s4; wait 15; kill s4; roll-back s4"),
     ("passed after advice: peers.json", "form s1 s2 s3 c1 short-log; wait 20; power-cut s1 s2 s3; wipe s1 s2"),
     ("passed after advice: old node ID", "form s1 s2 s3 c1; stop s1; new-id s1"),
     (
@@ -32,6 +33,7 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 s2 s3 c1; kill s2 s3; stop s1; peers s1; start s1; add s4 s5"),
     ("passed", "form s1 c1 t1 t2 t3 d1; silence t1 t2 t3; rebuild t4 t5 t6"),
     ("passed", "form s1 s2 s3 c1; add s4; catch-up s4; wait 12; leave s1"),
+    ("passed", "form s1 s2 s3 c1; silence s3; add s4 s5; wait 15; leave s1; transfer s2; wait 1; heal"),
     // Strangers
     ("passed", "form s1 s2 s3 c1; dev x1 c1; wait 5; silence s1 s2 s3; wait 20"),
     ("passed", "form s1 s2 s3 c1; dev x1 s1; wait 5; kill s1 s2 s3; wait 15"),

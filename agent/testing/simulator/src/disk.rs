@@ -30,6 +30,8 @@ pub struct Disk {
     pub sync_time: RangeInclusive<Duration>,
     /// Syncs do not return.
     pub hangs: bool,
+    /// The disk hangs after this many further syncs, so that a test can cut the power at a chosen one.
+    pub syncs_until_hang: Option<u32>,
     /// Writes that extend a file fail.
     pub is_full: bool,
     /// Overwrites need space too, as on ZFS and Btrfs: every write to a full disk fails.
@@ -43,7 +45,15 @@ pub struct Disk {
 impl Default for Disk {
     fn default() -> Self {
         let sync_time = Duration::from_micros(500)..=Duration::from_millis(2);
-        Self { sync_time, hangs: false, is_full: false, copies_on_write: false, is_broken: false, ignores_syncs: false }
+        Self {
+            sync_time,
+            hangs: false,
+            syncs_until_hang: None,
+            is_full: false,
+            copies_on_write: false,
+            is_broken: false,
+            ignores_syncs: false,
+        }
     }
 }
 
@@ -130,6 +140,9 @@ pub(crate) fn sync(fd: RawFd) -> Result<()> {
     let inode = kernel::with(|_| std::fs::metadata(path_of(fd))).map_err(|_| EIO)?.ino();
     let (host, began) = kernel::with(|kernel| (kernel.process().host, kernel.now));
     kernel::with(|kernel| {
+        let disk = &mut kernel.host(host).disk;
+        disk.hangs |= disk.syncs_until_hang == Some(0);
+        disk.syncs_until_hang = disk.syncs_until_hang.and_then(|left| left.checked_sub(1));
         for dirty in kernel.host(host).dirty_files.iter_mut().filter(|dirty| dirty.inode == inode) {
             dirty.synced_from.get_or_insert(began);
         }

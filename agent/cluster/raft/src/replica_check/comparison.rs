@@ -113,12 +113,6 @@ impl Comparison {
             if self.counted.insert(other.peer.id.clone(), numbers) == Some(numbers) {
                 continue;
             }
-            #[cfg(test)]
-            crate::sim::seams::compared(
-                &own.peer.node,
-                &other.peer.node,
-                &ours.digest.differing_tables(&theirs.digest),
-            );
             counter!("quorate.raft.digest.comparisons").increment(1);
             if ours.digest != theirs.digest {
                 counter!("quorate.raft.digest.mismatches").increment(1);

@@ -50,10 +50,6 @@ pub(crate) trait File: Send + Sync {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    #[cfg(test)]
-    if crate::sim::seams::is_here() {
-        return crate::sim::seams::blocking(work).await;
-    }
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 

@@ -1,6 +1,8 @@
 //! Raft's storage on one server: the log, the snapshots, and the state machine that applies entries to `store`.
 
 pub(super) mod compaction;
+#[cfg(test)]
+mod crash_disk;
 pub(super) mod entry_time;
 pub(super) mod file;
 pub(super) mod log;

@@ -198,8 +198,6 @@ impl RaftStateMachine<Config> for StateMachine {
         let mut answers: Vec<(ApplyResponder<Config>, Outcome)> = Vec::new();
         let mut all_changes: Option<Changes> = None;
         while let Some((entry, responder)) = entries.try_next().await? {
-            #[cfg(test)]
-            let command = crate::sim::seams::command(&entry.payload);
             let outcome = match entry.payload {
                 EntryPayload::Blank => Outcome::Done,
                 EntryPayload::Membership(membership) => {
@@ -223,8 +221,6 @@ impl RaftStateMachine<Config> for StateMachine {
             self.last_applied = Some(entry.log_id);
             self.answer_view_request();
             count += 1;
-            #[cfg(test)]
-            crate::sim::seams::applied(&self.snapshots.place(), entry.log_id, command.as_ref(), &outcome, &self.store);
             if let Some(responder) = responder {
                 answers.push((responder, outcome));
             }
@@ -262,8 +258,6 @@ impl RaftStateMachine<Config> for StateMachine {
         self.membership = meta.last_membership.clone();
         self.at = body.meta.at;
         self.answer_view_request();
-        #[cfg(test)]
-        crate::sim::seams::installed(&self.snapshots.place(), meta.last_log_id, &self.store);
         self.publish(Some(&Changes::everything()));
         tracing::info!(target: "agent.server.raft", "installed the snapshot");
         Ok(())

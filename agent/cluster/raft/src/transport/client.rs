@@ -48,7 +48,7 @@ const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
 // The longest value fits into a message with its key and everything else.
 const _: () = assert!(VALUE_BYTES_MAX + (1 << 20) <= FRAME_BYTES_MAX);
 /// Bytes of a snapshot in one message.
-pub(crate) const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for the last chunk of a snapshot, which is answered only once the snapshot is installed.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -65,8 +65,6 @@ pub(crate) struct ClientFactory {
     pub(crate) observed: Observations,
     /// The log that entries are sent from.
     pub(crate) log: LogStore,
-    /// [`CHUNK_BYTES`], or fewer in simulations.
-    pub(crate) chunk_bytes: usize,
 }
 
 impl RaftNetworkFactory<Config> for ClientFactory {
@@ -376,7 +374,7 @@ impl PeerClient {
         file: SnapshotFileId,
         offset: u64,
     ) -> Result<Vec<u8>, StreamingError<Config>> {
-        let length = usize::try_from(file.size - offset).unwrap_or(usize::MAX).min(self.context.chunk_bytes);
+        let length = usize::try_from(file.size - offset).unwrap_or(usize::MAX).min(CHUNK_BYTES);
         let body = body.clone();
         let read = blocking(move || body.read_chunk(offset, length)).await;
         read.map_err(|error| self.read_error(&error))

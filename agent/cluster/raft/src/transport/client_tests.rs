@@ -15,7 +15,7 @@ use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest, VoteRespon
 use openraft::storage::RaftLogStorageExt as _;
 use tokio::sync::mpsc;
 
-use super::client::{CHUNK_BYTES, ClientFactory};
+use super::client::ClientFactory;
 use super::message::{AppendResponseRecord, Message, Request, Response, VoteResponseRecord};
 use super::snapshot_transfer_tests::{LIMITS, LONG, port};
 use crate::election::observations::Observations;
@@ -60,7 +60,6 @@ async fn with_peer<T, F: Future<Output = T>>(
         pool: Pool::new(None, &tasks),
         observed: Observations::new(ServerId(1), own, notices),
         log: log.clone(),
-        chunk_bytes: CHUNK_BYTES,
     };
     let result = test(clients, peer).await;
     log.close().await;

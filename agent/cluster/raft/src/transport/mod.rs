@@ -10,6 +10,8 @@ pub(super) mod message;
 mod pipeline;
 pub(super) mod request;
 pub(super) mod sender_check;
+#[cfg(test)]
+mod sender_check_tests;
 pub(super) mod server;
 #[cfg(test)]
 pub(super) mod snapshot_transfer_tests;

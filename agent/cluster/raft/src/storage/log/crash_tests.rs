@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 use shared_time::WallTime;
 
 use super::*;
-use crate::sim::disk::CrashDisk;
+use crate::storage::crash_disk::CrashDisk;
 use crate::storage::record::SnapshotMetadata;
 use crate::storage::snapshot::Snapshots;
 use crate::types::{Proposal, ServerId, StoredMembership};
@@ -171,11 +171,10 @@ async fn pages_of_a_failed_sync_are_written_again_before_new_entries() {
         let disk = CrashDisk::new(seed);
         let mut log = open_with(&disk, |_| {});
         append(&mut log, vec![entry(1, 0, 100)]).await.expect("written");
-        disk.harm(|faults| faults.sync_fails_in = Some(0));
+        disk.harm(|faults| faults.next_sync_fails = true);
         append(&mut log, vec![entry(1, 1, 500)]).await.expect_err("the sync fails");
         log.close().await;
         // The restarted agent finds all entries and continues after them.
-        let disk = disk.hand_over();
         let mut log = open(&disk);
         let next = log.get_log_state().await.expect("a state").last_log_id.map_or(0, |id| id.index + 1);
         append(&mut log, vec![entry(2, next, 100)]).await.expect("written");

@@ -15,8 +15,6 @@ mod space_tests;
 mod state;
 mod sync;
 #[cfg(test)]
-mod sync_task;
-#[cfg(test)]
 mod tests;
 
 use std::fmt::Debug;
@@ -94,8 +92,6 @@ struct Shared {
     on_failure: OnFailure,
     /// Cancelled when the sync thread has ended.
     ended: tokio_util::sync::CancellationToken,
-    #[cfg(test)]
-    simulated: sync_task::Wakeup,
 }
 
 impl Shared {
@@ -106,18 +102,10 @@ impl Shared {
     /// Wakes the sync thread.
     fn wake(&self) {
         self.wakeup.notify_one();
-        #[cfg(test)]
-        self.simulated.notify();
     }
 
     /// Starts the sync thread.
     fn start(self: Arc<Self>) -> io::Result<()> {
-        #[cfg(test)]
-        if crate::sim::seams::is_here() {
-            let writes = sync_task::run(self, crate::sim::seams::sync_takes);
-            crate::sim::seams::spawn("raft-log", writes);
-            return Ok(());
-        }
         agent_runtime::scope::spawn_thread("raft-log", move || {
             sync::run(&self);
             self.ended.cancel();
@@ -173,8 +161,6 @@ impl LogStore {
             latency: Mutex::default(),
             on_failure,
             ended: tokio_util::sync::CancellationToken::new(),
-            #[cfg(test)]
-            simulated: sync_task::Wakeup::default(),
         });
         // The first write happens here, so that a directory that cannot be written fails the start with its path, and
         // not the thread later.

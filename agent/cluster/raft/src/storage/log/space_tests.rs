@@ -8,7 +8,7 @@ use openraft::storage::RaftLogStorageExt as _;
 
 use super::tests::{SMALL_SEGMENT_BYTES, indexes, set};
 use super::*;
-use crate::sim::disk::CrashDisk;
+use crate::storage::crash_disk::CrashDisk;
 use crate::storage::file::RealDisk;
 use crate::types::{ServerId, Vote};
 

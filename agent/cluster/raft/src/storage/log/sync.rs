@@ -23,10 +23,10 @@ use crate::storage::file::{File, is_no_space};
 
 /// How long the committed position waits for a next batch before it is written alone. It is not synced: it only
 /// shortens the next start.
-pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
+const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 
 /// The pause between two attempts to write to a full disk.
-pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation that takes this long is logged.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// The most bytes that are written and synced at once. A longer write is split, and each piece counts as a disk
@@ -61,10 +61,10 @@ pub(super) fn run(shared: &Shared) {
 }
 
 /// Marks the disk as busy until it is dropped.
-pub(super) struct Busy<'a>(&'a Shared);
+struct Busy<'a>(&'a Shared);
 
 impl<'a> Busy<'a> {
-    pub(super) fn begin(shared: &'a Shared) -> Self {
+    fn begin(shared: &'a Shared) -> Self {
         shared.busy_since.send_replace(Some(clock::now()));
         Self(shared)
     }
@@ -97,7 +97,7 @@ impl Drop for Busy<'_> {
 }
 
 /// The result of writing a batch.
-pub(super) enum BatchResult {
+enum BatchResult {
     /// All waiting callers are answered.
     Done,
     /// The rest of the batch has to be written again later.
@@ -107,7 +107,7 @@ pub(super) enum BatchResult {
 }
 
 /// Writes a batch, or the rest of one.
-pub(super) fn write_batch(shared: &Shared, writer: &mut Writer<'_>, batch: &mut Batch) -> BatchResult {
+fn write_batch(shared: &Shared, writer: &mut Writer<'_>, batch: &mut Batch) -> BatchResult {
     let place = shared.disk.place();
     let error = match writer.write(batch) {
         Ok(()) => {
@@ -171,7 +171,7 @@ pub(super) fn write_first(shared: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) struct Batch {
+struct Batch {
     steps: Vec<DiskStep>,
     /// The number of steps that are done.
     done: usize,
@@ -216,7 +216,7 @@ fn wait_for_batch(shared: &Shared) -> Option<(Batch, bool)> {
 
 /// Takes everything that is to be written. If only the committed position has changed, it is written only once it has
 /// waited for a batch in vain, which `lingered` tells.
-pub(super) fn take_batch(state: &mut State, lingered: bool) -> Option<Batch> {
+fn take_batch(state: &mut State, lingered: bool) -> Option<Batch> {
     let sync = !state.steps.is_empty() || !state.waiters.is_empty() || state.is_closing;
     let is_due = sync || (lingered && state.is_committed_unwritten());
     if !is_due {
@@ -252,7 +252,7 @@ fn write_error(error: io::Error) -> BatchError {
     if is_no_space(&error) { BatchError::NoSpace(error) } else { BatchError::Broken(error) }
 }
 
-pub(super) struct Writer<'a> {
+struct Writer<'a> {
     shared: &'a Shared,
     sync_time: metrics::Histogram,
     /// The segment that was written last, with its number.
@@ -264,7 +264,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(shared: &'a Shared) -> Self {
+    fn new(shared: &'a Shared) -> Self {
         let sync_time = metrics::histogram!("quorate.raft.sync");
         Self { shared, sync_time, file: None, next: None, no_space_at: None }
     }
@@ -371,7 +371,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Allocates the next segment when it is time to; on a full disk, once in each retry interval.
-    pub(super) fn allocate_ahead(&mut self) {
+    fn allocate_ahead(&mut self) {
         if self.no_space_at.is_some_and(|at| clock::now().since(at) < SPACE_RETRY_INTERVAL) {
             return;
         }

@@ -1,5 +1,5 @@
 //! A disk with realistic faults. A power failure keeps synced data and any part of the rest, also of directory entries.
-//! The disk may be full, and writes and syncs may fail. After a failed sync any part of the data is on disk; the rest
+//! The disk may be full, and a sync may fail. After a failed sync any part of the data is on disk; the rest
 //! is lost, although reads still return it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,14 +11,9 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::storage::file::{Disk, File};
-use crate::transport::incoming_snapshot;
 
 /// Unit of atomic writes, smaller than on any real disk.
 const ATOM_BYTES: usize = 16;
-
-pub(crate) fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
 
 #[derive(Clone, Default)]
 struct Content {
@@ -69,17 +64,9 @@ type Names = BTreeMap<String, Shared>;
 /// The active faults of a disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
-    /// Operations until a power failure.
-    pub(crate) power_in: Option<u32>,
-    /// The number of disk operations between the next installation of a leader's snapshot and a power failure.
-    pub(crate) power_in_install: Option<u32>,
     /// The disk is full.
     pub(crate) full: bool,
-    /// Operations until a write or a sync fails.
-    pub(crate) write_fails_in: Option<u32>,
-    pub(crate) sync_fails_in: Option<u32>,
-    /// Syncs report success without any effect: an intentional bug.
-    pub(crate) lies: bool,
+    pub(crate) next_sync_fails: bool,
 }
 
 struct Inner {
@@ -88,12 +75,6 @@ struct Inner {
     durable: Names,
     rng: SmallRng,
     faults: Faults,
-    /// All operations fail: the power is off, or another process owns the disk.
-    is_gone: bool,
-    /// The disk after the power failure.
-    left: Option<Arc<CrashDisk>>,
-    /// An injected fault has occurred.
-    has_failed: bool,
 }
 
 /// The disk of a machine with all its directories.
@@ -101,12 +82,12 @@ pub(crate) struct CrashDisk(Mutex<Inner>);
 
 impl CrashDisk {
     pub(crate) fn new(seed: u64) -> Arc<Self> {
-        Self::of(Names::new(), Names::new(), seed, Faults::default())
+        Self::of(Names::new(), seed)
     }
 
-    fn of(now: Names, durable: Names, seed: u64, faults: Faults) -> Arc<Self> {
+    fn of(names: Names, seed: u64) -> Arc<Self> {
         let rng = SmallRng::seed_from_u64(seed);
-        let inner = Inner { now, durable, rng, faults, is_gone: false, left: None, has_failed: false };
+        let inner = Inner { now: names.clone(), durable: names, rng, faults: Faults::default() };
         Arc::new(Self(Mutex::new(inner)))
     }
 
@@ -116,63 +97,11 @@ impl CrashDisk {
 
     /// Returns a possible state of the disk after a crash at this moment. This disk continues to work.
     pub(crate) fn crash(&self, rng: &mut SmallRng) -> Arc<Self> {
-        held(&self.0).after_crash(rng)
-    }
-
-    /// Turns the power off and returns the remaining disk.
-    pub(crate) fn power_off(&self) -> Arc<Self> {
-        let mut inner = held(&self.0);
-        inner.power_off();
-        inner.left.clone().expect("kept when power failed")
-    }
-
-    /// Takes the disk from a killed process. The next one finds all written data.
-    pub(crate) fn hand_over(&self) -> Arc<Self> {
-        let mut inner = held(&self.0);
-        if let Some(left) = &inner.left {
-            return Arc::clone(left);
-        }
-        inner.is_gone = true;
-        let mut copies: Vec<(Shared, Shared)> = Vec::new();
-        let mut copy = |names: &Names| -> Names {
-            let one = |file: &Shared| match copies.iter().find(|(old, _)| Arc::ptr_eq(old, file)) {
-                Some((_, new)) => Arc::clone(new),
-                None => {
-                    let new = Arc::new(Mutex::new(held(file).clone()));
-                    copies.push((Arc::clone(file), Arc::clone(&new)));
-                    new
-                }
-            };
-            let mut one = one;
-            names.iter().map(|(name, file)| (name.clone(), one(file))).collect()
-        };
-        let now = copy(&inner.now);
-        let durable = copy(&inner.durable);
-        let seed = inner.rng.random();
-        Self::of(now, durable, seed, inner.faults.lasting())
-    }
-
-    pub(crate) fn is_gone(&self) -> bool {
-        held(&self.0).is_gone
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        held(&self.0).faults.full
-    }
-
-    pub(crate) fn has_failed(&self) -> bool {
-        held(&self.0).has_failed
+        self.0.lock().after_crash(rng)
     }
 
     pub(crate) fn harm(&self, change: impl FnOnce(&mut Faults)) {
-        change(&mut held(&self.0).faults);
-    }
-}
-
-impl Faults {
-    /// Returns the faults that persist for the next process.
-    fn lasting(&self) -> Self {
-        Self { full: self.full, lies: self.lies, ..Self::default() }
+        change(&mut self.0.lock().faults);
     }
 }
 
@@ -187,55 +116,15 @@ impl Inner {
             if let Some(file) = file
                 && !after.contains_key(name)
             {
-                let bytes = held(file).after_crash(rng);
+                let bytes = file.lock().after_crash(rng);
                 after.insert(name.clone(), Arc::new(Mutex::new(Content::of(bytes))));
             }
         }
-        CrashDisk::of(after.clone(), after, rng.random(), self.faults.lasting())
+        CrashDisk::of(after, rng.random())
     }
 
-    fn power_off(&mut self) {
-        if self.left.is_some() {
-            return;
-        }
-        self.is_gone = true;
-        let mut rng = self.rng.clone();
-        self.left = Some(self.after_crash(&mut rng));
-    }
-
-    /// Called before each modification; triggers the faults.
-    fn change(&mut self) -> io::Result<()> {
-        match &mut self.faults.power_in {
-            Some(0) => self.power_off(),
-            Some(left) => *left -= 1,
-            None => {}
-        }
-        self.alive()
-    }
-
-    fn alive(&self) -> io::Result<()> {
-        if self.is_gone { Err(io::Error::other("the machine is gone")) } else { Ok(()) }
-    }
-
-    /// Checks for space. A full disk must not stop a server, so it does not set `has_failed`.
     fn room(&self) -> io::Result<()> {
         if self.faults.full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
-    }
-
-    fn failed(&mut self, error: io::Error) -> io::Error {
-        self.has_failed = true;
-        error
-    }
-
-    fn is_due(left: &mut Option<u32>) -> bool {
-        match left {
-            Some(0) => left.take().is_some(),
-            Some(left) => {
-                *left -= 1;
-                false
-            }
-            None => false,
-        }
     }
 }
 
@@ -252,7 +141,7 @@ pub(crate) struct Dir {
 
 impl Dir {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        held(&self.disk.0)
+        self.disk.0.lock()
     }
 
     fn path(&self, name: &str) -> String {
@@ -267,13 +156,11 @@ impl Dir {
 impl Disk for Dir {
     fn list(&self) -> io::Result<Vec<String>> {
         let inner = self.inner();
-        inner.alive()?;
         Ok(inner.now.keys().filter_map(|name| name.strip_prefix(&self.prefix)).map(str::to_owned).collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let inner = self.inner();
-        inner.alive()?;
         let file = inner.now.get(&self.path(name)).cloned().ok_or(io::ErrorKind::NotFound)?;
         drop(inner);
         Ok(self.handle(file))
@@ -281,7 +168,6 @@ impl Disk for Dir {
 
     fn create(&self, name: &str, size: u64) -> io::Result<Arc<dyn File>> {
         let mut inner = self.inner();
-        inner.change()?;
         if inner.now.contains_key(&self.path(name)) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -290,7 +176,7 @@ impl Disk for Dir {
             inner.room()?;
         }
         let file = Arc::new(Mutex::new(Content::default()));
-        held(&file).now.resize(size as usize, 0);
+        file.lock().now.resize(size as usize, 0);
         inner.now.insert(self.path(name), Arc::clone(&file));
         drop(inner);
         Ok(self.handle(file))
@@ -298,10 +184,6 @@ impl Disk for Dir {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.change()?;
-        if self.prefix == "snapshots/" && inner.now.contains_key(&self.path(incoming_snapshot::NAME)) {
-            inner.faults.power_in = inner.faults.power_in_install.take().or(inner.faults.power_in);
-        }
         let file = inner.now.remove(&self.path(from)).ok_or(io::ErrorKind::NotFound)?;
         inner.now.insert(self.path(to), file);
         Ok(())
@@ -309,16 +191,11 @@ impl Disk for Dir {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.change()?;
         inner.now.remove(&self.path(name)).map(|_| ()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn sync(&self) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.change()?;
-        if Inner::is_due(&mut inner.faults.sync_fails_in) {
-            return Err(inner.failed(eio()));
-        }
         let here = |name: &String| name.starts_with(&self.prefix);
         let now: Vec<_> =
             inner.now.iter().filter(|(name, _)| here(name)).map(|(n, f)| (n.clone(), f.clone())).collect();
@@ -339,7 +216,7 @@ struct Handle {
 
 impl Handle {
     fn put(&self, offset: usize, bytes: &[u8]) {
-        let mut content = held(&self.content);
+        let mut content = self.content.lock();
         let end = offset + bytes.len();
         if content.now.len() < end {
             content.now.resize(end, 0);
@@ -351,13 +228,11 @@ impl Handle {
 
 impl File for Handle {
     fn size(&self) -> io::Result<u64> {
-        held(&self.disk.0).alive()?;
-        Ok(held(&self.content).now.len() as u64)
+        Ok(self.content.lock().now.len() as u64)
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        held(&self.disk.0).alive()?;
-        let content = held(&self.content);
+        let content = self.content.lock();
         let rest = content.now.get(offset as usize..).unwrap_or_default();
         let read = rest.len().min(into.len());
         into[..read].copy_from_slice(&rest[..read]);
@@ -365,25 +240,19 @@ impl File for Handle {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut inner = held(&self.disk.0);
-        inner.change()?;
+        let inner = self.disk.0.lock();
         let start = offset as usize;
         let end = offset as usize + bytes.len();
-        if held(&self.content).now.len() < end {
+        if self.content.lock().now.len() < end {
             inner.room()?;
-        }
-        if Inner::is_due(&mut inner.faults.write_fails_in) {
-            self.put(start, &bytes[..bytes.len() / 2]);
-            return Err(inner.failed(eio()));
         }
         self.put(start, bytes);
         Ok(())
     }
 
     fn extend(&self, size: u64) -> io::Result<()> {
-        let mut inner = held(&self.disk.0);
-        inner.change()?;
-        let mut content = held(&self.content);
+        let inner = self.disk.0.lock();
+        let mut content = self.content.lock();
         if content.now.len() < size as usize {
             inner.room()?;
             content.now.resize(size as usize, 0);
@@ -392,17 +261,14 @@ impl File for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut inner = held(&self.disk.0);
-        inner.change()?;
-        let mut content = held(&self.content);
-        if Inner::is_due(&mut inner.faults.sync_fails_in) {
+        let mut inner = self.disk.0.lock();
+        let mut content = self.content.lock();
+        if std::mem::take(&mut inner.faults.next_sync_fails) {
             let rng = &mut inner.rng;
             content.sync(|| rng.random_bool(0.5));
-            return Err(inner.failed(eio()));
+            return Err(eio());
         }
-        if !inner.faults.lies {
-            content.sync(|| true);
-        }
+        content.sync(|| true);
         Ok(())
     }
 }
