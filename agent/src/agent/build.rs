@@ -41,7 +41,7 @@ use super::start_context::StartContext;
 use super::systemd::Systemd;
 use super::tags::tags;
 use super::{
-    auto_encrypt, auto_reload, certificates, cluster_id, coordinate_updates, expiry, federation, local_wiring,
+    auto_encrypt, auto_reload, certificates, coordinate_updates, expiry, federation, identity, local_wiring,
     protection, rpc_server, watch_api,
 };
 
@@ -117,7 +117,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let lan = open_pool(start, Pool::Lan, raft.as_ref(), &engines, member_notices, serf_events).await?;
     pool.follow(lan.members());
     let workers = tasks.child();
-    cluster_id::follow(config, raft.as_ref(), &pool, &lan, wan.as_ref(), &workers);
+    identity::follow(config, raft.as_ref(), &pool, &lan, wan.as_ref(), &workers);
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
     let backend = federation::start(config, backend, &pool, &lan, wan.as_ref(), &workers);
@@ -139,7 +139,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let server = tasks.child();
     let handlers = || handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &api, &edges);
     let rpc_connections = rpc.map(|listener| rpc_server::serve(start, listener, handlers(), &backend, &lan, &server));
-    local.start(backend.clone(), lan.members(), &workers);
+    local.start(backend.clone(), lan.members(), identity::is_passive(&lan), &workers);
     send_first_events(start, &lan, &agent_events);
     certificates::report(&start.certificates, &backend, start.config.server, &agent_events);
     certificates::watch(start.certificates.clone(), backend.clone(), agent_events.clone(), &workers);
@@ -306,12 +306,15 @@ async fn open_pool(
     if !wan && let Some(fingerprint) = &start.snapshot {
         tags.insert(SNAPSHOT_TAG.to_owned(), fingerprint.clone());
     }
-    let cluster_id = cluster_id::at_start(config, raft).map(|id| id.to_string());
+    let membership = identity::at_start(config, raft);
     if raft.is_some_and(Raft::has_log) {
-        tags.insert(CLUSTER_TAG.to_owned(), cluster_id.as_deref().unwrap_or(UNASSIGNED_CLUSTER).to_owned());
+        tags.insert(
+            CLUSTER_TAG.to_owned(),
+            membership.as_ref().map_or(UNASSIGNED_CLUSTER, |it| &it.cluster_id).to_owned(),
+        );
     }
     let options = agent_gossip::Options {
-        cluster_id,
+        membership,
         admission: Some(admission),
         pool,
         name,

@@ -1,22 +1,25 @@
-//! Makes one cluster of two: when an operator joins two running `-dev` servers, or when the server of a provisional
-//! cluster finds another at its join addresses.
+//! Makes one cluster of two: when an operator joins two running `-dev` servers, or when a server that has founded a
+//! cluster alone meets the one that it belongs to.
 //!
-//! Both have elected a leader, and two Raft logs cannot be merged. So a server that holds no data starts over, as if it
-//! had been started with `-join`. Consul: one of the two loses its data.
+//! Both have elected a leader, and two Raft logs cannot be merged. So a server whose cluster is unused starts over, as if
+//! it had been started with `-join`. Consul: one of the two loses its data.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_config::{Config, JoinTarget};
 use agent_gossip::Gossip;
+use agent_raft::Raft;
 use agent_runtime::tasks::Tasks;
+use agent_store::SERF_HEALTH;
+use agent_store::command::{ANONYMOUS_TOKEN, MANAGEMENT_POLICY, READ_ONLY_POLICY, Secret};
+use agent_store::query::NodeHealth;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::build::Running;
 use super::control::Refused;
 use super::error::StartError;
-use super::provisional::OwnRecords;
 use super::start_context::StartContext;
 
 /// Time for a server to start over and join.
@@ -57,8 +60,10 @@ impl ClusterMerge {
         tasks: &Tasks,
     ) -> Result<Running, StartError> {
         tracing::info!(target: "agent.server", address = self.address, "this server holds no data, and starts over to join another cluster");
-        let registrations = running.local.unpersisted();
+        let local = running.local.clone();
         running.stop_for_restart().await;
+        let registrations = local.unpersisted();
+        drop(local);
         if let Some(data_dir) = &start.config.data_dir {
             agent_datadir::set_raft_data_aside(data_dir)?;
         }
@@ -82,19 +87,44 @@ impl ClusterMerge {
     }
 }
 
-/// Whether this server may give up its Raft state to join another cluster, which it may only if no data is lost. Its
-/// own services do not count, because anti-entropy registers them again.
-pub(super) async fn may_start_over(config: &Config, running: &Running) -> bool {
+/// Closes this server's cluster for writes if it is unused. Returns whether it has, so that the server must start over.
+pub(super) async fn close_if_unused(config: &Config, running: &Running) -> bool {
     let Some(raft) = &running.raft else { return false };
-    // Wait until the log is applied, because just after a start the store lacks its records.
-    let mut state = raft.state();
-    let applied = state.wait_for(|state| state.applied >= state.last_log);
-    let is_current = timeout(MERGE_TIME_MAX, applied).await.is_ok_and(|applied| applied.is_ok());
-    let is_alone = raft.store().node_dump().len() <= 1;
-    // A `-dev` server gives up its cluster only while it is the only node, because its clients would not follow it to
-    // the new cluster before their next join.
-    let may_yield = if config.dev { is_alone } else { config.looks_for_cluster() };
-    is_current && may_yield && !OwnRecords::of(config).is_there_more(raft)
+    let is_unused = || is_unused(config, raft);
+    let closing = async {
+        // Just after a start the store lacks the records of the log.
+        let is_current = raft.state().wait_for(|state| state.applied >= state.last_log).await.is_ok();
+        // The first check spares a cluster in use the pause of its writes.
+        is_current && is_unused() && raft.close_if(is_unused).await
+    };
+    timeout(MERGE_TIME_MAX, closing).await.unwrap_or(false)
+}
+
+/// Whether the cluster has no other server, and only records that a new one gets by itself.
+fn is_unused(config: &Config, raft: &Raft) -> bool {
+    let store = raft.store();
+    let management: Secret = config.acl.tokens.master.as_str().into();
+    let is_initial_token = |accessor, secret: &Secret| accessor == ANONYMOUS_TOKEN || *secret == management;
+    // The leader also registers a client that only came by in search of its own servers. The agent of a node that uses
+    // this cluster has written its tagged addresses.
+    let is_unused_node = |row: &NodeHealth| {
+        let is_member = row.checks.iter().map(|check| &*check.fields.id).eq([SERF_HEALTH]);
+        let came_by = is_member && row.services.is_empty() && row.node.fields.tagged_addresses.is_empty();
+        row.node.fields.name == config.node_name || came_by
+    };
+    raft.state().borrow().peers.len() <= 1
+        && store.restore_index() == 0
+        && store.key_count() == 0
+        && store.sessions().is_empty()
+        && store.prepared_queries().is_empty()
+        && store.acl_policies().iter().all(|policy| [MANAGEMENT_POLICY, READ_ONLY_POLICY].contains(&policy.fields.id))
+        && store
+            .acl_tokens(None, None)
+            .iter()
+            .all(|it| is_initial_token(it.token.fields.accessor, &it.token.fields.secret))
+        && store.acl_roles(None).is_empty()
+        && store.auth_methods().is_empty()
+        && store.node_dump().iter().all(is_unused_node)
 }
 
 async fn until_peer_joins(lan: &Gossip, address: String) -> bool {

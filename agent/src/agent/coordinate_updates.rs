@@ -16,6 +16,7 @@ const UPDATES_PER_SECOND: usize = 64;
 pub(super) async fn run(lan: Gossip, backend: Backend, node: String, end: CancellationToken) {
     let mut rng = SmallRng::from_os_rng();
     let members = lan.members();
+    let is_passive = super::identity::is_passive(&lan);
     loop {
         let clients = members.borrow().len();
         let interval = INTERVAL.max(Duration::from_secs((clients / UPDATES_PER_SECOND) as u64));
@@ -25,6 +26,7 @@ pub(super) async fn run(lan: Gossip, backend: Backend, node: String, end: Cancel
         }
         let coordinates = lan.coordinates().await.members;
         if let Some((_, coordinate)) = coordinates.into_iter().find(|(name, _)| *name == node)
+            && !is_passive()
             && let Err(error) = backend.with_agent_token().send_coordinate(&node, &coordinate).await
         {
             tracing::warn!(target: "agent.client", %error, "failed to send the network coordinate to a server");

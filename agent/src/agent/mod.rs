@@ -7,21 +7,18 @@ mod auto_reload;
 mod bootstrap_snapshot;
 mod build;
 mod certificates;
-mod cluster_id;
 mod cluster_merge;
-mod cluster_search;
 mod control;
 mod coordinate_updates;
-mod copied_server;
 mod descriptors;
 mod edges;
 mod error;
 mod expiry;
 mod federation;
+mod identity;
 mod last_seen;
 mod local_wiring;
 mod protection;
-mod provisional;
 pub mod quorum;
 mod rpc_server;
 mod sampler;
@@ -59,11 +56,9 @@ use agent_tls::settings::Tls;
 use futures_util::StreamExt;
 use shared_events::{AgentEvent, Pool};
 use shared_files::{Access, IfExists};
-use tokio_util::sync::CancellationToken;
 
 use self::build::{Running, build};
 use self::cluster_merge::ClusterMerge;
-use self::cluster_search::ClusterSearch;
 use self::control::{Refused, Request};
 use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
@@ -273,28 +268,11 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     }
     start.logs.print_line("==> Consul agent running!");
     running.watches.reload(watches);
-    let all_answered = CancellationToken::new();
     if let Some(raft) = &running.raft {
-        provisional::mark(&start.config, raft, &running.lan, all_answered.clone(), &running.workers).await;
         raft.start_first_election().await.map_err(|error| StartError::FirstElection(Box::new(error)))?;
-        if raft.starts_alone() {
-            cluster_id::until_announced(&start.config, &running.lan).await;
-        }
     }
-    start_retry_join(&start.config, &running, &all_answered);
-    if let (Some(raft), Some(bootstrap)) = (running.raft.clone(), running.bootstrap.clone()) {
-        if !start.config.elects_itself() {
-            bootstrap.start(&running.workers);
-        } else if start.config.looks_for_cluster() && !raft.has_log() {
-            let node_id = running.server_id.clone();
-            let lan = running.lan.clone();
-            let search = ClusterSearch { node_id, is_dev: start.config.dev, raft, bootstrap, lan, all_answered };
-            search.start(&running.workers);
-        }
-    }
-    if let (Some(raft), Some(data_dir)) = (&running.raft, &start.config.data_dir) {
-        copied_server::stop_when_found(raft.clone(), data_dir.into(), &running.workers);
-    }
+    identity::begin(&start.config, &running).await;
+    start_retry_join(&start.config, &running);
     sampler::start(start.config.data_dir.clone(), start.config.server, Arc::clone(&running.api), &running.workers);
     start.systemd.start(&running.lan, running.raft.as_ref().map(Raft::state), &running.workers);
     Ok(running)
@@ -320,7 +298,7 @@ async fn try_serve(
                 continue;
             }
             Next::MergeClusters(merge) => {
-                if !cluster_merge::may_start_over(&start.config, &running).await {
+                if !cluster_merge::close_if_unused(&start.config, &running).await {
                     merge.ask_peer(&running);
                     continue;
                 }
@@ -357,9 +335,8 @@ async fn try_serve(
     }
 }
 
-/// Starts joining previously known members and those of `retry_join` and `retry_join_wan`. Cancels `lan_answered` when
-/// all addresses of `retry_join` have answered.
-fn start_retry_join(config: &Config, running: &Running, lan_answered: &CancellationToken) {
+/// Starts joining previously known members and those of `retry_join` and `retry_join_wan`.
+fn start_retry_join(config: &Config, running: &Running) {
     let pools =
         [(Pool::Lan, Some(&running.lan), &config.join_lan), (Pool::Wan, running.wan.as_ref(), &config.join_wan)];
     for (pool, gossip, join) in pools {
@@ -371,9 +348,7 @@ fn start_retry_join(config: &Config, running: &Running, lan_answered: &Cancellat
         let entries = join.retry.clone();
         let interval_max = join.retry_interval;
         let attempts_max = join.retry_max;
-        let all_answered = if pool == Pool::Lan { lan_answered.clone() } else { CancellationToken::new() };
-        let retry_join =
-            RetryJoin { pool, entries, interval_max, attempts_max, is_client: !config.server, all_answered };
+        let retry_join = RetryJoin { pool, entries, interval_max, attempts_max, is_client: !config.server };
         retry_join.start(gossip.clone(), &running.workers);
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn watch_servers(
     rx
 }
 
-pub(super) fn live_servers(members: &[MemberState]) -> Vec<GossipServer> {
+fn live_servers(members: &[MemberState]) -> Vec<GossipServer> {
     servers(members).values().filter_map(as_seen).collect()
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_config::Config;
 use agent_raft::{ChangeError, Operation};
 use shared_events::consul_server::ConsulServer;
-use shared_events::{AgentEvent, Role};
+use shared_events::{AgentEvent, RaftState, Role};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -106,6 +106,7 @@ impl Running {
             None => tracing::info!(target: "agent.client", "client starting leave"),
         }
         self.local.stop_sync().await;
+        self.promote_heir().await;
         self.leave_raft().await;
         if !rejoins {
             for pool in self.wan.iter().chain([&self.lan]) {
@@ -120,6 +121,35 @@ impl Running {
             tokio::time::sleep(config.performance.leave_drain_time).await;
         } else {
             tokio::join!(self.lan.leave(), tokio::time::sleep(CLIENT_LEAVE_MIN));
+        }
+    }
+
+    /// The learner that takes over from this server, if this is the only voter, and whether it has `bootstrap`.
+    fn heir(&self) -> Option<(uuid::Uuid, bool)> {
+        let raft = self.raft.as_ref()?;
+        let peers = raft.state().borrow().peers.clone();
+        let is_only_voter = peers.iter().filter(|peer| peer.voter).map(|peer| &peer.id).eq([&self.server_id]);
+        let members = self.lan.members().borrow().clone();
+        let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
+        let followers = raft.reconfiguration().followers();
+        let answers =
+            |id| followers.iter().any(|it| it.id == id && it.matched > 0 && raft.reconfiguration().answers(it));
+        let mut heirs = servers
+            .filter(|it| !it.tags.is_nonvoter)
+            .filter_map(|it| Some((it.tags.id.parse().ok()?, it.tags.is_bootstrap)));
+        heirs.find(|(id, _)| is_only_voter && answers(*id))
+    }
+
+    /// Gives a learner a vote before the only voter leaves, so that the cluster does not end with this server.
+    async fn promote_heir(&self) {
+        let Some((raft, (heir, _))) = self.raft.as_ref().zip(self.heir()) else { return };
+        match raft.reconfiguration().promote(heir).await {
+            Ok(()) => {
+                tracing::info!(target: "agent.server", id = %heir, "promoted a learner to take over from this server");
+                let is_promoted = |state: &RaftState| state.peers.iter().filter(|peer| peer.voter).count() > 1;
+                let _ = timeout(REMOVAL_MAX, raft.state().wait_for(is_promoted)).await;
+            }
+            Err(error) => tracing::error!(target: "agent.server", %error, "failed to promote a learner"),
         }
     }
 
@@ -217,8 +247,6 @@ impl Running {
 
     /// Stops all parts while the process runs on. A request that waits for the restart stays open.
     pub(super) async fn stop_for_restart(self) {
-        // Stop the HTTP and DNS servers first, so that no write is acknowledged after the decision to give the state
-        // up.
         self.edges.end(LISTENERS_END).await;
         self.watchers.end(WATCHERS_END).await;
         self.stop_engines().await;
@@ -247,13 +275,20 @@ impl Running {
                 let name = if interrupt { "interrupt" } else { "terminated" };
                 tracing::info!(target: "agent", signal = name, "Caught");
                 self.systemd.stopping();
-                match decide(config, interrupt, self.leave_impact()) {
+                let is_replaced = config.bootstrap && self.heir().is_some_and(|(_, has_bootstrap)| has_bootstrap);
+                let decision = if is_replaced {
+                    Decision::Leave("another server with bootstrap replaces this one".to_owned())
+                } else {
+                    decide(config, interrupt, self.leave_impact())
+                };
+                match decision {
                     Decision::Leave(why) => {
                         tracing::info!(target: "agent", "Gracefully shutting down agent...");
                         tracing::info!(target: "agent", "leaving the cluster: {why}");
                         // In Consul a server does not leave on SIGINT by default, and so rejoins its members at the
                         // next start. This server does leave, but must rejoin in the same way.
-                        let rejoins = config.server && interrupt && config.skip_leave_on_interrupt.is_none();
+                        let rejoins =
+                            is_replaced || (config.server && interrupt && config.skip_leave_on_interrupt.is_none());
                         self.leave(config, rejoins).await;
                         tracing::info!(target: "agent", "Graceful exit completed");
                         Ok(self.stop(0, name, true).await)

@@ -279,7 +279,7 @@ fn lock_delays_end_after_the_clocks_were_wrong() {
         for _ in 0..2 {
             let created = agent.put("/v1/session/create", r#"{"Node": "n0", "LockDelay": "1s"}"#).json();
             let session = created["ID"].as_str().expect("a session");
-            assert_eq!(agent.put(&format!("/v1/kv/lock?acquire={session}"), "").json(), true, "{error_ms} ms off");
+            assert_eq!(agent.put(&format!("/v1/kv/lock-{at}?acquire={session}"), "").json(), true, "{error_ms} ms off");
             agent.put(&format!("/v1/session/destroy/{session}"), "");
             sleep(ms(1_100));
         }

@@ -1,10 +1,14 @@
 //! The cluster ID, the servers of other clusters, and the ways in which tutorials start a cluster.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use shared_events::consul_server::{CLUSTER_TAG, PROVISIONAL_TAG, STRANGER_MESSAGE};
+use shared_events::consul_server::{CLUSTER_TAG, STRANGER_MESSAGE};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -13,7 +17,7 @@ use crate::recovery::{has, id, kill, write};
 use crate::support::Cluster;
 use crate::support::pool::seen_by;
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, Stream, eventually, own_address, scratch, simulate};
+use crate::support::{Agent, Stream, eventually, own_address, scratch, simulate, throughout};
 use crate::tls::succeeds;
 
 /// Starts an agent with `flags` and a new data directory. A `-dev` agent gets one only if `flags` contain a bare
@@ -132,13 +136,10 @@ fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty()
         write(&client, "before", 3);
         let id = cluster_id(&client_dir);
         other.stop(Signal::KILL);
-        let (mut wiped, wiped_dir) = start(&format!("-node=a -server -bootstrap {retry_join}"));
+        let (mut wiped, _wiped_dir) = start(&format!("-node=a -server -bootstrap {retry_join}"));
         wait_for_id(&wiped);
-        assert_eq!(own_tags(&wiped)[PROVISIONAL_TAG], "1");
         if is_used {
             write(&wiped, "new", 1);
-            eventually("the end of the mark", || wiped_dir.path().join("data/provisional").exists(), |exists| !exists);
-            eventually("the end of the tag", || own_tags(&wiped), |tags| tags.get(PROVISIONAL_TAG).is_none());
         }
         wiped.stop(Signal::KILL);
         wiped.start_again();
@@ -320,10 +321,99 @@ fn a_server_restarts_and_rejoins_although_it_is_told_to_join_a_consul_server() {
     cluster.dirs.iter().for_each(|dir| drop(cluster_id(dir)));
     kill(&mut cluster, &[1, 2]);
     let consul = RealConsul::launch_at(cluster.servers[2].address.clone(), &program(), &["-dev", "-node=late"]);
-    eventually("Consul's gossip", || std::net::TcpStream::connect((&*consul.ip, 8301)), Result::is_ok).unwrap();
+    eventually("Consul's gossip", || TcpStream::connect((&*consul.ip, 8301)), Result::is_ok).unwrap();
     cluster.servers[1].start_again();
     let server = &cluster.servers[1];
     eventually("the refusal", || server.log(), |log| log.contains("is a HashiCorp Consul server"));
     write(server, "after", 5);
     has(server, "ours", 5, "&consistent");
+}
+
+/// The body arrives after the server has decided to start over, or at any moment before.
+#[test]
+fn a_write_is_not_acknowledged_by_a_cluster_that_is_given_up() {
+    simulate!();
+    for body_after_ms in [0, 2, 5, 20, 150] {
+        let (mut home, _home_dir) = start("-node=b -server -bootstrap");
+        write(&home, "before", 1);
+        home.stop(Signal::KILL);
+        let (wiped, _dir) = start(&format!("-node=a -server -bootstrap -retry-join={}", home.address));
+        wait_for_id(&wiped);
+        let mut put = TcpStream::connect(wiped.http()).unwrap();
+        put.write_all(b"PUT /v1/kv/late HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 1\r\n\r\n")
+            .unwrap();
+        home.start_again();
+        while !wiped.log().contains(STRANGER_MESSAGE) {
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        std::thread::sleep(Duration::from_millis(body_after_ms));
+        let mut response = String::new();
+        let is_answered = put.write_all(b"x").and_then(|()| put.read_to_string(&mut response)).is_ok();
+        if is_answered && response.starts_with("HTTP/1.1 200") {
+            throughout(Duration::from_secs(10), "the key", || wiped.get("/v1/kv/late?raw").body, |body| body == "x");
+        } else {
+            wiped.wait_for_http();
+            has(&wiped, "before", 1, "");
+        }
+    }
+}
+
+#[test]
+fn a_second_client_with_the_name_or_id_of_another_is_passive_until_that_has_ended() {
+    simulate!();
+    let (server, _dir) = start("-node=a -server -bootstrap");
+    for (number, shares_name) in [(1, true), (2, false)] {
+        let identity = |name: &str, id: u128| format!("-node={name} -node-id={}", Uuid::from_u128(id));
+        let join = format!("-retry-join={} -retry-interval=2s", server.address);
+        let name = format!("web-{number}");
+        let (mut original, _original_dir) = start(&format!("{} {join}", identity(&name, number)));
+        assert_eq!(original.put("/v1/agent/service/register", r#"{"Name": "web"}"#).status, 200);
+        let instances = || server.get("/v1/health/service/web?passing").body;
+        eventually("the service", instances, |body| body.contains(&original.address));
+        let session = original.put("/v1/session/create", "").json()["ID"].as_str().unwrap().to_owned();
+        let same = if shares_name { identity(&name, 9) } else { identity("clone", number) };
+        let (mut second, _second_dir) = start(&format!("{same} {join}"));
+        eventually("the advice", || second.log(), |log| log.contains("which therefore registers nothing"));
+        second.stop(Signal::TERM);
+        let is_unharmed = || {
+            let has_session = server.get(&format!("/v1/session/info/{session}")).body.contains(&session);
+            has_session && instances().contains(&original.address)
+        };
+        throughout(Duration::from_secs(5), "the original", is_unharmed, |is_unharmed| *is_unharmed);
+        second.start_again();
+        second.put("/v1/agent/service/register", r#"{"Name": "web"}"#);
+        original.stop(Signal::TERM);
+        eventually("the service of the second", instances, |body| body.contains(&second.address));
+    }
+}
+
+#[test]
+fn survivors_at_new_addresses_are_one_cluster_after_a_mistaken_peers_file_is_corrected() {
+    simulate!();
+    let mut cluster = Cluster::launch(&[3, 3, 3]);
+    cluster.wait_for_voters(cluster.leader(None), 3);
+    write(&cluster.servers[0], "before", 3);
+    has(&cluster.servers[1], "before", 3, "&stale");
+    kill(&mut cluster, &[0, 1, 2]);
+    let moves: BTreeMap<_, _> = cluster.servers[..2].iter().map(|it| (it.address.clone(), own_address())).collect();
+    let peer = |at: usize, address: &str| json!({"id": id(&cluster, at).trim(), "address": format!("{address}:8300")});
+    let [first, second] = [0, 1].map(|at| peer(at, &moves[&cluster.servers[at].address]));
+    let mistakes = [json!([first, peer(1, &cluster.servers[1].address)]), json!([first])];
+    let recover = |cluster: &Cluster, at: usize, peers: &Value| {
+        fs::write(cluster.dirs[at].path().join("data/raft/peers.json"), peers.to_string()).unwrap();
+    };
+    recover(&cluster, 0, &mistakes[0]);
+    cluster.servers[0].launch_again_moved(&moves);
+    cluster.servers[0].wait_for_http();
+    for peers in [&mistakes[1], &json!([first, second])] {
+        cluster.servers[0].stop(Signal::TERM);
+        recover(&cluster, 0, peers);
+        cluster.servers[0].start_again();
+    }
+    recover(&cluster, 1, &json!([first, second]));
+    cluster.servers[1].launch_again_moved(&moves);
+    write(&cluster.servers[1], "after", 1);
+    has(&cluster.servers[0], "before", 3, "");
+    let origin = cluster.dirs[0].path().join("data/raft/before-recovery.json");
+    eventually("the end of the recovery", || origin.exists(), |exists| !exists);
 }

@@ -10,13 +10,14 @@ OUTAGES = "; ".join(
 )
 # The wait is longer than the pause between a client's attempts to reach a failed server.
 WIPED_FIRST = "kill s1 s2 s3; wipe s1; start s1; wait 45"
-# `await` writes at s1, and a server that holds a write keeps its cluster. The wait lets s1 meet the others first.
-OTHERS_RETURN = "start s2 s3; wait 5; await"
+OTHERS_RETURN = "start s2 s3; await"
 # The former servers run beside their successors, which are then all stopped.
 FORMERS_RETURN = (
     f"{THREE} fixed-ids; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await; connect s1 s2 s3; wait 15; "
     "stop s4 s5 s6"
 )
+WIPE_IN_TURN = "; ".join(f"stop {it}; wipe {it}; start {it}; catch-up {it}; wait 2" for it in ("s1", "s2", "s3"))
+IN_USE = "form s1 c1 fixed-ids; lock c1; register c1"
 
 CASES = {
     "silent-servers": f"{THREE}; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await",
@@ -34,6 +35,21 @@ CASES = {
     "wiped-bootstrap-server-power-cut": (
         f"{THREE} bootstrap; kill c1; {WIPED_FIRST}; start c1; stop s1; start s1; wait 10; {OTHERS_RETURN}"
     ),
+    "wiped-bootstrap-server-briefly": f"{THREE} bootstrap; kill s1 s2 s3; wipe s1; start s1; wait 8; {OTHERS_RETURN}",
+    "wiped-bootstrap-server-without-joins": (
+        f"{THREE} bootstrap no-join; kill s1 s2 s3 c1; wipe s1; start s1 c1; wait 8; {OTHERS_RETURN}"
+    ),
+    "wiped-only-server": "form s1 c1 dead-join; stop s1 c1; wipe s1; start s1; wait 5; start c1; await",
+    "wiped-in-turn": f"{THREE} fixed-ids; {WIPE_IN_TURN}; await",
+    "only-server-with-overlap": "form s1 c1; add s2; wait 5; stop s1; retire s1; await",
+    "mistaken-peers": (
+        f"{THREE}; kill s1 s2 s3; move s1 s4; move s2 s5; peers s4 mistaken; start s4; wait 5; stop s4; "
+        "peers s4 s5; start s4 s5; await"
+    ),
+    "second-client-with-name": f"{IN_USE}; clone c1 c2 same-name; wait 5; stop c2; await lock service",
+    "second-client-with-id": f"{IN_USE}; clone c1 c2 same-id; wait 5; stop c2; await lock service",
+    "laptop-in-an-outage": "form s1 c1; kill s1; dev x1 c1; wait 6; start s1; await",
+    "laptop-in-a-restart": "form s1 c1; kill s1; dev x1 c1; start s1; wait 15; kill x1; await",
     "dev-as-in-the-image": "dev-image x1; dev-image x2 x1; await merged",
     "dev-joined-later": "dev x1; dev x2; wait 5; join-once x2 x1; await merged",
     "wiped-voter": f"{THREE} fixed-ids; stop s3; wait 2; stop s1 s2; wipe s1; start s1 s3; wait 1; start s2; await",

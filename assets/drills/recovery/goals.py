@@ -80,6 +80,14 @@ def lock(site: Site) -> Probe:
     return is_held
 
 
+def service(site: Site) -> Probe:
+    def is_listed() -> bool:
+        instances = site.value(reachable(site.world.servers())[0].host, "health/service/web?passing&consistent") or []
+        return any(it["Node"]["Address"] == site.address("c1") for it in instances)
+
+    return is_listed
+
+
 GOALS = {
     "clients": Goal(clients, 2),
     "servers": Goal(servers, 1),
@@ -87,4 +95,5 @@ GOALS = {
     "federation": Goal(federation, 2),
     "stale": Goal(stale, 20),
     "lock": Goal(lock, 5),
+    "service": Goal(service, 5),
 }

@@ -11,8 +11,8 @@ PRIMARY, SECONDARY = "fra", "sin"
 # The first letter of a host's name gives its datacenter. An x is a server that does not belong to the cluster.
 DATACENTERS = {"s": PRIMARY, "c": PRIMARY, "x": PRIMARY, "t": SECONDARY, "d": SECONDARY}
 HOST = re.compile(r"[scxtd]\d+")
-OPTIONS = ("fixed-ids", "bootstrap", "consul", "firewall")
-GOALS = ("clients", "servers", "federation", "stale", "lock", "merged")
+OPTIONS = ("fixed-ids", "bootstrap", "consul", "firewall", "no-join", "dead-join")
+GOALS = ("clients", "servers", "federation", "stale", "lock", "service", "merged")
 
 
 class InvalidStepError(Exception):
@@ -193,7 +193,8 @@ def start(world: World, step: Step) -> None:
 def wipe(world: World, step: Step) -> None:
     for agent in world.stopped(step.hosts):
         agent.has_state = False
-        require(any(it.has_state for it in world.servers(agent.datacenter)), "no server would have the state")
+        servers = world.servers(agent.datacenter)
+        require(servers == [agent] or any(it.has_state for it in servers), "no server would have the state")
 
 
 def image(world: World, step: Step) -> None:
@@ -216,6 +217,29 @@ def copy(world: World, step: Step) -> None:
     twin = world.install(target, original.joins, original.expects)
     twin.id_number = original.id_number
     twin.is_running = False
+
+
+def clone(world: World, step: Step) -> None:
+    require(len(step.hosts) == 2 and step.words[-1] in ("same-name", "same-id"), "it needs two clients and a kind")
+    [original] = world.known(step.hosts[:1])
+    second = world.install(step.hosts[1], original.joins, 0)
+    second.is_member = False
+    if step.words[-1] == "same-name":
+        second.node_name = original.node_name
+    else:
+        require("fixed-ids" in world.options, "it needs fixed IDs")
+        second.id_number = original.id_number
+
+
+def retire(world: World, step: Step) -> None:
+    for agent in world.stopped(step.hosts):
+        agent.is_member = False
+
+
+def catch_up(world: World, step: Step) -> None:
+    for server in world.known(step.hosts):
+        require(server.is_reachable, f"{server.host} does not run")
+        server.has_state = True
 
 
 def rename(world: World, step: Step) -> None:
@@ -278,7 +302,7 @@ def peers(world: World, step: Step) -> None:
     require(len({(it.datacenter, it.is_member) for it in survivors}) == 1, "it needs servers of one cluster")
     for survivor in survivors:
         survivor.joins = step.hosts
-    if survivors[0].is_member:
+    if survivors[0].is_member and "mistaken" not in step.words:
         for server in world.servers(survivors[0].datacenter):
             require(not server.is_reachable, f"{server.host} is not lost")
             server.is_member = server in survivors
@@ -287,9 +311,9 @@ def peers(world: World, step: Step) -> None:
 def add(world: World, step: Step) -> None:
     require(step.hosts and all(it[0] in "st" for it in step.hosts), "it needs servers")
     for host in step.hosts:
-        servers = hosts_of(world.servers(DATACENTERS[host[0]]))
+        servers = world.servers(DATACENTERS[host[0]])
         require(servers, "there is no cluster")
-        world.install(host, servers, 0)
+        world.install(host, hosts_of(servers), int(servers[0].expects == 1))
 
 
 def dev(world: World, step: Step) -> None:
@@ -339,6 +363,9 @@ OPERATIONS: dict[str, Operation] = {
     "image": image,
     "roll-back": roll_back,
     "copy": copy,
+    "clone": clone,
+    "retire": retire,
+    "catch-up": catch_up,
     "rename": rename,
     "move": move,
     "new-id": new_id,
@@ -354,6 +381,7 @@ OPERATIONS: dict[str, Operation] = {
     "join-once": join,
     "join-wan": join,
     "lock": lock,
+    "register": lock,
     "wait": wait,
     "await": await_goals,
 }

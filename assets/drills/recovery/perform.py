@@ -236,6 +236,14 @@ class Performance:
 
     do_add = do_start
 
+    def do_clone(self, _step: Step, agents: Sequence[Agent]) -> None:
+        self.outsiders.add(agents[1].host)
+        self.start(agents[1:], {})
+
+    def do_catch_up(self, _step: Step, agents: Sequence[Agent]) -> None:
+        host = agents[0].host
+        insist(f"{host} catches up", lambda: self.site.leader_of(host) and self.site.keys(host, "stale"), self.limit_s)
+
     def do_stop(self, _step: Step, agents: Sequence[Agent]) -> None:
         self.halt(agents, signal.SIGTERM)
 
@@ -309,7 +317,7 @@ class Performance:
     def do_rename(self, _step: Step, _agents: Sequence[Agent]) -> None:
         """Does nothing, since the next start writes the changed settings from the model."""
 
-    do_retry_max = do_rename
+    do_retry_max = do_retire = do_rename
 
     # Recoveries
 
@@ -397,6 +405,10 @@ class Performance:
         host = agents[0].host
         session = insist("a session", lambda: self.site.value(host, "session/create", "{}"), self.limit_s)
         insist("the lock", lambda: self.site.value(host, f"kv/lock?acquire={session['ID']}", ""), self.limit_s)
+
+    def do_register(self, _step: Step, agents: Sequence[Agent]) -> None:
+        body = json.dumps({"Name": "web"})
+        insist("a service", lambda: self.site.value(agents[0].host, "agent/service/register", body), self.limit_s)
 
     # Time
 

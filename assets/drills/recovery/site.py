@@ -60,6 +60,12 @@ class Site(Testbed):
     def program(self, agent: Agent) -> str:
         return self.consul if agent.runs_consul else self.agent
 
+    def join_addresses(self, agent: Agent) -> list[str]:
+        if agent.host == "s1" and "no-join" in self.world.options:
+            return []
+        dead = [address(f"n{self.host_count + 1}")] * ("dead-join" in self.world.options)
+        return [self.address(it) for it in agent.joins if it != agent.host] + dead
+
     def settings(self, agent: Agent) -> Settings:
         settings: Settings = {
             "node_name": agent.node_name,
@@ -67,7 +73,7 @@ class Site(Testbed):
             "server": agent.is_server,
             "bootstrap": agent.bootstraps or None,
             "bootstrap_expect": agent.expects or None,
-            "retry_join": [self.address(it) for it in agent.joins if it != agent.host] or None,
+            "retry_join": self.join_addresses(agent) or None,
             "retry_max": 2 if agent.gives_up_joining else None,
         }
         if self.is_open:

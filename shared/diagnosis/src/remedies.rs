@@ -77,7 +77,9 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             "stop it, or correct its `retry_join`; to make it a server of this cluster, move its data directory aside and start this version without `-dev` and `bootstrap`"
         ),
         Kind::JoinFailed => {
-            t!("check the addresses in its `retry_join`, and open port 8301 for TCP and UDP (`retry_join_wan`: 8302)")
+            t!(
+                "take the step that it names, or check the addresses in its `retry_join` and open port 8301 for TCP and UDP (`retry_join_wan`: 8302)"
+            )
         }
         Kind::UdpBlocked => {
             t!(

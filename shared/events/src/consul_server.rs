@@ -105,8 +105,8 @@ impl<'a> ServerTags<'a> {
 }
 
 /// Tags that Quorate adds to Consul's. Consul's API does not show them.
-pub const ADDED_TAGS: [&str; 8] =
-    ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, MOVED_TO_TAG, PROVISIONAL_TAG];
+pub const ADDED_TAGS: [&str; 9] =
+    ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, MOVED_TO_TAG, AWAITS_TAG, PROVISIONAL_TAG];
 
 /// The tag with the ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
 pub const CLUSTER_TAG: &str = "cluster";
@@ -121,8 +121,11 @@ pub const JOINS_TAG: &str = "joins";
 /// The tag with the cluster that an operator's join has moved a client to.
 pub const MOVED_TO_TAG: &str = "moved_to";
 
-/// Marks a `bootstrap` server that holds no data, and has a join address that has not answered yet.
-pub const PROVISIONAL_TAG: &str = "provisional";
+/// The tag with the name of a wiped server that must not found a cluster, since other servers have the data of its own.
+pub const AWAITS_TAG: &str = "awaits";
+
+/// A tag of the servers of 0.5.0.
+const PROVISIONAL_TAG: &str = "provisional";
 
 /// Marks a `-dev` server. Before 0.5.0, only a `-dev` server without a data directory had this tag.
 pub const DEV_TAG: &str = "in_memory";

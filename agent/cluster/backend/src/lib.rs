@@ -79,6 +79,8 @@ pub struct Backend {
     is_translating: bool,
     /// Whether the requests come from another agent, which can turn to another server if this server refuses them.
     serves_other_agent: bool,
+    /// The cluster of the other agent that has sent the request. No other cluster may execute it.
+    senders_cluster: Option<uuid::Uuid>,
     /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
     serves_console: bool,
     /// The kind of waiter that this backend's blocking queries count as. Each kind has its own limit, on this agent and
@@ -108,6 +110,7 @@ impl Backend {
             other_datacenter: None,
             is_translating: false,
             serves_other_agent: false,
+            senders_cluster: None,
             serves_console: false,
             waiter: Waiter::Caller,
             sent_writes: TaskTracker::new(),

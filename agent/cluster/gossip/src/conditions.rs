@@ -64,7 +64,7 @@ fn note_event(event: &LogEvent) {
 
 pub(super) fn kind_of(rejection: &Rejection) -> Option<Kind> {
     match rejection {
-        Rejection::OwnNodeId { .. } => Some(Kind::NodeIdConflict),
+        Rejection::OwnNodeId { .. } | Rejection::NodeIdInUse { .. } => Some(Kind::NodeIdConflict),
         Rejection::WrongDatacenter { .. } => Some(Kind::WrongDatacenter),
         _ => None,
     }

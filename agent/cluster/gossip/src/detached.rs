@@ -14,6 +14,8 @@ impl Gossip {
     pub fn detached(name: &str) -> Self {
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         Self {
+            identity: watch::channel(super::Identity::default()).1,
+            no_cluster_found: tokio_util::sync::CancellationToken::new(),
             pool: Pool::Lan,
             scope: Scope::new(Pool::Lan, true),
             local: nowhere,

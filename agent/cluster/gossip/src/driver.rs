@@ -14,6 +14,7 @@ use agent_runtime::clock;
 use agent_runtime::sockets::Datagrams;
 use agent_runtime::tasks::Tasks;
 use agent_swim::codec::kind;
+use agent_swim::identity::Identity;
 use agent_swim::key_query::KeyAction;
 use agent_swim::name::Name;
 use agent_swim::query::ReplyTo;
@@ -23,6 +24,7 @@ use shared_events::{MemberEvent, MemberState};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::decrypt_failures::DecryptFailureLog;
 use super::keyring::Keyring;
@@ -55,6 +57,8 @@ pub(super) struct DriverParts {
     pub(super) listener: TcpListener,
     pub(super) local: IpAddr,
     pub(super) members: watch::Sender<Arc<Vec<MemberState>>>,
+    pub(super) identity: watch::Sender<Identity>,
+    pub(super) no_cluster_found: CancellationToken,
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
     pub(super) merges: watch::Sender<Option<SocketAddr>>,
@@ -71,6 +75,8 @@ pub(super) struct Driver {
     serf_events: SerfEventSender,
     udp: Datagrams,
     members: watch::Sender<Arc<Vec<MemberState>>>,
+    identity: watch::Sender<Identity>,
+    no_cluster_found: CancellationToken,
     stats: watch::Sender<Stats>,
     member_events: mpsc::Sender<MemberEvent>,
     member_events_dropped: u64,
@@ -115,6 +121,8 @@ impl Driver {
             serf_events: parts.serf_events,
             udp: parts.udp,
             members: parts.members,
+            identity: parts.identity,
+            no_cluster_found: parts.no_cluster_found,
             stats: parts.stats,
             member_events: parts.member_events,
             member_events_dropped: 0,
@@ -247,6 +255,9 @@ impl Driver {
             log_lines::notice(self.scope, notice);
             super::conditions::note(notice);
         }
+        if std::mem::take(&mut out.identity_changed) {
+            self.identity.send_replace(self.swim.identity());
+        }
         if std::mem::take(&mut out.members_changed) {
             self.members.send_replace(Arc::new(self.swim.member_states()));
         }
@@ -275,6 +286,7 @@ impl Driver {
                 // clusters as can be watched.
                 let _ = self.strangers.try_send(Refusal { name: name.to_string(), address, reason, at: clock::now() });
             }
+            Notice::NoClusterFound => self.no_cluster_found.cancel(),
             Notice::MergeRequested { peer } => {
                 self.merges.send_replace(Some(peer));
             }

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use agent_runtime::conditions::EXPLAINED;
-use agent_swim::PushPullError;
 use agent_swim::admission::Rejection;
+use agent_swim::{JoinCause, PushPullError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use shared_api::conditions::Kind;
@@ -67,13 +67,18 @@ pub(super) enum JoinError {
 impl Gossip {
     /// Joins `host`, `host:port` or `[v6]:port`; without a port, the pool's own is used.
     pub fn join(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
-        self.join_hosts(addresses, false).boxed()
+        self.join_hosts(addresses, JoinCause::Routine).boxed()
     }
 
     /// Like [`Self::join`], for an operator's request. Such a join can also move a client to another cluster while it
     /// still waits for the servers of its own.
     pub fn join_by_operator(&self, address: String) -> BoxFuture<'_, JoinOutcome> {
-        self.join_hosts(vec![address], true).boxed()
+        self.join_hosts(vec![address], JoinCause::Operator).boxed()
+    }
+
+    /// Like [`Self::join`], for a client all of whose join addresses have led to another cluster.
+    pub fn join_sole_addresses(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
+        self.join_hosts(addresses, JoinCause::SoleAddresses).boxed()
     }
 
     /// Watches the gossip address of the latest member of another cluster for which this server should give up its own
@@ -82,14 +87,14 @@ impl Gossip {
         self.merge_requests.clone()
     }
 
-    async fn join_hosts(&self, hosts: Vec<String>, is_by_operator: bool) -> JoinOutcome {
+    async fn join_hosts(&self, hosts: Vec<String>, cause: JoinCause) -> JoinOutcome {
         let list = format!("[{}]", hosts.join(", "));
         match self.pool {
             Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
             Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
         }
         // The addresses are joined in parallel, so that one without an answer does not delay the others.
-        let attempts = hosts.iter().map(|host| self.join_host(host, is_by_operator));
+        let attempts = hosts.iter().map(|host| self.join_host(host, cause));
         let mut joined = JoinOutcome::default();
         for outcome in join_all(attempts).await {
             joined.contacted += outcome.contacted;
@@ -114,7 +119,7 @@ impl Gossip {
         joined
     }
 
-    async fn join_host(&self, host: &str, is_by_operator: bool) -> JoinOutcome {
+    async fn join_host(&self, host: &str, cause: JoinCause) -> JoinOutcome {
         let mut joined = JoinOutcome::default();
         let resolved = match resolve::resolve(host, self.local.port()).await {
             Ok(resolved) => resolved,
@@ -127,7 +132,7 @@ impl Gossip {
             }
         };
         for to in resolved {
-            let Err(error) = self.join_address(to, is_by_operator).await else {
+            let Err(error) = self.join_address(to, cause).await else {
                 joined.contacted += 1;
                 continue;
             };
@@ -150,10 +155,10 @@ impl Gossip {
         joined
     }
 
-    pub(super) async fn join_address(&self, to: SocketAddr, is_by_operator: bool) -> Result<(), JoinError> {
+    pub(super) async fn join_address(&self, to: SocketAddr, cause: JoinCause) -> Result<(), JoinError> {
         let (reply, outcome) = oneshot::channel();
         // If the pool's task has ended, the reply is dropped.
-        let _ = self.requests.send(Request::Join { to, is_by_operator, reply }).await;
+        let _ = self.requests.send(Request::Join { to, cause, reply }).await;
         let outcome = outcome.await.map_err(|_| JoinError::Unreachable("the agent is stopping".to_owned()))?;
         outcome.map_err(|error| {
             let text = error.to_string();

@@ -44,9 +44,10 @@ use agent_runtime::clock;
 use agent_runtime::sockets::{self, Datagrams};
 use agent_runtime::tasks::Tasks;
 use agent_swim::admission::AdmissionPolicy;
+pub use agent_swim::identity::{Identity, Membership, State as IdentityState};
 use agent_swim::query::QueryParams;
 use agent_swim::timing::Timing;
-use agent_swim::{ForceLeaveRefusal, Output, Stats, Swim};
+use agent_swim::{ForceLeaveRefusal, Operation, Output, Stats, Swim};
 pub use coordinates::Distances;
 pub use direct::DIRECT_BYTES_MAX;
 use driver::{Driver, DriverParts};
@@ -66,6 +67,7 @@ use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 /// Requests that wait for the pool's task. When the queue is full, callers wait.
 const REQUESTS_MAX: usize = 64;
@@ -98,7 +100,7 @@ pub struct Options {
     /// Without a policy every node is admitted.
     pub admission: Option<AdmissionPolicy>,
     /// The cluster that this agent belonged to before its start.
-    pub cluster_id: Option<String>,
+    pub membership: Option<Membership>,
     /// Stores the members for the next start.
     pub snapshot: Option<snapshot::Options>,
 }
@@ -135,6 +137,8 @@ pub struct Gossip {
     keyring: Arc<Keyring>,
     requests: mpsc::Sender<Request>,
     members: watch::Receiver<Arc<Vec<MemberState>>>,
+    identity: watch::Receiver<Identity>,
+    no_cluster_found: CancellationToken,
     stats: watch::Receiver<Stats>,
     name: String,
     merge_requests: watch::Receiver<Option<SocketAddr>>,
@@ -170,6 +174,8 @@ impl Gossip {
             let (swim, initial_output) = new_swim(&options, advertised, snapshot.clocks);
             // The list has this agent from the start.
             let (members_sender, members) = watch::channel(Arc::new(swim.member_states()));
+            let (identity_sender, identity) = watch::channel(swim.identity());
+            let no_cluster_found = CancellationToken::new();
             let (stats_sender, stats) = watch::channel(swim.stats());
             let (requests_sender, requests) = mpsc::channel(REQUESTS_MAX);
             let snapshot_writer = options
@@ -194,33 +200,31 @@ impl Gossip {
                 listener,
                 local: bound.ip(),
                 members: members_sender,
+                identity: identity_sender,
+                no_cluster_found: no_cluster_found.clone(),
                 stats: stats_sender,
                 member_events,
                 requests,
             };
             Driver::start(parts, tasks).await;
-            let pool = options.pool;
-            let name = options.name;
-            let local = bound;
             let gossip = Self {
-                pool,
+                pool: options.pool,
                 scope,
-                local,
+                local: bound,
                 keyring,
                 requests: requests_sender,
                 members,
+                identity,
+                no_cluster_found,
                 stats,
-                name,
+                name: options.name,
                 merge_requests,
                 direct,
                 has_state,
                 snapshot_writer,
                 previous_nodes,
             };
-            let watching = tasks.token().run_until_cancelled_owned(stranger_watch::run(gossip.clone(), refusals));
-            tasks.spawn("gossip-strangers", async {
-                watching.await;
-            });
+            tasks.spawn_until_end("gossip-strangers", stranger_watch::run(gossip.clone(), refusals));
             Ok(gossip)
         })
     }
@@ -232,15 +236,31 @@ impl Gossip {
 
     /// Announces the cluster ID of this server, and keeps the servers of other clusters out from now on.
     pub async fn announce_cluster(&self, id: String) {
-        // An error is ignored: it means that the pool's task has ended.
-        let _ = self.requests.send(Request::AnnounceCluster(id)).await;
+        self.perform(Operation::AnnounceCluster(id)).await;
     }
 
-    /// Announces whether this server is provisional: whether it would give up its cluster for a cluster that appears at
-    /// its join addresses.
-    pub async fn set_provisional(&self, is_provisional: bool) {
+    /// Lets this server without state search for a cluster. [`Self::until_no_cluster_is_found`] has the result.
+    pub async fn search(&self) {
+        self.perform(Operation::Search).await;
+    }
+
+    /// Lets a search end early, since an agent has answered at each join address.
+    pub async fn shorten_search(&self) {
+        self.perform(Operation::ShortenSearch).await;
+    }
+
+    pub async fn until_no_cluster_is_found(&self) {
+        self.no_cluster_found.cancelled().await;
+    }
+
+    async fn perform(&self, operation: Operation) {
         // An error is ignored: it means that the pool's task has ended.
-        let _ = self.requests.send(Request::SetProvisional(is_provisional)).await;
+        let _ = self.requests.send(Request::Plain(operation)).await;
+    }
+
+    /// This agent's cluster, and its standing there. A change is published before that of the members.
+    pub fn identity(&self) -> watch::Receiver<Identity> {
+        self.identity.clone()
     }
 
     /// The encryption keys in use.
@@ -317,8 +337,8 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
     if let Some(policy) = &options.admission {
         swim.set_admission_policy(policy.clone());
     }
-    if let Some(id) = options.cluster_id.clone() {
-        swim.restore_cluster(id);
+    if let Some(membership) = options.membership.clone() {
+        swim.restore_cluster(clock::now(), membership);
     }
     swim.restore_clocks(clocks.member, clocks.event, clocks.query);
     (swim, output)

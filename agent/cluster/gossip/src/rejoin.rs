@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_swim::JoinCause;
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
@@ -110,7 +111,7 @@ impl Gossip {
         // Cannot fail: the snapshot's parser has checked the address.
         let Ok(to) = node.address.parse() else { return Ok(Rejoined::Nobody) };
         log_lines::rejoining(self.scope, node);
-        let Err(error) = self.join_address(to, false).await else {
+        let Err(error) = self.join_address(to, JoinCause::Routine).await else {
             log_lines::rejoined(self.scope, node);
             return Ok(Rejoined::Pool);
         };

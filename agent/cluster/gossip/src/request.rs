@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use agent_swim::query::{QueryParams, QueryRefusal, QueryResult};
 use agent_swim::user_event::FireEventRefusal;
-use agent_swim::{ForceLeaveRefusal, Notice, Operation, OperationId};
+use agent_swim::{ForceLeaveRefusal, JoinCause, Notice, Operation, OperationId};
 use shared_api::coordinate::Coordinate;
 use tokio::sync::oneshot;
 
@@ -13,18 +13,49 @@ type Reply<T> = oneshot::Sender<T>;
 
 #[derive(Debug)]
 pub(super) enum Request {
-    Join { to: SocketAddr, is_by_operator: bool, reply: Reply<Result<(), agent_swim::PushPullError>> },
-    Ping { name: String, reply: Reply<()> },
-    AnnounceCluster(String),
-    SetProvisional(bool),
-    SendDirect { to: SocketAddr, payload: Vec<u8> },
-    ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
-    Leave { reply: Reply<()> },
-    FireEvent { name: String, payload: Vec<u8>, reply: Reply<Result<(), FireEventRefusal>> },
-    Query { params: QueryParams, reply: Reply<Result<QueryResult, QueryRefusal>> },
-    Coordinates { reply: Reply<PoolCoordinates> },
-    SetCoordinate { name: String, coordinate: Coordinate },
-    ForgetCoordinate { name: String },
+    Join {
+        to: SocketAddr,
+        cause: JoinCause,
+        reply: Reply<Result<(), agent_swim::PushPullError>>,
+    },
+    Ping {
+        name: String,
+        reply: Reply<()>,
+    },
+    /// An operation that has no reply.
+    Plain(Operation),
+    SendDirect {
+        to: SocketAddr,
+        payload: Vec<u8>,
+    },
+    ForceLeave {
+        name: String,
+        prune: bool,
+        unresponsive: bool,
+        reply: Reply<Result<(), ForceLeaveRefusal>>,
+    },
+    Leave {
+        reply: Reply<()>,
+    },
+    FireEvent {
+        name: String,
+        payload: Vec<u8>,
+        reply: Reply<Result<(), FireEventRefusal>>,
+    },
+    Query {
+        params: QueryParams,
+        reply: Reply<Result<QueryResult, QueryRefusal>>,
+    },
+    Coordinates {
+        reply: Reply<PoolCoordinates>,
+    },
+    SetCoordinate {
+        name: String,
+        coordinate: Coordinate,
+    },
+    ForgetCoordinate {
+        name: String,
+    },
 }
 
 /// Network coordinates of a pool at one moment.
@@ -64,9 +95,9 @@ impl PendingReplies {
         self.last_id += 1;
         let id = self.last_id;
         Some(match request {
-            Request::Join { to, is_by_operator, reply } => {
+            Request::Join { to, cause, reply } => {
                 self.joins.insert(id, reply);
-                Operation::Join { id, to, is_by_operator }
+                Operation::Join { id, to, cause }
             }
             Request::Ping { name, reply } => {
                 // Abandoned pings are dropped here, since no notice ends an unanswered one.
@@ -74,8 +105,7 @@ impl PendingReplies {
                 self.pings.insert(id, reply);
                 Operation::Ping { id, name }
             }
-            Request::AnnounceCluster(id) => Operation::AnnounceCluster(id),
-            Request::SetProvisional(is_provisional) => Operation::SetProvisional(is_provisional),
+            Request::Plain(operation) => operation,
             Request::SendDirect { to, payload } => Operation::SendDirect { to, payload },
             Request::ForceLeave { name, prune, unresponsive, reply } => {
                 self.force_leaves.insert(id, reply);

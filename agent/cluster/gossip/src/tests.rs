@@ -22,7 +22,7 @@ fn options(name: &str) -> Options {
         serf_events: mpsc::channel(1).0,
         coordinates: true,
         admission: None,
-        cluster_id: None,
+        membership: None,
         snapshot: None,
     }
 }

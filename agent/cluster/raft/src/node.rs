@@ -398,6 +398,17 @@ impl Raft {
         self.inner.retention.send_if_modified(|current| std::mem::replace(current, retention) != retention);
     }
 
+    /// Refuses all writes from now on, provided that `is_unused` holds once those in progress have ended. Returns
+    /// whether it does.
+    pub async fn close_if(&self, is_unused: impl Fn() -> bool) -> bool {
+        let in_flight = &self.inner.in_flight;
+        let Ok(_all) = in_flight.acquire_many(IN_FLIGHT_BYTES_MAX).await else { return false };
+        if is_unused() {
+            in_flight.close();
+        }
+        in_flight.is_closed()
+    }
+
     /// Stops Raft on this server, which stays in the configuration.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {

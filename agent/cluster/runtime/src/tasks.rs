@@ -66,6 +66,11 @@ impl Tasks {
         self.spawn_boxed(name, Box::pin(task));
     }
 
+    /// Starts a task that is dropped when the token is cancelled.
+    pub fn spawn_until_end(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(name, self.token().run_until_cancelled_owned(task.boxed()).map(drop));
+    }
+
     /// Starts a boxed task. With one type for all tasks, tokio's part of a task is compiled once instead of for each.
     #[expect(clippy::disallowed_methods, reason = "the one place tasks are started")]
     fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {

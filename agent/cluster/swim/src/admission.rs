@@ -14,6 +14,8 @@ use shared_go::network::Network;
 use shared_time::Moment;
 
 use super::codec::{Alive, State};
+use super::identity;
+use super::join::JoinCause;
 use super::liveness_check::Liveness;
 use super::member::{Member, to_tags};
 use super::strangers::{Cluster, Stranger};
@@ -43,6 +45,8 @@ pub enum Rejection {
          of the other's, stop the copy, move its data directory aside and start it again"
     )]
     OwnNodeId { name: String, id: String },
+    #[error("Member '{name}' has conflicting node ID '{id}' with member '{holder}'")]
+    NodeIdInUse { name: String, id: String, holder: String },
     #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
     WrongDatacenter { name: String, datacenter: String },
     #[error("Member '{name}' part of wrong segment '{segment}' (expected '')")]
@@ -61,10 +65,7 @@ pub enum Rejection {
     #[error("Member '{}' is a server of another cluster, and two clusters never merge: {}", .0.server.name, .0)]
     OtherCluster(Box<Stranger>),
     /// This server's data directory is a copy of that of the pool's only server, which is still running.
-    #[error(
-        "Member '{name}' runs with this server's node ID, so this data directory is a copy of that one: to move the \
-         server, stop '{name}' and run the command join; to run both, recover this one with raft/peers.json"
-    )]
+    #[error("{}", identity::State::Copy.way_out(.name).unwrap_or_default())]
     Original { name: String },
     /// A server that may be of another cluster does not answer, and its pool does not suspect it yet. If it has ended,
     /// a later attempt finds it suspect.
@@ -80,7 +81,7 @@ pub(super) enum Exchange {
     /// The response to our own preflight, from the agent at `to`.
     OwnPreflight {
         to: SocketAddr,
-        is_by_operator: bool,
+        cause: JoinCause,
     },
     TheirPreflight {
         is_by_operator: bool,
@@ -88,6 +89,17 @@ pub(super) enum Exchange {
     OwnJoin,
     TheirJoin,
     AntiEntropy,
+}
+
+impl Exchange {
+    /// The address of the peer, if this is the preflight of a join that an operator has asked for at either agent.
+    pub(super) fn peer_of_operator(self, members: &[(Alive<'_>, State)]) -> Option<SocketAddr> {
+        match (self, members) {
+            (Self::OwnPreflight { to, cause: JoinCause::Operator }, _) => Some(to),
+            (Self::TheirPreflight { is_by_operator: true }, [(sender, _)]) => Some(sender.address),
+            _ => None,
+        }
+    }
 }
 
 impl AdmissionPolicy {
@@ -204,11 +216,15 @@ impl Swim {
     ) -> Result<(), Rejection> {
         self.check_pool(now, members, exchange, liveness, out)?;
         self.find_join_targets(members, exchange, out);
+        if let Some(peer) = exchange.peer_of_operator(members) {
+            self.release_wiped_server(peer, out);
+        }
+        let claim = self.check_claims(now, members, exchange, liveness, out);
         // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
         let is_join = matches!(exchange, Exchange::OwnJoin | Exchange::TheirJoin);
         let outcome = match &self.admission.policy {
             Some(policy) if is_join => policy.check_all(members),
-            _ => Ok(()),
+            _ => claim,
         };
         if let Err(rejection) = &outcome {
             let name = rejection.name();
@@ -267,6 +283,7 @@ impl Rejection {
     pub fn name(&self) -> &str {
         match self {
             Self::OwnNodeId { name, .. }
+            | Self::NodeIdInUse { name, .. }
             | Self::WrongDatacenter { name, .. }
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }

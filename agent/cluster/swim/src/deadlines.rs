@@ -26,6 +26,8 @@ pub(super) enum Timer {
     Reap,
     /// Try to reconnect to a failed member.
     Reconnect,
+    /// The search for a cluster ends.
+    Search,
     /// Next step of our own leave.
     Leave,
     /// The query with this Lamport time, sent by us, has timed out.

@@ -1,8 +1,8 @@
 //! Joins the pool of another agent, in two push/pulls.
 //!
 //! The first, the *preflight*, merges nothing on either side. It lets both sides find out whether they belong to the
-//! same cluster, because Consul's clients would accept the servers of two. Its state is the sender as a suspect of
-//! incarnation 0, on which no pool acts.
+//! same cluster and are different nodes, because Consul's agents would accept anyone. Its state is the sender as a
+//! suspect of incarnation 0, on which no pool acts.
 
 use std::net::SocketAddr;
 
@@ -10,6 +10,7 @@ use shared_time::Moment;
 
 use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State};
+use super::identity::{self, Event};
 use super::liveness_check::{Deferred, Liveness};
 use super::member::{to_meta, to_tags};
 use super::push_pull::DialPurpose;
@@ -23,9 +24,16 @@ const OPERATOR_TAG: &str = "by_operator";
 pub(super) struct Join {
     pub(super) id: OperationId,
     pub(super) to: SocketAddr,
-    /// Whether an operator has just asked for this join. False for `retry_join` and for a rejoin, which may be repeated
-    /// for days.
-    pub(super) is_by_operator: bool,
+    pub(super) cause: JoinCause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinCause {
+    /// `retry_join` or a rejoin, which may be repeated for days.
+    Routine,
+    /// `retry_join`, after another cluster has answered at each of its addresses.
+    SoleAddresses,
+    Operator,
 }
 
 /// The occasion of a push/pull that a peer has opened.
@@ -40,16 +48,21 @@ pub(super) fn classify_request(theirs: &PushPull<'_>) -> Exchange {
 }
 
 impl Swim {
-    pub(super) fn start_join(&mut self, join: Join, out: &mut Output) {
-        if !join.is_by_operator {
+    pub(super) fn start_join(&mut self, now: Moment, join: Join, out: &mut Output) {
+        if join.cause == JoinCause::Operator {
+            self.fire(now, Event::OperatorJoins, "", out);
+        } else {
             self.add_join_target(join.to);
         }
-        let accepts_any_cluster = !self.is_server() && self.clusters.own.is_none();
-        if accepts_any_cluster || join.to == self.config.address {
+        if self.cluster_choice.state == identity::State::Copy {
+            let rejection = Rejection::Original { name: self.cluster_choice.cause.clone() };
+            return self.finish_dial(DialPurpose::Preflight(join), Err(rejection.into()), out);
+        }
+        if self.admission.policy.is_none() || join.to == self.config.address {
             return self.send_join(join, out);
         }
         let mut tags = self.config.tags.clone();
-        if join.is_by_operator {
+        if join.cause == JoinCause::Operator {
             tags.insert(OPERATOR_TAG.to_owned(), String::new());
         }
         let meta = to_meta(&tags);
@@ -73,7 +86,7 @@ impl Swim {
     ) {
         let outcome = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
-                let exchange = Exchange::OwnPreflight { to: join.to, is_by_operator: join.is_by_operator };
+                let exchange = Exchange::OwnPreflight { to: join.to, cause: join.cause };
                 let disputed = self.disputed_servers(&theirs.members, exchange);
                 if liveness.is_some() || disputed.is_empty() {
                     self.check_merge(now, &theirs.members, exchange, liveness, out).map_err(PushPullError::from)
@@ -105,7 +118,9 @@ impl Swim {
             // A client that rejects the peer answers with an error instead of its state. It may list no live server, so
             // the peer could not tell from that state that the clusters differ.
             Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
-            Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.server.is_dev => {
+            Err(Rejection::OtherCluster(stranger))
+                if is_by_operator && stranger.server.is_dev && self.is_in_dev_cluster() =>
+            {
                 out.notices.push(Notice::MergeRequested { peer: stranger.server.address });
             }
             _ => {}

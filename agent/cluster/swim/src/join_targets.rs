@@ -2,19 +2,19 @@
 //!
 //! Such a server has no cluster ID, and every pool admits it. Gossip about it also reaches former servers that have
 //! returned after a restore, since they share clients with their successors.
-//! The server of a provisional cluster keeps watching those addresses.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use shared_events::Pool;
-use shared_events::consul_server::{CLUSTER_TAG, JOINS_TAG, PROVISIONAL_TAG};
+use shared_events::consul_server::{CLUSTER_TAG, JOINS_TAG};
 
 use super::admission::Exchange;
 use super::cluster_choice::largest_cluster;
 use super::codec::{Alive, State};
+use super::join::JoinCause;
 use super::strangers::{Cluster, Server};
-use super::{Notice, Output, Swim};
+use super::{Output, Swim};
 
 /// The most join addresses that are remembered. DNS or a cloud may give ever new ones, so at the limit those without a
 /// server are dropped.
@@ -31,8 +31,7 @@ pub(super) struct JoinTargets {
 impl Swim {
     /// Notes an address of the configuration, or of the members from before a restart.
     pub(super) fn add_join_target(&mut self, address: SocketAddr) {
-        let looks_for_cluster = self.is_server_without_state() || self.is_provisional();
-        if !looks_for_cluster || address == self.config.address || self.join_targets.is_by_operator {
+        if !self.is_server() || address == self.config.address || self.join_targets.is_by_operator {
             return;
         }
         let servers = &mut self.join_targets.servers;
@@ -52,7 +51,7 @@ impl Swim {
         if !self.is_server_without_state() {
             return;
         }
-        if let Some(peer) = peer_of_operator(members, exchange).filter(|peer| *peer != self.config.address) {
+        if let Some(peer) = exchange.peer_of_operator(members).filter(|peer| *peer != self.config.address) {
             self.join_targets = JoinTargets { servers: [(peer, None)].into(), is_by_operator: true };
         }
         let living = members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
@@ -83,26 +82,18 @@ impl Swim {
             _ if self.config.tags.contains_key(JOINS_TAG) => String::new(),
             _ => return,
         };
-        self.announce_tag(JOINS_TAG, id, out);
+        self.announce_tag(JOINS_TAG, Some(&id), out);
     }
 
-    /// Asks the agent to give up this server's provisional cluster, after it has met a server of another cluster. That
-    /// server counts only if it is at one of the join addresses, or is listed by the agent at such an address.
-    pub(super) fn give_up_provisional_cluster(&self, stranger: &Server, exchange: Exchange, out: &mut Output) {
+    /// The join address of this server at which it has met a server of a durable cluster, or the pool of one.
+    pub(super) fn join_address_of(&self, server: &Server, exchange: Exchange) -> Option<SocketAddr> {
         let peer = match exchange {
+            Exchange::OwnPreflight { cause: JoinCause::Operator, .. } => return None,
             Exchange::OwnPreflight { to, .. } => to,
-            _ => stranger.address,
+            _ => server.address,
         };
-        let has_other_id = matches!(stranger.cluster, Cluster::Id(_)) && !self.is_own(stranger);
-        // The other cluster must not be provisional too, or the two would yield to each other without end.
-        let is_established = has_other_id && !stranger.is_dev && !stranger.is_provisional;
-        if self.is_provisional() && is_established && self.join_targets.servers.contains_key(&peer) {
-            out.notices.push(Notice::MergeRequested { peer });
-        }
-    }
-
-    fn is_provisional(&self) -> bool {
-        self.config.tags.contains_key(PROVISIONAL_TAG)
+        let is_durable = matches!(server.cluster, Cluster::Id(_)) && !server.is_dev;
+        (is_durable && self.join_targets.servers.contains_key(&peer)).then_some(peer)
     }
 
     fn is_server_without_state(&self) -> bool {
@@ -111,25 +102,24 @@ impl Swim {
     }
 }
 
-/// The address of the peer, if this exchange is the preflight of a join that an operator has asked for at either of the
-/// two agents.
-fn peer_of_operator(members: &[(Alive<'_>, State)], exchange: Exchange) -> Option<SocketAddr> {
-    match (exchange, members) {
-        (Exchange::OwnPreflight { to, is_by_operator: true }, _) => Some(to),
-        (Exchange::TheirPreflight { is_by_operator: true }, [(sender, _)]) => Some(sender.address),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admission::AdmissionPolicy;
     use crate::tests::Subject;
 
     #[test]
     fn silent_join_addresses_make_room_for_a_new_one() {
         let mut swim = Subject::among(&[]).swim;
-        swim.config.tags.insert(PROVISIONAL_TAG.to_owned(), "1".to_owned());
+        let policy = AdmissionPolicy {
+            pool: Pool::Lan,
+            name: String::new(),
+            node_id: String::new(),
+            datacenter: String::new(),
+            server: true,
+            allowed: Vec::new(),
+        };
+        swim.set_admission_policy(policy);
         let address = |port: usize| SocketAddr::from(([192, 0, 2, 1], u16::try_from(port).expect("a port")));
         (0..=TARGETS_MAX).for_each(|port| swim.add_join_target(address(port)));
         assert!(swim.join_targets.servers.keys().eq([&address(TARGETS_MAX)]));

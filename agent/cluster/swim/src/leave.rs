@@ -1,11 +1,12 @@
 //! Our own leave: broadcast the intent, then our death, then stay up until both have spread.
 
-use shared_events::MemberStatus;
 use shared_time::Moment;
 
 use super::broadcast::BroadcastClass;
 use super::codec::Accusation;
 use super::deadlines::Timer;
+use super::identity;
+use super::member::Member;
 use super::name::Name;
 use super::serf_codec::Intent;
 use super::{Notice, Output, Swim};
@@ -33,6 +34,10 @@ impl Swim {
         }
         if self.leave_phase.is_leaving() {
             return;
+        }
+        // The pool would take the leave of a passive agent for that of the other one with its name.
+        if self.cluster_choice.state == identity::State::Passive {
+            return self.finish_leave(out);
         }
         self.leave_phase = LeavePhase::BroadcastingIntent;
         let me = Name::clone(&self.me);
@@ -94,6 +99,6 @@ impl Swim {
     }
 
     pub(super) fn has_left(&self) -> bool {
-        self.members.get(&self.me).is_some_and(|us| us.status == MemberStatus::Left)
+        self.members.get(&self.me).is_some_and(Member::has_left)
     }
 }

@@ -18,6 +18,7 @@ mod coordinate_tests;
 mod deadlines;
 mod dedup;
 mod dissemination;
+pub mod identity;
 mod indirect_probe;
 mod intent;
 mod internal_query;
@@ -79,6 +80,7 @@ use shared_time::Moment;
 use timing::Timing;
 use user_event::{FireEventRefusal, UserEvent};
 
+pub use self::join::JoinCause;
 pub use self::push_pull::PushPullError;
 
 /// memberlist's protocol versions min, max and current, then serf's.
@@ -143,14 +145,15 @@ pub enum Input<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
     /// Push/pull with the member at that address, after a preflight. Ends in [`Notice::JoinEnded`].
-    Join { id: OperationId, to: SocketAddr, is_by_operator: bool },
+    Join { id: OperationId, to: SocketAddr, cause: JoinCause },
     /// Sends one UDP ping to a member. An ack brings [`Notice::PingAnswered`]; the caller has the time limit.
     Ping { id: OperationId, name: String },
     /// Sets the cluster ID of this server. Has no reply.
     AnnounceCluster(String),
-    /// Announces whether this server is provisional: whether it would give up its cluster for a cluster that appears at
-    /// its join addresses. Has no reply.
-    SetProvisional(bool),
+    /// Lets this server without state search for a cluster. Ends in [`Notice::NoClusterFound`] unless it finds one.
+    Search,
+    /// An agent has answered at each join address, so the search may end early. Has no reply.
+    ShortenSearch,
     /// Ends in [`Notice::Left`] when the leave has spread, or at once in a pool of one.
     Leave,
     /// Sets the network coordinate of a node from an external measurement. Has no reply.
@@ -249,10 +252,12 @@ pub enum Notice {
         is_copy: bool,
     },
     /// This server should start over, and join the other cluster of `peer`. Either `peer` is a `-dev` server that an
-    /// operator has told to join this one, or it is at a join address while this server's cluster is provisional.
+    /// operator has told to join this one, or this server has founded a cluster by mistake.
     MergeRequested {
         peer: SocketAddr,
     },
+    /// This server should found a cluster.
+    NoClusterFound,
     /// Our leave has spread; the driver may stop.
     Left,
     Log(LogEvent),
@@ -376,6 +381,8 @@ pub struct Output {
     pub notices: Vec<Notice>,
     /// The result of [`Swim::members`] changed.
     pub members_changed: bool,
+    /// The result of [`Swim::identity`] changed.
+    pub identity_changed: bool,
 }
 
 /// Totals since the start, mostly of dropped input.
@@ -576,11 +583,10 @@ impl Swim {
             Input::StreamRequest { stream, from, bytes } => self.on_stream_request(now, stream, from, bytes, None, out),
             Input::DialAnswered { dial, bytes } => self.on_dial_response(now, dial, bytes, out),
             Input::DialFailed { dial, reason, refused } => self.on_dial_failure(now, dial, reason, refused, out),
-            Input::Operation(Operation::Join { id, to, is_by_operator }) => {
-                self.start_join(Join { id, to, is_by_operator }, out);
-            }
+            Input::Operation(Operation::Join { id, to, cause }) => self.start_join(now, Join { id, to, cause }, out),
             Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
-            Input::Operation(Operation::SetProvisional(is_provisional)) => self.set_provisional(is_provisional, out),
+            Input::Operation(Operation::Search) => self.cluster_choice.may_found = self.clusters.own.is_none(),
+            Input::Operation(Operation::ShortenSearch) => self.shorten_search(now),
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::ForgetCoordinate { name }) => self.vivaldi.forget_non_member(&name),
             Input::Operation(Operation::Ping { id, name }) => self.send_test_ping(id, &name, out),
@@ -606,8 +612,8 @@ impl Swim {
                 self.respond(now, &reply, 0, &payload, out);
             }
         }
-        self.review_servers(now, out);
         self.announce_target_cluster(out);
+        self.review_servers(now, out);
         self.schedule_timers(now, out);
     }
 
@@ -674,6 +680,7 @@ impl Swim {
                 Timer::LivenessCheck(id) => self.finish_liveness_check(now, id, out),
                 Timer::Reap => self.reap(now, out),
                 Timer::Reconnect => self.reconnect(out),
+                Timer::Search => drop(self.fire(now, identity::Event::SearchEnds, "", out)),
                 Timer::Leave => self.advance_leave(now, out),
                 Timer::Query(ltime) => self.finish_query(now, ltime, out),
             }

@@ -63,6 +63,10 @@ impl Member {
         }
     }
 
+    pub(super) fn has_left(&self) -> bool {
+        self.status == MemberStatus::Left
+    }
+
     pub fn is_dead_or_left(&self) -> bool {
         matches!(self.state, State::Dead | State::Left)
     }

@@ -1,7 +1,7 @@
-//! Two nodes that claim one name: report the conflict, and if it is our name, ask the pool who owns it.
+//! Two agents that claim one name or one node ID.
 //!
-//! The member that is listed keeps the name. A node that loses the vote about its own name has to stop, unless
-//! it is a server with state.
+//! The member that is listed keeps them, and the newcomer is passive. After a while it asks the pool who owns its name,
+//! and has to stop if it loses that vote, unless it is a server with state.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,8 +10,11 @@ use std::time::Duration;
 use shared_events::{MemberEvent, MemberReport, MemberStatus, NameHolder};
 use shared_time::Moment;
 
-use super::codec::{Alive, ip_bytes, to_ip};
+use super::admission::{Exchange, Rejection};
+use super::codec::{Alive, State, ip_bytes, to_ip};
 use super::deadlines::Timer;
+use super::identity::{self, Event};
+use super::liveness_check::Liveness;
 use super::member::{Member, to_tags};
 use super::msgpack::{DecodeError, Reader, Writer};
 use super::name::Name;
@@ -113,18 +116,79 @@ impl NameConflicts {
 }
 
 impl Swim {
+    /// Looks in a peer's state for another running agent with this agent's name or node ID, if this agent is the
+    /// newcomer. The error ends a preflight: Consul's leader would give the node of that ID to this agent.
+    pub(super) fn check_claims(
+        &mut self,
+        now: Moment,
+        members: &[(Alive<'_>, State)],
+        exchange: Exchange,
+        liveness: Option<&Liveness>,
+        out: &mut Output,
+    ) -> Result<(), Rejection> {
+        if let (Exchange::TheirPreflight { .. }, [(sender, _)]) = (exchange, members) {
+            self.report_used_node_id(now, sender, out);
+            return Ok(());
+        }
+        let is_passive = self.cluster_choice.state == identity::State::Passive;
+        let is_newcomer = is_passive || !self.has_live_peers() || matches!(exchange, Exchange::OwnPreflight { .. });
+        let Some(us) = self.members.get(&self.me).filter(|_| is_newcomer && self.admission.policy.is_some()) else {
+            return Ok(());
+        };
+        let is_other = |(alive, state): &&(Alive<'_>, State)| {
+            let is_gone = liveness.is_some_and(|it| it.gone.iter().any(|server| server.address == alive.address));
+            matches!(state, State::Alive | State::Suspect) && alive.address != self.config.address && !is_gone
+        };
+        let others = members.iter().filter(is_other).count();
+        let of_node: Vec<_> = members.iter().filter(|(it, _)| it.node == &*self.me || is_same_node(us, it)).collect();
+        let holder = of_node.iter().copied().find(is_other).map(|(alive, _)| alive);
+        if is_passive {
+            self.hasten_push_pull(now);
+        }
+        let Some(holder) = holder else {
+            // A peer without any record of the node may just have started.
+            if !of_node.is_empty() {
+                self.fire(now, Event::NodeIsFree, "", out);
+            }
+            return Ok(());
+        };
+        // A claim counts only if a pool backs it. Otherwise a newcomer could make an only server passive.
+        if others > 1 {
+            self.fire(now, Event::NodeIsClaimed, &format!("{}@{}", holder.node, holder.address.ip()), out);
+            self.hasten_push_pull(now);
+        }
+        match (&self.admission.policy, exchange) {
+            (Some(policy), Exchange::OwnPreflight { .. }) => policy.check(holder.node, &to_tags(holder.meta)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reports a joiner that has the node ID of another running member. The joiner finds that out too, and stays away.
+    fn report_used_node_id(&mut self, now: Moment, joiner: &Alive<'_>, out: &mut Output) {
+        let Some(id) = to_tags(joiner.meta).remove("id").filter(|id| !id.is_empty()) else { return };
+        let has_id = |member: &Member| member.meta.windows(id.len()).any(|part| part == id.as_bytes());
+        let is_other = |member: &Member| *member.name != *joiner.node && member.address != joiner.address;
+        let holder = self.members.values().find(|it| !it.is_dead_or_left() && is_other(it) && has_id(it));
+        if let Some(holder) = holder.filter(|holder| is_same_node(holder, joiner)).map(|it| it.name.to_string()) {
+            self.reject(now, joiner, &Rejection::NodeIdInUse { name: joiner.node.to_owned(), id, holder }, out);
+        }
+    }
+
+    /// We may have moved, or replaced a lost node, while the other members still list the old address. They accept the
+    /// new address some time after they have declared the old one dead, so the next push/pull is brought forward.
+    fn hasten_push_pull(&mut self, now: Moment) {
+        let soon = now + self.config.timing.push_pull_interval_for(self.live_count()) / MOVED_PUSH_PULL_SPEEDUP;
+        if self.deadlines.at(&Timer::PushPull).is_none_or(|at| soon < at) {
+            self.deadlines.arm(Timer::PushPull, soon);
+        }
+    }
+
     /// Handles an alive message from another address for the name of a listed member, which may be us.
     pub(super) fn on_name_conflict(&mut self, now: Moment, name: &Name, claim: &Alive<'_>, out: &mut Output) {
-        let Some(holder) = self.members.get(name) else { return };
+        let Some(holder) = self.members.get(name).cloned() else { return };
         if *name == self.me {
-            self.name_conflicts.is_copy = is_same_node(holder, claim);
-            // We may have moved, or replaced a lost node, while the other members still list the old address. They
-            // accept the new address some time after they have declared the old one dead, so the next push/pull is
-            // brought forward.
-            let soon = now + self.config.timing.push_pull_interval_for(self.live_count()) / MOVED_PUSH_PULL_SPEEDUP;
-            if self.deadlines.at(&Timer::PushPull).is_none_or(|at| soon < at) {
-                self.deadlines.arm(Timer::PushPull, soon);
-            }
+            self.name_conflicts.is_copy = is_same_node(&holder, claim);
+            self.hasten_push_pull(now);
             if now.since(*self.name_conflicts.disputed_since.get_or_insert(now)) >= VOTE_AFTER {
                 return self.start_conflict_vote(now, out);
             }

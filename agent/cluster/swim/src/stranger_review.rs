@@ -11,6 +11,7 @@ use shared_time::Moment;
 
 use super::admission::Rejection;
 use super::codec::State;
+use super::join::JoinCause;
 use super::liveness_check::{Deferred, Liveness};
 use super::member::Member;
 use super::name::Name;
@@ -32,12 +33,16 @@ impl Swim {
     /// Runs after each input: lets a client choose its cluster, hides the listed strangers, and checks their liveness
     /// whenever a server has changed.
     pub(super) fn review_servers(&mut self, now: Moment, out: &mut Output) {
-        self.clusters.servers.retain(|name, _| self.members.contains_key(name));
+        // A server that was reaped or pruned is not expected to return.
+        for (name, _) in self.clusters.servers.extract_if(.., |name, _| !self.members.contains_key(name)) {
+            out.identity_changed |= self.cluster_choice.holders.remove(&name).is_some();
+        }
         if self.own_servers().next().is_some() {
             self.clusters.awaits_own_servers = false;
         }
         self.adopt_listed_cluster(now, out);
         self.hide_strangers(out);
+        self.review_identity(now, out);
         let listed = self.living_servers().filter(|(member, server)| self.is_kept_out(member, server));
         let listed = listed.map(|(_, server)| server);
         let candidates = self.cluster_choice.candidates.values().map(|candidate| &candidate.server);
@@ -61,23 +66,23 @@ impl Swim {
             let record = candidate.or(self.members.get(&server.name)).filter(|it| it.address == server.address);
             records.extend(record.map(|record| (Name::clone(&server.name), record.clone())));
         }
-        self.choose_cluster(now, liveness, false, out);
+        self.choose_cluster(now, liveness, JoinCause::Routine, out);
         for server in &liveness.running {
             let Some(record) = records.get(&server.name) else { continue };
             if self.is_stranger(server) && self.server_of(&record.to_alive()).as_ref() == Some(server) {
-                let rejection = self.rejection(server.clone(), Some(liveness));
+                let rejection = self.rejection(server.clone());
                 self.hide(server, &rejection, out);
                 self.reject(now, &record.to_alive(), &rejection, out);
             }
         }
-        self.drop_candidates(liveness);
+        self.cluster_choice.candidates.retain(|_, candidate| !liveness.gone.contains(&candidate.server));
     }
 
     pub(super) fn hide_strangers(&mut self, out: &mut Output) {
         let mut changed = Vec::new();
         for (name, server) in &self.clusters.servers {
             let Some(member) = self.members.get(name).filter(|member| !member.is_dead_or_left()) else { continue };
-            let stranger = server.as_ref().filter(|server| self.is_kept_out(member, server));
+            let stranger = Some(server).filter(|server| self.is_kept_out(member, server));
             if stranger.is_some() != member.is_hidden {
                 changed.push((Name::clone(name), stranger.cloned()));
             }
@@ -88,7 +93,7 @@ impl Swim {
                 // A server of an earlier version is not hidden at once: the cluster ID may arrive before the news of
                 // that server's upgrade, so the review asks it first.
                 Some(server) if server.cluster == Cluster::EarlierVersion => {}
-                Some(server) => self.hide(&server, &self.rejection(server.clone(), None), out),
+                Some(server) => self.hide(&server, &self.rejection(server.clone()), out),
             }
         }
     }

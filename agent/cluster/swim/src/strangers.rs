@@ -8,12 +8,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, JOINS_TAG, PROVISIONAL_TAG, ServerTags, UNASSIGNED_CLUSTER};
-use shared_events::{MemberEvent, MemberStatus, Pool};
+use shared_events::consul_server::{
+    AWAITS_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, SNAPSHOT_TAG, ServerTags, UNASSIGNED_CLUSTER,
+};
+use shared_events::{MemberEvent, Pool};
 use shared_time::Moment;
 
 use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State};
+use super::identity::{self, Event};
+use super::join::JoinCause;
 use super::liveness_check::Liveness;
 use super::member::{Member, to_meta, to_tags};
 use super::name::Name;
@@ -23,6 +27,8 @@ use super::{Output, Swim};
 /// declared later.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cluster {
+    /// A server without Raft state, which every pool admits.
+    New,
     /// A server before 0.4.0, which announces no cluster. A cluster with an ID has no such server.
     EarlierVersion,
     /// A server that announces no cluster ID: it is an upgraded server of a cluster that has no ID yet, or it has not
@@ -32,7 +38,7 @@ pub enum Cluster {
     Id(String),
 }
 
-/// A server of this datacenter that has a cluster.
+/// A server of this datacenter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
     pub name: Name,
@@ -40,15 +46,21 @@ pub struct Server {
     pub node_id: String,
     pub cluster: Cluster,
     pub is_dev: bool,
-    pub is_provisional: bool,
+    /// The server has `bootstrap` and no snapshot, so without state it founds an empty cluster.
+    pub is_founder: bool,
+}
+
+impl Server {
+    pub(super) fn replaces(&self, name: &str, address: SocketAddr) -> bool {
+        *self.name == *name || self.address == address
+    }
 }
 
 /// A refused server. Its text has the reason and the next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stranger {
     pub server: Server,
-    /// Whether this client refuses the server although no server of its own cluster runs, because the server's cluster
-    /// is a rival that the client must not move to.
+    /// Whether this client refuses the server although no server of its own cluster runs.
     pub(super) is_refused_in_outage: bool,
 }
 
@@ -57,14 +69,31 @@ pub(super) struct Clusters {
     pub(super) own: Option<Cluster>,
     /// This client has started or moved, and has listed no server of its cluster since.
     pub(super) awaits_own_servers: bool,
-    /// The other listed servers of this datacenter, by name. The value is `None` for a server that still waits for its
-    /// cluster.
-    pub(super) servers: BTreeMap<Name, Option<Server>>,
+    /// This client's cluster is one of `-dev` agents.
+    pub(super) is_dev: bool,
+    /// The other listed servers of this datacenter, by name.
+    pub(super) servers: BTreeMap<Name, Server>,
+}
+
+impl Cluster {
+    /// The value of the tag that announces a client's move to this cluster.
+    pub(super) fn to_tag(&self) -> &str {
+        match self {
+            Self::Id(id) => id,
+            Self::Consul => "consul",
+            Self::New | Self::EarlierVersion | Self::Unassigned => "",
+        }
+    }
+
+    pub(super) fn from_tag(value: &str) -> Self {
+        [Self::Consul, Self::New].into_iter().find(|it| it.to_tag() == value).unwrap_or(Self::Id(value.to_owned()))
+    }
 }
 
 impl fmt::Display for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::New => f.write_str("it is a -dev server"),
             Self::EarlierVersion => {
                 f.write_str("it runs an earlier version without a cluster ID; if it belongs here, upgrade it")
             }
@@ -78,8 +107,7 @@ impl fmt::Display for Cluster {
 impl fmt::Display for Stranger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let next_step = if self.is_refused_in_outage {
-            "this client waits for its own servers; if they are gone for good, run the command join on this client, \
-             or force-leave them with -prune"
+            "this client waits for its own servers; if they are gone for good, run the command join on this client"
         } else {
             "to replace one cluster by the other, stop all servers of the old one and run the command join; to add a \
              server to the other cluster, move its data directory aside"
@@ -89,41 +117,27 @@ impl fmt::Display for Stranger {
 }
 
 impl Swim {
-    /// Sets the cluster that this agent belonged to before its start. Call it after the admission policy is set.
-    pub fn restore_cluster(&mut self, id: String) {
-        self.clusters.own = Some(Cluster::Id(id));
-        self.clusters.awaits_own_servers = !self.is_server();
-    }
-
     /// Announces the cluster ID of this server.
     pub(super) fn announce_cluster(&mut self, id: String, out: &mut Output) {
-        self.clusters.own = Some(Cluster::Id(id.clone()));
         self.config.tags.remove(JOINS_TAG);
-        self.announce_tag(CLUSTER_TAG, id, out);
+        self.announce_tag(CLUSTER_TAG, Some(&id), out);
+        self.clusters.own = Some(Cluster::Id(id));
+        self.cluster_choice.may_found = false;
+        out.identity_changed = true;
     }
 
-    pub(super) fn set_provisional(&mut self, is_provisional: bool, out: &mut Output) {
-        if is_provisional {
-            self.announce_tag(PROVISIONAL_TAG, "1".to_owned(), out);
-        } else if self.config.tags.remove(PROVISIONAL_TAG).is_some() {
-            self.announce_tags(out);
+    /// Sets or removes a tag of this agent. Returns whether that has changed it.
+    pub(super) fn announce_tag(&mut self, name: &str, value: Option<&str>, out: &mut Output) -> bool {
+        if self.config.tags.get(name).map(String::as_str) == value || self.leave_phase.is_leaving() {
+            return false;
         }
-    }
-
-    pub(super) fn announce_tag(&mut self, name: &str, value: String, out: &mut Output) {
-        if self.config.tags.insert(name.to_owned(), value.clone()) != Some(value) {
-            self.announce_tags(out);
-        }
-    }
-
-    fn announce_tags(&mut self, out: &mut Output) {
-        if self.leave_phase.is_leaving() {
-            return;
-        }
-        let Some(us) = self.members.get_mut(&self.me) else { return };
+        self.config.tags.remove(name);
+        self.config.tags.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        let Some(us) = self.members.get_mut(&self.me) else { return false };
         us.meta = to_meta(&self.config.tags).into();
         self.announce_alive(self.incarnation, out);
         self.notify_member(&self.me, self.provenance(Some(&self.me)), MemberEvent::Updated, out);
+        true
     }
 
     /// Whether to process an alive message, as far as clusters are concerned. A server of another cluster is refused,
@@ -136,7 +150,7 @@ impl Swim {
         // A server that this client may move to is not reported yet, since its cluster may be the successor of the
         // client's own. Otherwise the next review of the servers reports it.
         if !self.add_candidate(now, alive, &server) {
-            self.reject(now, alive, &self.rejection(server, None), out);
+            self.reject(now, alive, &self.rejection(server), out);
         }
         false
     }
@@ -165,21 +179,19 @@ impl Swim {
         out: &mut Output,
     ) -> Result<(), Rejection> {
         if let Some(liveness) = liveness {
-            let is_named = match exchange {
-                Exchange::OwnPreflight { is_by_operator: true, .. } => true,
-                // At its start, a client also follows its configured join addresses, unless they lead to a provisional
-                // cluster, which may be a wiped server.
-                Exchange::OwnPreflight { .. } => {
-                    self.clusters.awaits_own_servers && !liveness.running.iter().any(|server| server.is_provisional)
-                }
+            let cause = match exchange {
+                Exchange::OwnPreflight { cause, .. } => cause,
                 // An operator's join from a `-dev` cluster does not count: the user of a laptop must not move the
                 // clients of a real cluster.
-                Exchange::TheirPreflight { is_by_operator } => {
-                    is_by_operator && !liveness.running.iter().any(|server| server.is_dev)
+                Exchange::TheirPreflight { is_by_operator: true } if liveness.running.iter().all(|it| !it.is_dev) => {
+                    JoinCause::Operator
                 }
-                _ => false,
+                _ => JoinCause::Routine,
             };
-            self.choose_cluster(now, liveness, is_named, out);
+            self.choose_cluster(now, liveness, cause, out);
+        }
+        if let Some(peer) = self.awaiting_member(members) {
+            self.meet_home(now, peer, out);
         }
         let mut outcome = Ok(());
         for (alive, server) in self.strangers_in(members, exchange) {
@@ -190,15 +202,27 @@ impl Swim {
                 }
                 continue;
             }
-            self.give_up_provisional_cluster(&server, exchange, out);
+            if self.is_own(&server) {
+                self.fire(now, Event::MeetsOriginal, &server.name, out);
+            } else if let Some(peer) = self.join_address_of(&server, exchange) {
+                self.meet_home(now, peer, out);
+            }
             let is_candidate = self.add_candidate(now, alive, &server);
-            let rejection = self.rejection(server, liveness);
+            let rejection = self.rejection(server);
             if liveness.is_some() || !is_candidate {
                 self.reject(now, alive, &rejection, out);
             }
             outcome = Err(rejection);
         }
         outcome
+    }
+
+    /// The address of a living member in a peer's state whose cluster awaits this server.
+    fn awaiting_member(&self, members: &[(Alive<'_>, State)]) -> Option<SocketAddr> {
+        // Only a founder needs to decode the tags of all members.
+        self.own_record().filter(|own| own.is_founder)?;
+        let awaits = |alive: &Alive<'_>| to_tags(alive.meta).get(AWAITS_TAG).is_some_and(|name| **name == *self.me);
+        members.iter().find(|(alive, state)| *state == State::Alive && awaits(alive)).map(|(alive, _)| alive.address)
     }
 
     /// Whether a stranger is silent, although the peer's state `members` lists it as alive. In the WAN pool a silent
@@ -229,6 +253,9 @@ impl Swim {
         let mut originals = Vec::new();
         for (alive, state) in members {
             let Some(server) = self.server_of(alive) else { continue };
+            if server.cluster == Cluster::New && !self.is_other(&server) {
+                continue;
+            }
             let is_living = matches!(state, State::Alive | State::Suspect);
             // A server without a cluster ID may join us, but we must not join it: its clients would mistake our cluster
             // for their own.
@@ -270,15 +297,18 @@ impl Swim {
     /// Updates the index of servers. It is called after each change of a member's address or tags.
     pub(super) fn index_server(&mut self, name: &Name) {
         let Some(member) = self.members.get(name) else { return };
-        let server = self.server_of(&member.to_alive());
-        self.cluster_choice.follow_other_client(member);
-        if *name != self.me && (server.is_some() || self.clusters.servers.contains_key(name)) {
-            self.clusters.servers.insert(Name::clone(name), server);
+        if self.admission.policy.is_none() {
+            return;
         }
+        let tags = to_tags(&member.meta);
+        match self.server_of(&member.to_alive()).filter(|_| *name != self.me) {
+            Some(server) => self.clusters.servers.insert(Name::clone(name), server),
+            None => self.clusters.servers.remove(name),
+        };
+        self.note_announcements(name, &tags);
     }
 
-    /// The cluster that these tags announce. `None` for clients, for servers of other datacenters, and for servers that
-    /// wait for their cluster.
+    /// The cluster that these tags announce. `None` for clients, and for servers of other datacenters.
     pub(super) fn cluster_of(&self, tags: &BTreeMap<String, String>) -> Option<Cluster> {
         let policy = self.admission.policy.as_ref()?;
         let server = ServerTags::parse(tags).filter(|server| server.datacenter == policy.datacenter)?;
@@ -286,7 +316,8 @@ impl Swim {
             _ if !server.is_quorate => Some(Cluster::Consul),
             None => Some(Cluster::EarlierVersion),
             Some(id) if id == UNASSIGNED_CLUSTER => Some(Cluster::Unassigned),
-            Some(id) => (!id.is_empty()).then(|| Cluster::Id(id.clone())),
+            Some(id) if id.is_empty() => Some(Cluster::New),
+            Some(id) => Some(Cluster::Id(id.clone())),
         }
     }
 
@@ -301,8 +332,16 @@ impl Swim {
             node_id: tags.get("id").cloned().unwrap_or_default(),
             cluster,
             is_dev: tags.contains_key(DEV_TAG),
-            is_provisional: tags.contains_key(PROVISIONAL_TAG),
+            is_founder: tags.contains_key("bootstrap") && !tags.contains_key(SNAPSHOT_TAG),
         })
+    }
+
+    pub(super) fn own_record(&self) -> Option<Server> {
+        self.server_of(&self.members.get(&self.me)?.to_alive())
+    }
+
+    pub(super) fn is_in_dev_cluster(&self) -> bool {
+        self.clusters.is_dev || self.config.tags.contains_key(DEV_TAG)
     }
 
     /// Whether the server is of our cluster, or of one that this agent may become part of.
@@ -325,23 +364,30 @@ impl Swim {
 
     /// Whether a server of another cluster takes over the name of a former server, which is dead or hidden.
     pub(super) fn is_successor_of(&self, member: &Member, alive: &Alive<'_>) -> bool {
-        let Some(Some(former)) = self.clusters.servers.get(&member.name) else { return false };
+        let Some(former) = self.clusters.servers.get(&member.name) else { return false };
         let is_out = member.is_hidden || member.is_dead_or_left();
-        is_out && self.server_of(alive).is_some_and(|server| server.cluster != former.cluster)
+        let is_other = |server: Server| ![&server.cluster, &Cluster::New].contains(&&former.cluster);
+        is_out && self.server_of(alive).filter(|server| server.cluster != Cluster::New).is_some_and(is_other)
     }
 
     pub(super) fn is_stranger(&self, server: &Server) -> bool {
-        self.is_other(server) && self.may_own_cluster_run()
+        let is_laptop = server.is_dev && !self.is_in_dev_cluster();
+        self.is_other(server) && (is_laptop || self.may_own_cluster_run())
     }
 
     pub(super) fn is_other(&self, server: &Server) -> bool {
-        server.cluster != Cluster::Unassigned && self.clusters.own.is_some() && !self.is_own(server)
+        let may_be_own = match server.cluster {
+            Cluster::New => !server.is_dev || self.is_in_dev_cluster(),
+            Cluster::Unassigned => true,
+            _ => self.is_own(server),
+        };
+        self.clusters.own.is_some() && !may_be_own
     }
 
     /// Whether a server of our own cluster may still run, which only a liveness check can rule out. Former servers with
     /// the same names can make gossip list all of ours as failed.
     pub(super) fn may_own_cluster_run(&self) -> bool {
-        self.is_server() || self.clusters.awaits_own_servers || self.own_servers().next().is_some()
+        self.clusters.awaits_own_servers || self.own_servers().next().is_some() || !self.are_holders_replaced(&[])
     }
 
     /// Adds the servers that a client has to ask before it moves to one of the `strangers`.
@@ -352,16 +398,14 @@ impl Swim {
         strangers
     }
 
-    pub(super) fn rejection(&self, server: Server, liveness: Option<&Liveness>) -> Rejection {
+    pub(super) fn rejection(&self, server: Server) -> Rejection {
         match &self.admission.policy {
             Some(policy) if policy.server && server.cluster == Cluster::Consul => {
                 Rejection::ForeignServer { name: server.name.to_string(), datacenter: policy.datacenter.clone() }
             }
             _ if self.is_own(&server) => Rejection::Original { name: server.name.to_string() },
             _ => {
-                let is_gone = |own: &Server| liveness.is_some_and(|liveness| liveness.gone.contains(own));
-                let is_refused_in_outage = self.is_rival(&server) && self.remaining_own_servers().all(is_gone);
-                let is_refused_in_outage = is_refused_in_outage && !self.is_server();
+                let is_refused_in_outage = self.cluster_choice.state == identity::State::Stranded;
                 Rejection::OtherCluster(Box::new(Stranger { server, is_refused_in_outage }))
             }
         }
@@ -382,15 +426,15 @@ impl Swim {
     /// Whether the listed member with the server's name and address is that server, and not its successor or
     /// predecessor.
     pub(super) fn is_listed_in_its_cluster(&self, server: &Server) -> bool {
-        let listed = self.clusters.servers.get(&server.name).and_then(Option::as_ref);
+        let listed = self.clusters.servers.get(&server.name);
         self.is_listed(server) && listed.is_some_and(|listed| listed.cluster == server.cluster)
     }
 
-    fn servers(&self) -> impl Iterator<Item = (&Member, &Server)> {
-        self.clusters.servers.iter().filter_map(|(name, server)| Some((self.members.get(name)?, server.as_ref()?)))
+    pub(super) fn servers(&self) -> impl Iterator<Item = (&Member, &Server)> + Clone {
+        self.clusters.servers.iter().filter_map(|(name, server)| Some((self.members.get(name)?, server)))
     }
 
-    pub(super) fn living_servers(&self) -> impl Iterator<Item = (&Member, &Server)> {
+    pub(super) fn living_servers(&self) -> impl Iterator<Item = (&Member, &Server)> + Clone {
         self.servers().filter(|(member, _)| !member.is_dead_or_left())
     }
 
@@ -400,7 +444,7 @@ impl Swim {
 
     /// The servers of our cluster that have not left, including failed ones.
     pub(super) fn remaining_own_servers(&self) -> impl Iterator<Item = &Server> {
-        self.own_servers().filter(|(member, _)| member.status != MemberStatus::Left).map(|(_, server)| server)
+        self.own_servers().filter(|(member, _)| !member.has_left()).map(|(_, server)| server)
     }
 }
 

@@ -10,10 +10,11 @@ use shared_time::Moment;
 
 use crate::admission::{AdmissionPolicy, Rejection};
 use crate::codec::{Alive, Message, State};
+use crate::identity::Membership;
 use crate::member::to_meta;
 use crate::stream::{self, StreamMessage};
 use crate::timing::Timing;
-use crate::{Config, Dial, Input, LogEvent, Notice, Operation, Output, PushPullError, Swim, VERSIONS};
+use crate::{Config, Dial, Input, JoinCause, LogEvent, Notice, Operation, Output, PushPullError, Swim, VERSIONS};
 
 const CLIENT: &str = "role=node";
 const CONSUL: &str = "";
@@ -59,7 +60,7 @@ impl Agent {
             allowed: Vec::new(),
         });
         if tags == OURS {
-            swim.restore_cluster("ours".to_owned());
+            swim.restore_cluster(NOW, Membership { cluster_id: "ours".to_owned(), ..Membership::default() });
         }
         Self { swim, incarnation: 0, running: BTreeMap::new() }
     }
@@ -109,7 +110,8 @@ impl Agent {
     }
 
     fn begin_join(&mut self, host: u8, is_by_operator: bool) -> Dial {
-        let join = Operation::Join { id: 1, to: config(host, "").address, is_by_operator };
+        let cause = if is_by_operator { JoinCause::Operator } else { JoinCause::Routine };
+        let join = Operation::Join { id: 1, to: config(host, "").address, cause };
         self.handle(Input::Operation(join)).dials.remove(0)
     }
 

@@ -396,7 +396,7 @@ fn node_listed_at_another_address_for_a_minute_starts_a_vote() {
 fn member_that_is_dead_to_a_peer_becomes_suspect() {
     let mut subject = Subject::among(&["a", "b"]);
     let dial = subject
-        .handle(Input::Operation(Operation::Join { id: 1, to: address(3), is_by_operator: false }))
+        .handle(Input::Operation(Operation::Join { id: 1, to: address(3), cause: crate::JoinCause::Routine }))
         .dials
         .remove(0);
     let entry = |node, last, incarnation, state| {

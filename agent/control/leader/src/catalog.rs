@@ -50,10 +50,24 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
     for member in members.iter().filter(|member| is_node(context, member)) {
         present.entry(fold_name(&member.name)).or_default().push(member);
     }
+    // The ID of a node whose agent runs is not given to another name, which would remove that node.
+    let runs = |name: &String, node: &NodeHealth| {
+        present.get(name).into_iter().flatten().any(|it| is_running(it) && node_id(it) == node.node.fields.id)
+    };
+    let holders: BTreeMap<&str, &String> = nodes
+        .iter()
+        .filter(|(name, node)| runs(name, node))
+        .map(|(name, node)| (&*node.node.fields.id, name))
+        .collect();
     let mut steps = Vec::new();
     for (name, namesakes) in &present {
         let node = nodes.get(name).copied();
-        steps.extend(representatives(namesakes, node).filter_map(|member| step(context, member, node)));
+        let is_clone = |member: &&MemberState| {
+            let id = node_id(member);
+            is_running(member) && !id.is_empty() && holders.get(id).is_some_and(|holder| *holder != name)
+        };
+        let members = representatives(namesakes, node).filter(|member| !is_clone(member));
+        steps.extend(members.filter_map(|member| step(context, member, node)));
     }
     // Only nodes with a `serfHealth` check are reaped. Nodes that were registered through the catalog API have none,
     // and stay.
@@ -317,6 +331,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_member_with_the_id_of_another_gets_its_node_only_when_that_has_stopped() {
+        let original = |status| client("original", ID, status);
+        let mut world = check_story(&[(original(MemberStatus::Alive), Some(Reason::Joined))]);
+        let clone = client("renamed", ID, MemberStatus::Alive);
+        assert_eq!(world.settle(&[original(MemberStatus::Alive), clone.clone()]), []);
+        assert!(
+            world.settle(&[original(MemberStatus::Failed), clone]).contains(&("renamed".to_owned(), Reason::Joined))
+        );
     }
 
     #[test]

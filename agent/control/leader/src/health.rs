@@ -120,10 +120,10 @@ impl HealthHistory {
         OperatorHealth::of(servers)
     }
 
-    /// Whether the server has been healthy for `server_stabilization_time`.
-    pub fn is_stable(&self, now: Moment, config: &AutopilotConfig, id: &str) -> bool {
+    /// Whether the server has been healthy for this time.
+    pub fn is_healthy_for(&self, now: Moment, time: Duration, id: &str) -> bool {
         let since = self.0.get(id).filter(|since| since.healthy);
-        since.is_some_and(|since| now.since(since.moment) >= config.server_stabilization_time)
+        since.is_some_and(|since| now.since(since.moment) >= time)
     }
 }
 

@@ -140,7 +140,11 @@ fn a_server_is_stable_after_being_healthy_for_the_stabilization_time() {
     let mut world = World::new();
     world.assess(0);
     let stable = |world: &World, second: u64| {
-        world.health.is_stable(Moment::from_micros(second * 1_000_000), &world.config, "id-2")
+        world.health.is_healthy_for(
+            Moment::from_micros(second * 1_000_000),
+            world.config.server_stabilization_time,
+            "id-2",
+        )
     };
     assert!(!stable(&world, 9) && stable(&world, 10));
     world.followers.remove(&id(2));

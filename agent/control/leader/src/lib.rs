@@ -25,12 +25,13 @@ use std::time::Duration;
 use agent_backend::Backend;
 use agent_backend::server::session_timers::SessionTimers;
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::tasks::Tasks;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, RaftPeer, RaftState, Role};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use self::catalog::PlanContext;
 use self::server_grace::ServerGrace;
@@ -45,6 +46,11 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 /// leadership, so a short interruption must not end them. Together with Raft's lease this is about Consul's 2.5
 /// seconds.
 const UNCONFIRMED_TIME_MAX: Duration = Duration::from_millis(1_500);
+
+/// How often a server without a leader logs [`NO_QUORUM_ADVICE`].
+const ADVICE_INTERVAL: Duration = Duration::from_secs(60);
+const NO_QUORUM_ADVICE: &str = "this server has no leader: start the other voters; if they are gone for good, stop the \
+                                remaining servers and recover with raft/peers.json, which raft/peers.info explains";
 
 /// The pause after a failed comparison.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,6 +91,7 @@ impl Duties {
     async fn run(self) {
         let mut raft = self.raft.clone();
         let mut announced = None;
+        let mut advised_at = clock::now();
         let mut inherited_peers = Vec::new();
         loop {
             let state = raft.borrow_and_update().clone();
@@ -117,9 +124,17 @@ impl Duties {
                     () = history_expiry::expire_versions(&self.backend) => return,
                     () = self.run_access_control() => return,
                 }
+                advised_at = clock::now();
             } else {
+                let lacks_leader = !state.confirmed && !state.peers.is_empty();
                 inherited_peers = state.peers;
-                if raft.changed().await.is_err() {
+                if !lacks_leader {
+                    advised_at = clock::now();
+                } else if clock::now().since(advised_at) >= ADVICE_INTERVAL {
+                    advised_at = clock::now();
+                    warn!(name: EXPLAINED, target: "agent.server", "{NO_QUORUM_ADVICE}");
+                }
+                if let Ok(Err(_)) = timeout(ADVICE_INTERVAL / 4, raft.changed()).await {
                     return;
                 }
             }

@@ -4,10 +4,10 @@
 //! `autopilot` carries the changes out. A new server is added as a learner and promoted to voter once it has been
 //! healthy for a while. Dead servers are removed by Consul's autopilot rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, JOINS_TAG};
+use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG, JOINS_TAG};
 use shared_events::{MemberState, MemberStatus, RaftPeer};
 use shared_time::Moment;
 
@@ -27,6 +27,8 @@ const REFUTATION_TIME_MAX: Duration = Duration::from_secs(5);
 const READD_DELAY: Duration = Duration::from_secs(60);
 /// When to plan again while a server waits for its promotion or removal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Replaces [`RETRY_INTERVAL`] while a wiped voter catches up.
+const RETURN_INTERVAL: Duration = Duration::from_millis(50);
 /// Two members with one ID count as a copied data directory after this time. The delay is needed because a server that
 /// was killed and came back under another name is listed twice until its death is noticed.
 const DUPLICATE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -82,6 +84,9 @@ pub struct VoterPlanner {
     postponed: BTreeMap<String, Moment>,
     /// The Raft configuration that the previous plan was made for.
     peers: Vec<RaftPeer>,
+    /// The names and addresses of the voters that were removed because they had lost their data. They get their votes
+    /// back as soon as they have caught up, since a rolling restart stops the next server at that moment.
+    wiped: BTreeSet<String>,
     /// The server whose removal was planned last.
     removing: Option<String>,
     /// The members that have the node ID of another server, by address, each with the time at which it was first seen.
@@ -131,6 +136,7 @@ impl VoterPlanner {
             Some(Change::Remove { id, .. }) => Some(id.clone()),
             _ => None,
         };
+        self.update_wiped(leader, &servers, plan.change.as_ref());
         // Plan again soon while waiting for followers: a new leader has no answers yet, and their arrival may not wake
         // the caller.
         let is_waiting = !has_majority(leader, leader.peers.iter())
@@ -140,8 +146,27 @@ impl VoterPlanner {
             || !self.duplicates.is_empty()
             || !self.postponed.is_empty()
             || !self.removed_by_others.is_empty();
-        plan.retry_in = (is_waiting || plan.change.is_some()).then_some(RETRY_INTERVAL);
+        let interval = if self.wiped.is_empty() { RETRY_INTERVAL } else { RETURN_INTERVAL };
+        plan.retry_in = (is_waiting || plan.change.is_some()).then_some(interval);
         plan
+    }
+
+    fn update_wiped(&mut self, leader: &LeaderView<'_>, servers: &[Server<'_>], change: Option<&Change>) {
+        let voters = || leader.peers.iter().filter(|peer| peer.voter);
+        let is_out = |server: &&Server<'_>| server.is_alive && voters().all(|peer| peer.id != server.id);
+        self.wiped
+            .retain(|key| servers.iter().filter(is_out).any(|server| server.name == key || server.address == *key));
+        if let Some(Change::Remove { id, reason: RemovalReason::LostLog | RemovalReason::Replaced, .. }) = change {
+            let removed = voters().filter(|peer| peer.id == *id);
+            self.wiped.extend(removed.flat_map(|peer| [peer.node.clone(), peer.address.clone()]));
+        }
+    }
+
+    /// Whether a learner gets a vote now.
+    fn is_due(&self, now: Moment, config: &AutopilotConfig, health: &HealthHistory, server: &Server<'_>) -> bool {
+        let was_voter = self.wiped.contains(server.name) || self.wiped.contains(&server.address);
+        let time = if was_voter { Duration::ZERO } else { config.server_stabilization_time };
+        !server.is_nonvoter && health.is_healthy_for(now, time, server.id)
     }
 
     /// Postpones the next attempt to add this server until all other changes are made. Returns true if the server was
@@ -176,7 +201,14 @@ impl VoterPlanner {
                 Some(peer) if peer.address != address || peer.node != name => {
                     return Some(Change::Update { id, name, address });
                 }
-                Some(peer) if !peer.voter && !server.is_nonvoter && health.is_stable(now, config, server.id) => {
+                Some(peer) if !peer.voter && is_standby(leader, server) => {
+                    let text = format!(
+                        "{name} gets no vote until this server stops, since both have bootstrap set; to let both vote, \
+                         remove that from the configuration of {name} and start it again"
+                    );
+                    self.warn(&id, text, warnings);
+                }
+                Some(peer) if !peer.voter && self.is_due(now, config, health, server) => {
                     return Some(Change::Promote { id, name });
                 }
                 Some(_) => {}
@@ -332,6 +364,7 @@ struct Server<'a> {
     has_left: bool,
     is_nonvoter: bool,
     is_bootstrap: bool,
+    is_dev: bool,
     is_quorate: bool,
     state_format: u32,
     cluster: Option<&'a str>,
@@ -361,6 +394,7 @@ impl<'a> Server<'a> {
             has_left: member.status == MemberStatus::Left,
             is_nonvoter: tags.is_nonvoter,
             is_bootstrap: tags.is_bootstrap,
+            is_dev: member.tags.contains_key(DEV_TAG),
             is_quorate: tags.is_quorate,
             state_format: tags.state_format,
             cluster: tag(CLUSTER_TAG),
@@ -384,8 +418,8 @@ fn refusal(leader: &LeaderView<'_>, servers: &[Server<'_>], server: &Server<'_>)
              upgrade {name}"
         ));
     }
-    let own_cluster = servers.iter().find(|own| own.id == leader.server_id).and_then(|own| own.cluster);
-    if let (Some(own), Some(other)) = (own_cluster, server.joins)
+    let own = servers.iter().find(|own| own.id == leader.server_id)?;
+    if let (Some(own), Some(other)) = (own.cluster, server.joins)
         && own != other
     {
         return Some(format!(
@@ -393,10 +427,21 @@ fn refusal(leader: &LeaderView<'_>, servers: &[Server<'_>], server: &Server<'_>)
              the command join between {name} and this server"
         ));
     }
-    let both = leader.bootstrap && server.is_bootstrap;
-    both.then(|| {
-        format!("not adding {name} to Raft: it and this server both have bootstrap set, and only one may; remove it from the configuration of {name} and start it again")
+    // A `-dev` server names only a `-dev` cluster, so it never gets a vote in a durable one.
+    let has_named_cluster = own.cluster.is_some() && [server.cluster, server.joins].contains(&own.cluster);
+    (server.is_dev != own.is_dev && !has_named_cluster).then(|| {
+        format!(
+            "not adding {name} to Raft: only one of it and this server runs with -dev; to add a durable server to a \
+             -dev cluster, run the command join on it"
+        )
     })
+}
+
+/// Whether a server is meant to replace the only voter, not to be a second one: both have `bootstrap`. With a vote, it
+/// would take the quorum with it if it was started by mistake.
+fn is_standby(leader: &LeaderView<'_>, server: &Server<'_>) -> bool {
+    let is_only_voter = leader.peers.iter().filter(|peer| peer.voter).count() == 1;
+    is_only_voter && leader.bootstrap && server.is_bootstrap && !server.is_dev
 }
 
 fn removal(peer: &RaftPeer, reason: RemovalReason) -> Change {

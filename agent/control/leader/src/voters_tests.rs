@@ -260,8 +260,8 @@ fn a_replaced_server_is_removed_before_its_successor_is_added() {
 }
 
 #[test]
-fn hashicorps_servers_and_a_second_bootstrap_server_are_refused() {
-    for (tag, value, words) in [("impl", "", "HashiCorp's Consul"), ("bootstrap", "1", "both have bootstrap set")] {
+fn hashicorps_servers_and_dev_servers_are_refused() {
+    for (tag, value, words) in [("impl", "", "HashiCorp's Consul"), (DEV_TAG, "1", "runs with -dev")] {
         let mut world = World::of(&[1]);
         let mut other = member(2, MemberStatus::Alive);
         other.tags.insert(tag.into(), value.into());

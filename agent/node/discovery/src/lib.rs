@@ -17,7 +17,6 @@ use agent_runtime::tasks::Tasks;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, Pool};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 use self::backoff::{Backoff, NextAttempt};
 use self::join_report::JoinReport;
@@ -49,8 +48,6 @@ pub struct RetryJoin {
     /// The most attempts to join; 0 means no limit.
     pub attempts_max: u32,
     pub is_client: bool,
-    /// Cancelled after an attempt in which an agent of any cluster has answered at each address.
-    pub all_answered: CancellationToken,
 }
 
 impl RetryJoin {
@@ -74,20 +71,34 @@ impl RetryJoin {
         let cluster = cluster(self.pool);
         let mut members = gossip.members();
         let mut finder = Finder::new(self.entries.clone());
-        while members.wait_for(|all| has_server(all)).await.is_ok()
-            && members.wait_for(|all| !has_server(all)).await.is_ok()
-        {
-            tracing::info!(target: "agent", cluster, "no server is alive: retry_join starts again");
+        while members.wait_for(|all| !has_server(all)).await.is_ok() {
+            tracing::info!(
+                target: "agent", cluster,
+                "no server is alive: retry_join starts again; if it lacks the new servers, run the command join on this client"
+            );
             let mut backoff = Backoff::new(self.interval_max, 0);
             while let NextAttempt::Pause(pause) = backoff.next()
                 && timeout(pause.max(SEARCH_PAUSE_MIN), members.wait_for(|all| has_server(all))).await.is_err()
             {
                 let addresses = finder.addresses(cluster).await;
                 if !addresses.is_empty() {
-                    gossip.join(addresses).await;
+                    self.attempt(gossip, addresses).await;
                 }
             }
         }
+    }
+
+    /// Joins the addresses once. If each of them answers, that is evidence of the cluster that this agent is meant for.
+    async fn attempt(&self, gossip: &Gossip, addresses: Vec<String>) -> JoinOutcome {
+        let joined = gossip.join(addresses.clone()).await;
+        if joined.has_unreachable {
+            return joined;
+        }
+        if self.is_client && joined.contacted == 0 {
+            return gossip.join_sole_addresses(addresses).await;
+        }
+        gossip.shorten_search().await;
+        joined
     }
 
     /// Retries until an address has answered and another live member is known. An answer alone is not enough, because
@@ -108,12 +119,9 @@ impl RetryJoin {
         loop {
             let addresses = finder.addresses(cluster).await;
             let has_no_addresses = addresses.is_empty();
-            let joined = if has_no_addresses { JoinOutcome::default() } else { gossip.join(addresses).await };
+            let joined = if has_no_addresses { JoinOutcome::default() } else { self.attempt(gossip, addresses).await };
             if joined.foreign_server.is_some() {
                 return Err(JoinError::ForeignServer(joined));
-            }
-            if !has_no_addresses && !joined.has_unreachable {
-                self.all_answered.cancel();
             }
             if joined.contacted > 0 && !completed {
                 completed = true;

@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+pub use self::sync::IsPassive;
 use agent_backend::Backend;
 use agent_config::check_definition::{Check, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use agent_config::service_definition::ServiceDefinition;
@@ -163,7 +164,13 @@ impl Local {
     }
 
     /// Starts the sync with the catalog. The size of `members` determines its interval.
-    pub fn start(&self, backend: Backend, members: watch::Receiver<Arc<Vec<MemberState>>>, tasks: &Tasks) {
+    pub fn start(
+        &self,
+        backend: Backend,
+        members: watch::Receiver<Arc<Vec<MemberState>>>,
+        is_passive: IsPassive,
+        tasks: &Tasks,
+    ) {
         let stop = self.0.sync_stop.clone();
         let shared = Arc::clone(&self.0.shared);
         let members_of_pool = members.clone();
@@ -171,7 +178,7 @@ impl Local {
         tasks.spawn("local-new-servers", async move {
             token.run_until_cancelled(new_servers::follow(members_of_pool, shared)).await;
         });
-        let syncer = Syncer::new(Arc::clone(&self.0.shared), backend, members, stop.requested);
+        let syncer = Syncer::new(Arc::clone(&self.0.shared), backend, members, is_passive, stop.requested);
         let shared = Arc::clone(&self.0.shared);
         let token = tasks.token();
         shared.synced.send_replace(Some(0));

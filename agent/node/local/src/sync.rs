@@ -53,10 +53,14 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(5);
 
 const CONCURRENT_WRITES_MAX: usize = 64;
 
+/// Tells whether another running agent has this agent's node, so that this one must leave the catalog alone.
+pub type IsPassive = Box<dyn Fn() -> bool + Send + Sync>;
+
 pub(super) struct Syncer {
     shared: Arc<SharedState>,
     backend: Backend,
     members: watch::Receiver<Arc<Vec<MemberState>>>,
+    is_passive: IsPassive,
     requests: watch::Receiver<SyncRequests>,
     stop: CancellationToken,
     next_full_sync: Moment,
@@ -93,6 +97,7 @@ impl Syncer {
         shared: Arc<SharedState>,
         backend: Backend,
         members: watch::Receiver<Arc<Vec<MemberState>>>,
+        is_passive: IsPassive,
         stop: CancellationToken,
     ) -> Self {
         let requests = shared.sync_requests();
@@ -100,6 +105,7 @@ impl Syncer {
             shared,
             backend,
             members,
+            is_passive,
             requests,
             stop,
             next_full_sync: clock::now(),
@@ -187,6 +193,7 @@ impl Syncer {
 
     /// Compares with the catalog, then writes the differences.
     async fn sync_full(&mut self, is_awaited: bool) -> Result<(), SyncFailure> {
+        self.check_node_is_own()?;
         self.blocked.clear();
         let call = NodeInfo { node: self.shared.lock().node().name.clone() };
         let Some(reply) = self.read(call.clone(), ReadOptions::default()).await else { return Ok(()) };
@@ -217,6 +224,13 @@ impl Syncer {
         self.push().await
     }
 
+    fn check_node_is_own(&self) -> Result<(), SyncFailure> {
+        if (self.is_passive)() {
+            return Err(Error::Refused("another running agent has this node's name or ID".to_owned()).into());
+        }
+        Ok(())
+    }
+
     /// Reads this node's entry from the catalog. Returns `None` if the sync is told to stop meanwhile.
     async fn read(&self, call: NodeInfo, options: ReadOptions) -> Option<Result<Reply<Option<NodeHealth>>, Error>> {
         self.stop.run_until_cancelled(self.own_backend().call(call, options)).await
@@ -231,6 +245,7 @@ impl Syncer {
             if self.stop.is_cancelled() {
                 break;
             }
+            self.check_node_is_own()?;
             let outcomes = join_all(batch.iter().map(|write| self.write(write))).await;
             let mut failed = None;
             for (write, outcome) in batch.iter().zip(outcomes) {
@@ -241,8 +256,8 @@ impl Syncer {
                         self.has_written = true;
                     }
                     Err(error) if error.is_denied() => self.block(write, error).await,
-                    // A refusal concerns only this entry, so go on with the others.
-                    Err(error) if matches!(error.origin(), Error::Refused(_)) => {
+                    // A refusal concerns only its entry. But if the node is refused, it belongs to another agent.
+                    Err(error) if matches!(error.origin(), Error::Refused(_)) && *entry_of(write) != EntryId::Node => {
                         refused = Some(failure_of(write, error))
                     }
                     Err(error) => failed = Some(failure_of(write, error)),
@@ -340,6 +355,7 @@ impl Syncer {
                 self.expects_tokens = true;
                 true
             }
+            _ if (self.is_passive)() => true,
             Error::AclNotFound(_) => std::mem::take(&mut self.expects_tokens),
             // An unknown outcome, an unreachable server or a lost leadership suggests that a server stopped during the
             // write. The first such failure is retried soon, since the next server can tell what the catalog holds.

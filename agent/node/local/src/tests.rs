@@ -53,7 +53,7 @@ async fn the_node_is_written_to_the_catalog_at_the_start_and_on_request() {
     let server = Server::alone().await;
     let (_gossip, members) = watch::channel(Arc::default());
     let local = Local::new(Settings { node: node(), ..Settings::default() });
-    local.start(server.backend.clone(), members, &server.tasks);
+    local.start(server.backend.clone(), members, Box::new(|| false), &server.tasks);
     wait_for_sync(&server.backend).await;
     let gone = Command::Deregister(Deregistration::Node { node: "one".to_owned() });
     server.backend.write(gone).await.expect("written");
@@ -67,7 +67,7 @@ async fn nothing_is_written_after_the_sync_has_stopped() {
     let server = Server::alone().await;
     let (_gossip, members) = watch::channel(Arc::default());
     let local = Local::new(Settings { node: node(), ..Settings::default() });
-    local.start(server.backend.clone(), members, &server.tasks);
+    local.start(server.backend.clone(), members, Box::new(|| false), &server.tasks);
     wait_for_sync(&server.backend).await;
     soon(local.stop_sync()).await;
     assert!(local.0.sync_stop.done.is_cancelled(), "the sync has ended");

@@ -228,8 +228,8 @@ impl Store {
     }
 
     /// Changes an assigned ID outside the log, for an outage recovery. Every server must derive the same one.
-    pub fn replace_cluster_id(&mut self, derive: impl FnOnce(Uuid) -> Uuid) {
-        self.cluster_id = self.cluster_id.map(derive);
+    pub fn replace_cluster_id(&mut self, id: Uuid) {
+        self.cluster_id = Some(id);
     }
 
     /// The time of the last entry.

@@ -10,7 +10,6 @@ mod cases;
 mod data_loss;
 mod draw;
 mod judge;
-mod known_faults;
 mod perform;
 mod programs;
 mod recovery;
@@ -27,12 +26,12 @@ use std::process::ExitCode;
 use agent_simulator::{Simulator, seeds};
 
 use self::steps::Steps;
-use self::trial::{KNOWN, Trial, in_parallel};
+use self::trial::{Trial, in_parallel};
 
 const SEEDS_PER_CASE: u64 = 2;
 const USAGE: &str = "\
-Usage: agent-operations cases                   runs the named sequences, and the examples of known faults
-       agent-operations draw FIRST_SEED COUNT   runs drawn sequences, and shrinks the shortest new failure
+Usage: agent-operations cases                   runs the named sequences
+       agent-operations draw FIRST_SEED COUNT   runs drawn sequences, and shrinks the shortest failure
        agent-operations run SEED [STEPS]        runs the drawn or the given sequence, and prints its steps
        agent-operations shrink SEED [STEPS]     the same, after removing all that its failure does not need
 
@@ -61,14 +60,10 @@ fn main() -> ExitCode {
 }
 
 fn run_cases(simulator: &Simulator) -> ExitCode {
-    let mut cases = Vec::from_iter(cases::CASES.iter().map(|(verdict, steps)| (verdict.to_string(), *steps)));
-    for fault in known_faults::KNOWN_FAULTS {
-        cases.extend(fault.examples.iter().map(|steps| (format!("{KNOWN}: {}", fault.name), *steps)));
-    }
-    let runs = cases.iter().flat_map(|case| seeds(SEEDS_PER_CASE).map(move |seed| (case, seed)));
+    let runs = cases::CASES.iter().flat_map(|case| seeds(SEEDS_PER_CASE).map(move |seed| (case, seed)));
     let results = in_parallel(runs, |((expected, steps), seed)| {
         let trial = Trial::run(simulator, seed, Steps::parse(steps));
-        let is_expected = trial.verdict() == expected || (trial.has_failed() && trial.kind() == expected);
+        let is_expected = trial.verdict() == *expected || (trial.has_failed() && trial.kind() == *expected);
         if !is_expected {
             println!("expected `{expected}`, and got {}", trial.report());
         }
@@ -79,7 +74,7 @@ fn run_cases(simulator: &Simulator) -> ExitCode {
     ExitCode::from(u8::from(unexpected > 0))
 }
 
-/// Runs the sequences of these seeds. Returns the shortest failure that is not known, shrunk.
+/// Runs the sequences of these seeds. Returns the shortest failure, shrunk.
 fn draw_all(simulator: &Simulator, seeds: Range<u64>) -> Option<Trial> {
     let trials = in_parallel(seeds, |seed| {
         let trial = Trial::run(simulator, seed, draw::draw(seed));
@@ -88,9 +83,9 @@ fn draw_all(simulator: &Simulator, seeds: Range<u64>) -> Option<Trial> {
     });
     let mut counts = BTreeMap::<&str, usize>::new();
     for trial in &trials {
-        *counts.entry(if trial.kind() == KNOWN { trial.verdict() } else { trial.kind() }).or_default() += 1;
+        *counts.entry(if trial.has_failed() { trial.kind() } else { trial.verdict() }).or_default() += 1;
     }
     counts.iter().for_each(|(verdict, count)| println!("{count:6} {verdict}"));
-    let new_failures = trials.into_iter().filter(|trial| trial.has_failed() && trial.kind() != KNOWN);
-    new_failures.min_by_key(|trial| trial.steps.0.len()).map(|shortest| shortest.shrink(simulator))
+    let failures = trials.into_iter().filter(Trial::has_failed);
+    failures.min_by_key(|trial| trial.steps.0.len()).map(|shortest| shortest.shrink(simulator))
 }

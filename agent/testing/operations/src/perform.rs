@@ -12,11 +12,14 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::judge::{Failure, Forfeits};
-use crate::known_faults::Circumstance;
 use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, copy_directory, data_dir, keys_on_disk, remove_directory};
 use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
 
+/// The verbs that leave the cluster as healthy as it is.
+const HARMLESS: [&str; 6] = ["wait", "image", "copy", "save", "catch-up", "await"];
+/// The time that a copy needs to meet all members that it remembers.
+const MEETING_TIME: Duration = Duration::from_secs(5);
 const SNAPSHOT: &str = "backup.snap";
 /// The most times, half a second apart, that `catch-up` asks a server.
 const CATCH_UP_POLLS_MAX: usize = 60;
@@ -107,7 +110,8 @@ pub(crate) struct Run {
     pub may_need_advice: bool,
     /// The number of times that a server has lost its data since the last recovery.
     pub disks_lost: usize,
-    pub circumstances: BTreeSet<Circumstance>,
+    /// A step since the last recovery may have disturbed the cluster.
+    pub is_disturbed: bool,
     /// A `restore` had no snapshot.
     pub has_skipped_restore: bool,
     /// The keys in the saved snapshot.
@@ -128,7 +132,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         needs_joins: false,
         may_need_advice: false,
         disks_lost: 0,
-        circumstances: BTreeSet::new(),
+        is_disturbed: false,
         has_skipped_restore: false,
         saved: None,
         restored: BTreeSet::new(),
@@ -152,6 +156,8 @@ impl Run {
         self.note(step);
         let (_, action) = VERBS.iter().find(|(verb, _)| *verb == step.verb).expect("a known verb");
         let hosts = step.hosts();
+        let is_of_outsiders = !hosts.is_empty() && hosts.iter().all(|host| host.starts_with('x'));
+        self.is_disturbed |= !is_of_outsiders && !HARMLESS.contains(&step.verb.as_str());
         let known: Vec<_> = hosts.iter().copied().filter(|host| self.site.machines.contains_key(*host)).collect();
         match (action, &hosts[..]) {
             (Each(act), _) => known.iter().for_each(|host| act(self, host, step)),
@@ -160,14 +166,6 @@ impl Run {
             (Whole(act), _) => act(self, step),
             _ => {}
         }
-    }
-
-    fn note_if(&mut self, holds: bool, circumstance: Circumstance) {
-        self.circumstances.extend(holds.then_some(circumstance));
-    }
-
-    fn has_one_server(&self) -> bool {
-        self.site.servers(PRIMARY).len() == 1
     }
 
     fn simulated(&mut self, host: &str) -> agent_simulator::Host {
@@ -207,10 +205,25 @@ impl Run {
     }
 
     pub(crate) fn start(&mut self, host: &str) {
+        let machine = self.site.machine(host);
+        if machine.is_copy && machine.process.is_none() {
+            return self.start_copy(host);
+        }
         self.site.start(host);
         if !is_server(host) {
             self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);
         }
+    }
+
+    /// Nothing tells a copy from a server that has moved until it has met its original. So the operator does as the
+    /// manual says, and keeps a copy away from a cluster that is not healthy.
+    fn start_copy(&mut self, host: &str) {
+        if self.is_disturbed {
+            remove_directory(&data_dir(host).join("serf"));
+            self.site.machine(host).settings["retry_join"] = json!([]);
+        }
+        self.site.start(host);
+        sleep(MEETING_TIME);
     }
 
     pub(crate) fn halt(&mut self, host: &str, signal: Signal) {
@@ -289,10 +302,6 @@ impl Run {
         if self.site.has_stopped(host) {
             self.before_destroying(host);
             remove_directory(&data_dir(host));
-            let has_peers = is_server(host) && self.site.servers(datacenter_of(host)).len() > 1;
-            let has_bootstrap = self.site.machine(host).settings["bootstrap"] == true;
-            self.note_if(has_peers && has_bootstrap, Circumstance::WipedBootstrapServer);
-            self.note_if(has_peers && self.disks_lost > 1, Circumstance::SecondWipe);
         }
     }
 
@@ -338,10 +347,11 @@ impl Run {
         if image(original).exists() {
             let mut settings = self.site.machine(original).settings.clone();
             settings["node_name"] = copy.into();
-            self.site.install(copy, Role::Outsider).settings = settings;
+            let machine = self.site.install(copy, Role::Outsider);
+            machine.settings = settings;
+            machine.is_copy = true;
             copy_directory(&image(original), &data_dir(copy));
             self.may_need_advice = true;
-            self.note_if(self.has_one_server(), Circumstance::CopyOfOnlyServer);
         }
     }
 
@@ -356,7 +366,6 @@ impl Run {
             settings["node_name"] = node_name;
         }
         self.start(clone);
-        self.circumstances.insert(Circumstance::ClonedClient);
     }
 
     fn start_dev(&mut self, step: &Step) {
@@ -367,7 +376,6 @@ impl Run {
             machine.is_dev = true;
             machine.settings["retry_join"] = targets.iter().map(|target| address(target)).collect();
             self.start(laptop);
-            self.circumstances.insert(Circumstance::DevAgent);
         }
     }
 
@@ -377,7 +385,6 @@ impl Run {
             let servers = self.site.servers(datacenter_of(host));
             if let Some(model) = servers.first().filter(|_| !self.site.machines.contains_key(host)) {
                 let expect = self.site.machine(model).settings["bootstrap_expect"].clone();
-                self.note_if(expect == 1, Circumstance::SecondBootstrapServer);
                 self.site.install(host, Role::Member).settings["bootstrap_expect"] = expect;
                 self.start(host);
             }
@@ -398,7 +405,7 @@ impl Run {
             self.cut_power(host);
             self.before_destroying(host);
             self.site.machine(host).role = Role::Outsider;
-            self.note_if(self.has_one_server(), Circumstance::OneOfTwoRetired);
+            self.site.machine(host).is_retired = true;
         }
     }
 
@@ -461,7 +468,6 @@ impl Run {
             if !peers.contains_key(&other) && !keys_on_disk(&data_dir(&other)).is_empty() {
                 self.site.machine(&other).role = Role::Replaced;
                 self.forfeit(datacenter, []);
-                self.circumstances.insert(Circumstance::LeftOutOfPeers);
             }
         }
     }

@@ -24,7 +24,7 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_secs(1);
 /// The operator repeats the joins of a procedure after this many polls.
 const POLLS_BETWEEN_JOINS: usize = 10;
-const ADVICE_ROUNDS_MAX: usize = 3;
+const ADVICE_ROUNDS_MAX: usize = 5;
 /// The end of the advice for a damaged log or snapshot. It excuses nothing, since no fault here may cause such damage.
 const DAMAGE: &str = "and let it join again";
 
@@ -54,13 +54,14 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 6] = [
+const ADVICE: [Advice; 7] = [
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
     Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
     Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
     Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
+    Advice { name: "join at the server", text: "between this server and a client", follow: join_at_server },
 ];
 
 fn restore_node_id(run: &mut Run, host: &str, line: &str) {
@@ -69,8 +70,24 @@ fn restore_node_id(run: &mut Run, host: &str, line: &str) {
     run.start(host);
 }
 
+/// Returns the servers that have the oldest writes, or all if none has data.
+fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
+    let oldest = |server: &String| keys_on_disk(&data_dir(server)).first().copied();
+    let mut servers = run.site.servers(datacenter);
+    let oldest_of_all = servers.iter().filter_map(oldest).min();
+    servers.retain(|server| oldest(server) == oldest_of_all);
+    servers
+}
+
 fn join_at_client(run: &mut Run, client: &str, _: &str) {
-    run.site.servers(datacenter_of(client)).iter().for_each(|server| run.join(client, server, ""));
+    servers_with_data(run, datacenter_of(client)).iter().for_each(|server| run.join(client, server, ""));
+}
+
+fn join_at_server(run: &mut Run, server: &str, line: &str) {
+    let is_client = |host: &String| !is_server(host) && datacenter_of(host) == datacenter_of(server);
+    if let Some(client) = run.site.with_role(Role::Member).into_iter().find(is_client) {
+        join_at_client(run, &client, line);
+    }
 }
 
 fn replace_cluster(run: &mut Run, _: &str, _: &str) {
@@ -85,10 +102,9 @@ fn replace_cluster(run: &mut Run, _: &str, _: &str) {
 fn move_data_aside(run: &mut Run, host: &str, _: &str) {
     let mut emptied = vec![host.to_owned()];
     if run.site.is_running(host) {
-        let oldest = |server: &String| keys_on_disk(&data_dir(server)).first().copied();
+        let kept = servers_with_data(run, datacenter_of(host));
         emptied = run.site.servers(datacenter_of(host));
-        let oldest_of_all = emptied.iter().filter_map(oldest).min();
-        emptied.retain(|server| oldest(server) != oldest_of_all);
+        emptied.retain(|server| !kept.contains(server));
     }
     for server in emptied {
         run.note(format_args!("  moves the data of {server} aside"));
@@ -128,9 +144,6 @@ impl Run {
         self.finish_replacements();
         self.judge_writes()?;
         self.judge_responses()?;
-        if !self.site.with_role(Role::Outsider).iter().any(|host| self.site.is_running(host)) {
-            self.circumstances.clear();
-        }
         Ok(())
     }
 
@@ -216,8 +229,9 @@ impl Run {
             let first = &self.site.servers(datacenter_of(server))[0];
             let raft = self.site.value(first, "GET /v1/operator/raft/configuration", "").unwrap_or_default();
             let mut entries = raft["Servers"].as_array().into_iter().flatten();
+            let may_stand_by = self.site.machines[server].settings["bootstrap_expect"] == 1;
             require(
-                entries.any(|it| it["Address"] == rpc_address(server) && it["Voter"] == true),
+                entries.any(|it| it["Address"] == rpc_address(server) && (it["Voter"] == true || may_stand_by)),
                 server,
                 "has no vote",
             )?;
@@ -271,6 +285,7 @@ impl Run {
         }
         self.restored.clear();
         self.needs_joins = false;
+        self.is_disturbed = false;
         self.may_need_advice = false;
         self.disks_lost = 0;
         let now = self.programs.now();

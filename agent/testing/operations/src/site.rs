@@ -44,6 +44,10 @@ pub(crate) struct Machine {
     /// The settings that differ between agents.
     pub settings: Value,
     pub is_dev: bool,
+    /// The data directory is the image of another host.
+    pub is_copy: bool,
+    /// The host is gone for good.
+    pub is_retired: bool,
     pub process: Option<Process>,
     /// The operator has sent a signal that ends the process.
     pub is_stopping: bool,
@@ -119,6 +123,8 @@ impl Site {
             role,
             settings,
             is_dev: false,
+            is_copy: false,
+            is_retired: false,
             process: None,
             is_stopping: false,
             had_disk_fault: false,
@@ -151,7 +157,7 @@ impl Site {
 
     /// Starts an agent unless it runs. Waits for one that is stopping, as systemd does.
     pub(crate) fn start(&mut self, name: &str) {
-        if !self.has_stopped(name) {
+        if self.machine(name).is_retired || !self.has_stopped(name) {
             return;
         }
         let file = format!("{name}.json");

@@ -5,12 +5,11 @@ use std::sync::Mutex;
 
 use agent_simulator::{Outcome, Simulator};
 
+use crate::perform;
 use crate::steps::Steps;
-use crate::{known_faults, perform};
 
 const SHRINK_RUNS_MAX: usize = 80;
 const PASSED: &str = "passed";
-pub(crate) const KNOWN: &str = "known fault";
 const EXCUSED: &str = "passed after advice";
 
 /// Must be the first statement of the program or of a test.
@@ -21,10 +20,7 @@ pub(crate) fn simulator() -> Simulator {
             run.site.machines.keys().for_each(|host| eprintln!("=== {host}\n{}", run.site.whole_log(host)));
         }
         let verdict = match run.failure {
-            Some(failure) => match known_faults::explain(&failure, &run.circumstances) {
-                Some(name) => format!("{KNOWN}: {name}\n{failure}"),
-                None => failure.to_string(),
-            },
+            Some(failure) => failure.to_string(),
             None if run.has_skipped_restore => format!("{PASSED} without its restore"),
             None if run.followed.is_empty() => PASSED.to_owned(),
             None => format!("{EXCUSED}: {}", Vec::from_iter(run.followed).join(", ")),

@@ -86,7 +86,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         advertise_port: 0,
         server: true,
         admission: None,
-        cluster_id: None,
+        membership: None,
         snapshot: None,
         keyring_file: None,
         serf_events: mpsc::channel(1).0,
@@ -312,7 +312,7 @@ pub(crate) fn member(bytes: &[u8]) {
             3 => Input::DialAnswered { dial, bytes: payload },
             4 => Input::DialFailed { dial, reason: "connection reset".to_owned(), refused: high_bit },
             5 => Input::Operation(Operation::ForceLeave { id: 1, name, prune: high_bit, unresponsive: false }),
-            6 => Input::Operation(Operation::Join { id: 2, to: from, is_by_operator: false }),
+            6 => Input::Operation(Operation::Join { id: 2, to: from, cause: agent_swim::JoinCause::Routine }),
             _ => Input::Wake,
         };
         let mut out = Output::default();

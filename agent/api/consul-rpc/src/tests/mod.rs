@@ -57,7 +57,7 @@ impl Fixture {
             timing: Timing::lan(),
             server: true,
             admission: None,
-            cluster_id: None,
+            membership: None,
             snapshot: None,
             keyring_file: None,
             serf_events: mpsc::channel(1).0,

@@ -144,7 +144,7 @@ async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, task
         timing: agent_swim::timing::Timing::lan().for_dev_mode(),
         server: true,
         admission: None,
-        cluster_id: None,
+        membership: None,
         snapshot: None,
         keyring_file: None,
         serf_events,

@@ -47,6 +47,7 @@ impl Backend {
             let watches_staleness = kind == STALE_READ && matches!(route, Route::Local) && exchange.wait().is_some();
             let result = match route {
                 _ if is_route_outdated => None,
+                _ if self.may_reach_other_cluster(&route, kind) => Some(Err(AttemptError::NotApplied(Error::NoLeader))),
                 Route::Fail(error) => return Err(self.count_failure(error)),
                 Route::Wait(_) | Route::WaitForState(_) => {
                     self.until_rerouted(route, staleness, deadlines.hold_until).boxed().await;
@@ -91,6 +92,19 @@ impl Backend {
         match &self.local {
             Some(server) if kind == STALE_READ && remote.is_none() => server.freshness().staleness,
             _ => Staleness::Current,
+        }
+    }
+
+    /// Whether this route might execute a request in another cluster than that of its sender. The request may have
+    /// arrived before this server had a cluster. Until it has one, it answers only stale reads, from what it has.
+    fn may_reach_other_cluster(&self, route: &Route, kind: RequestKind) -> bool {
+        let Some(senders) = self.senders_cluster else { return false };
+        let is_own =
+            |may_lack_cluster| self.servers.connections().cluster_id().map_or(may_lack_cluster, |id| id == senders);
+        match route {
+            Route::Local => !is_own(kind == STALE_READ && !self.is_leader()),
+            Route::ToLeader(_) => !is_own(false),
+            _ => false,
         }
     }
 

@@ -43,6 +43,7 @@ impl Backend {
         let Call { payload: message, peer, may_be_server, .. } = call;
         let Envelope { from_server, cluster, from_console, from_cache, request } = payload::decode_untrusted(&message)?;
         self.servers.connections().check_cluster(cluster)?;
+        self.senders_cluster = cluster;
         let (request, token, execution) = request.split_token();
         let origin = if from_server { Origin::Server } else { Origin::Client };
         self.identity = Identity::sent(token.as_str(), execution);

@@ -144,22 +144,6 @@ impl BootstrapCoordinator {
         });
     }
 
-    /// Returns the name of another server in the pool that answers that it has Raft state. Asks again until each server
-    /// that gossip lists with a cluster has answered or failed. `listed` returns gossip's current servers, and is
-    /// needed because this coordinator's own list shows a join only a moment later.
-    pub async fn find_server_with_state(&self, listed: impl Fn() -> Vec<GossipServer>) -> Option<String> {
-        loop {
-            let alive = listed();
-            let others = alive.iter().filter(|server| server.id != self.own.id && server.may_have_cluster);
-            let founder = |it: &GossipServer| (it.id, Founder { name: it.name.clone(), address: it.address.clone() });
-            match self.check_founders_are_new(&others.map(founder).collect()).await {
-                Ok(()) => return None,
-                Err(ProposalError::OtherHasState(name)) => return Some(name),
-                Err(_) => tokio::time::sleep(RETRY_INTERVAL_MAX).await,
-            }
-        }
-    }
-
     /// Forms a cluster of this server alone, unless a leader has added it.
     pub async fn form_alone(&self) {
         let founder =

@@ -115,7 +115,7 @@ impl Reconfiguration {
     }
 
     /// Whether the follower has answered so recently that it may be given the leadership.
-    pub(crate) fn answers(&self, follower: &Follower) -> bool {
+    pub fn answers(&self, follower: &Follower) -> bool {
         follower.last_contact.is_some_and(|age| age < self.timing.current().silence())
     }
 

@@ -5,11 +5,12 @@
 //! Recovery is committed by renaming the new snapshot: before that nothing has changed, after it the configuration is
 //! the new one. The remaining steps are repeated while `peers.json` is still there.
 
+mod origin;
 mod peers_file;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -20,12 +21,12 @@ use agent_runtime::atomic_file;
 use agent_runtime::tasks::Tasks;
 use openraft::RaftLogReader as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use sha2::{Digest, Sha256};
 use shared_events::{RaftPeer, RaftState};
 use shared_files::Access;
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use self::origin::Origin;
 use self::peers_file::ListedServer;
 use crate::OpenError;
 use crate::storage::log::LogStore;
@@ -95,9 +96,9 @@ impl Recovery {
         let listed = peers_file::parse(&self.text, Uuid::from_u128(id.0), &old_peers);
         let listed = listed.map_err(|why| refuse(&self.dir, &why))?;
         let membership = to_membership(&listed, id, name, &old_peers).map_err(|why| refuse(&self.dir, &why))?;
-        if has_only_new_addresses(&listed, &old_peers) {
-            tracing::info!(target: "agent.server", "peers.json has only new addresses, so these servers become a cluster of their own");
-            machine.replace_cluster_id(|old| derived_cluster_id(old, &listed));
+        if let Some(cluster) = machine.cluster_id() {
+            let origin = Origin::keep(&self.dir, Origin::new(cluster, &old_peers)).await.map_err(io)?;
+            machine.replace_cluster_id(origin.recovered_cluster(&listed));
         }
         machine.replace_membership(StoredMembership::new(Some(last), membership)).await.map_err(io)?;
         // Entries of the old configuration must not be replicated into the new one.
@@ -111,25 +112,6 @@ impl Recovery {
         tracing::info!(target: "agent.server", "deleted peers.json file after successful recovery");
         Ok(())
     }
-}
-
-/// Whether no listed server has an address of the old configuration. Such servers may be copies whose originals still
-/// run, whereas a server at an old address has replaced its original.
-fn has_only_new_addresses(listed: &[ListedServer], old: &[RaftPeer]) -> bool {
-    listed.iter().all(|server| old.iter().all(|peer| peer.address != server.address))
-}
-
-/// Derives a new cluster ID from the old one and the listed addresses. It is equal on all servers whose files list the
-/// same servers in any order, so other versions must compute it alike.
-fn derived_cluster_id(old: Uuid, listed: &[ListedServer]) -> Uuid {
-    let addresses: BTreeSet<&str> = listed.iter().map(|server| server.address.as_str()).collect();
-    let mut hash = Sha256::new_with_prefix(old);
-    for address in addresses {
-        hash.update(format!("{address}\n"));
-    }
-    let mut bytes = [0; 16];
-    bytes.copy_from_slice(&hash.finalize()[..16]);
-    uuid::Builder::from_random_bytes(bytes).into_uuid()
 }
 
 fn refuse(dir: &Path, why: &(impl std::fmt::Display + ?Sized)) -> OpenError {
@@ -206,6 +188,7 @@ fn to_membership(
 
 /// Writes `peers.info.json` whenever the configuration changes, until `tasks` end.
 pub(crate) fn start_recording_peers(dir: PathBuf, mut state: watch::Receiver<RaftState>, tasks: &Tasks) {
+    tasks.spawn_until_end("raft-origin", Origin::forget_when_recovered(dir.clone(), state.clone()));
     let end = tasks.token();
     tasks.spawn("raft-peers", async move {
         let mut written = None;

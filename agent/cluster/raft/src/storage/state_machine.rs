@@ -124,8 +124,12 @@ impl StateMachine {
     }
 
     /// Changes the cluster ID in the state. The change becomes durable with the next snapshot.
-    pub(crate) fn replace_cluster_id(&mut self, derive: impl FnOnce(uuid::Uuid) -> uuid::Uuid) {
-        self.store.replace_cluster_id(derive);
+    pub(crate) fn replace_cluster_id(&mut self, id: uuid::Uuid) {
+        self.store.replace_cluster_id(id);
+    }
+
+    pub(crate) fn cluster_id(&self) -> Option<uuid::Uuid> {
+        self.store.cluster_id()
     }
 
     /// Replaces the configuration by writing a new snapshot; it is on disk when this returns.

@@ -103,10 +103,7 @@ impl Server {
 
     fn start_poll(&self) {
         let polling = poll_voters(self.reconfiguration.clone(), Arc::clone(&self.voter_poll));
-        let end = self.tasks.token();
-        self.tasks.spawn("raft-voter-poll", async move {
-            end.run_until_cancelled(polling).await;
-        });
+        self.tasks.spawn_until_end("raft-voter-poll", polling);
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::seq::SliceRandom;
 
 use super::chaos::seeds;
-use super::datacenter::{CLIENTS, CONSUL, DEV, Datacenter, PROVISIONAL, Server, Stop};
+use super::datacenter::{CLIENTS, CONSUL, DEV, Datacenter, EMPTY, Server, Stop};
 
 /// The time limit for a client's move after the last old server has stopped: a probe that fails, gossip, and two
 /// liveness checks.
@@ -157,16 +157,16 @@ fn a_renamed_server_counts_once_for_the_majority() {
 }
 
 #[test]
-fn clients_wait_beside_a_provisional_cluster_unless_it_replaces_their_only_server() {
+fn clients_wait_beside_an_empty_cluster_unless_it_replaces_their_only_server() {
     for count in [1, 3] {
         let (mut datacenter, old) = Datacenter::with_cluster(1, "own", count);
         old.iter().for_each(|server| datacenter.stop(server.host, Stop::Kill));
         datacenter.run(seconds(30));
-        let wiped = [Server { cluster: PROVISIONAL.to_owned(), ..old[0].clone() }];
-        datacenter.permitted.insert(PROVISIONAL.to_owned());
+        let wiped = [Server { cluster: EMPTY.to_owned(), ..old[0].clone() }];
+        datacenter.permitted.insert(EMPTY.to_owned());
         datacenter.start_servers(&wiped);
         datacenter.retry_joins.extend(CLIENTS.map(|client| (client, wiped[0].host)));
-        let has_moved = datacenter.run_until(seconds(90), |it| it.all_clients_use(PROVISIONAL));
+        let has_moved = datacenter.run_until(seconds(90), |it| it.all_clients_use(EMPTY));
         assert_eq!(has_moved, count == 1, "{count} servers");
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use agent_swim::admission::AdmissionPolicy;
 use agent_swim::timing::Timing;
 use shared_events::Pool;
-use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG, PROVISIONAL_TAG};
+use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG};
 
 use super::network::NodeId;
 use super::world::{Agent, World};
@@ -19,8 +19,8 @@ const HOSTS: usize = 64;
 pub(crate) const CONSUL: &str = "consul";
 /// The name of a cluster of `-dev` servers begins with this.
 pub(crate) const DEV: &str = "dev";
-/// The prefix of the clusters that a `bootstrap` server has formed while its join addresses were silent.
-pub(crate) const PROVISIONAL: &str = "provisional";
+/// The prefix of the clusters that a `bootstrap` server has founded.
+pub(crate) const EMPTY: &str = "empty";
 const STEP: Duration = Duration::from_millis(100);
 const RETRY_JOIN_STEPS: u32 = 10;
 
@@ -203,8 +203,8 @@ fn server_agent(Server { name, node_id, cluster, .. }: &Server) -> Agent {
     if cluster.starts_with(DEV) {
         tags.insert(DEV_TAG.to_owned(), "1".to_owned());
     }
-    if cluster.starts_with(PROVISIONAL) {
-        tags.insert(PROVISIONAL_TAG.to_owned(), "1".to_owned());
+    if cluster.starts_with(EMPTY) {
+        tags.insert("bootstrap".to_owned(), "1".to_owned());
     }
     Agent { name: name.clone(), tags, policy: Some(policy(name, node_id, true)), cluster_id: Some(cluster.clone()) }
 }

@@ -451,8 +451,11 @@ mod tests {
                 Self { checker: InvariantChecker::new(2), instance: Instance::new(swim, None), now, dial: 0 };
             let claim = pack(&[Message::Alive(claim(1)).to_bytes()], true);
             fixture.handle(Input::Packet { from: address(1), bytes: &claim });
-            let out =
-                fixture.handle(Input::Operation(Operation::Join { id: 0, to: address(1), is_by_operator: false }));
+            let out = fixture.handle(Input::Operation(Operation::Join {
+                id: 0,
+                to: address(1),
+                cause: agent_swim::JoinCause::Routine,
+            }));
             fixture.dial = out.dials[0].id;
             fixture
         }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use agent_swim::JoinCause;
 use agent_swim::admission::AdmissionPolicy;
 use agent_swim::codec::{Alive, State};
+use agent_swim::identity::Membership;
 use agent_swim::timing::Timing;
 use agent_swim::{
     Config, DialId, Input, Notice, Operation, OperationId, Output, PushPullError, StreamId, Swim, VERSIONS, member,
@@ -307,7 +309,9 @@ impl World {
         let mut swim = Swim::new(self.config(id), self.now, seed, &mut out);
         if let Some(Agent { policy: Some(policy), cluster_id, .. }) = self.nodes[id].agent.clone() {
             swim.set_admission_policy(policy);
-            cluster_id.into_iter().for_each(|id| swim.restore_cluster(id));
+            if let Some(cluster_id) = cluster_id {
+                swim.restore_cluster(self.now, Membership { cluster_id, ..Membership::default() });
+            }
         }
         self.nodes[id].instance = Some(Instance::new(swim, self.bug));
         self.checker.forget_node(id);
@@ -356,14 +360,14 @@ impl World {
 
     pub(crate) fn join(&mut self, id: NodeId, to: NodeId) {
         let to = self.address(to);
-        self.handle(id, Input::Operation(Operation::Join { id: 0, to, is_by_operator: false }));
+        self.handle(id, Input::Operation(Operation::Join { id: 0, to, cause: JoinCause::Routine }));
     }
 
     /// Starts an operator's join, and returns the key of its outcome in `joins`.
     pub(crate) fn join_by_operator(&mut self, id: NodeId, to: NodeId) -> OperationId {
         let operation = self.steps + 1;
         let to = self.address(to);
-        self.handle(id, Input::Operation(Operation::Join { id: operation, to, is_by_operator: true }));
+        self.handle(id, Input::Operation(Operation::Join { id: operation, to, cause: JoinCause::Operator }));
         operation
     }
 

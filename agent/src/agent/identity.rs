@@ -1,0 +1,195 @@
+//! Connects the state machine of `agent_swim::identity` to the rest of the agent: Raft's cluster ID goes in, and the
+//! founding of a cluster, the ID of a client's requests, the files for the next start and the advice come out.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agent_config::Config;
+use agent_gossip::{Gossip, Identity, IdentityState, Membership};
+use agent_raft::Raft;
+use agent_runtime::atomic_file;
+use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::tasks::Tasks;
+use futures_util::FutureExt;
+use shared_api::conditions::Kind;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::build::Running;
+
+const ID_FILE: &str = "cluster-id";
+/// Has a line `ADDRESS NAME` for each of [`Membership::servers`].
+const SERVERS_FILE: &str = "cluster-servers";
+/// How long to wait for the cluster's ID: enough for an election and a write on a slow disk.
+const ASSIGNMENT_TIME_MAX: Duration = Duration::from_secs(10);
+/// A state in which the agent waits is reported after this time, since ordinary starts pass through such states.
+const REPORTED_AFTER: Duration = Duration::from_secs(10);
+const CONDITION_SUBJECT: &str = "cluster";
+
+/// The cluster of the last run. A server has its ID in its Raft data.
+pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Membership> {
+    let read = |name| std::fs::read_to_string(config.data_dir.as_ref()?.join(name)).ok();
+    let id = match raft {
+        Some(raft) => raft.store().cluster_id()?,
+        None => read(ID_FILE)?.trim().parse().ok()?,
+    };
+    let server = |line: &str| line.split_once(' ').and_then(|(at, name)| Some((name.to_owned(), at.parse().ok()?)));
+    let servers = read(SERVERS_FILE).unwrap_or_default().lines().filter_map(server).collect();
+    Some(Membership { cluster_id: id.to_string(), servers })
+}
+
+pub(super) fn follow(
+    config: &Config,
+    raft: Option<&Raft>,
+    connections: &agent_rpc::Pool,
+    lan: &Gossip,
+    wan: Option<&Gossip>,
+    tasks: &Tasks,
+) {
+    tasks.spawn_until_end("identity files", record(lan.identity(), config.data_dir.clone()));
+    tasks.spawn_until_end("identity advice", advise(lan.identity()));
+    let Some(raft) = raft else {
+        return tasks.spawn_until_end("cluster ID", name_in_requests(lan.identity(), connections.clone()));
+    };
+    let pools: Vec<Gossip> = wan.into_iter().chain([lan]).cloned().collect();
+    // A server without Raft state stops when it meets a Consul server, unless it is going to elect itself. Gossip must
+    // know that before the first join.
+    if raft.has_log() || (config.looks_for_cluster() && config.data_dir.is_some()) {
+        pools.iter().for_each(Gossip::set_has_state);
+    }
+    tasks.spawn_until_end("cluster ID", announce(raft.clone(), pools));
+    if let Some(data_dir) = &config.data_dir {
+        tasks.spawn_until_end("copied server", stop_if_copy(raft.clone(), data_dir.clone(), tasks.clone()));
+    }
+}
+
+/// Lets a server take its first step, which must precede its joins. A server that is a cluster by itself announces its
+/// ID, because without that another cluster's pool would admit it.
+pub(super) async fn begin(config: &Config, running: &Running) {
+    let Some((raft, bootstrap)) = running.raft.as_ref().zip(running.bootstrap.clone()) else { return };
+    if raft.starts_alone() {
+        // After a timeout the server joins anyway: another cluster shuts it out as soon as it announces its ID.
+        let _ = timeout(ASSIGNMENT_TIME_MAX, running.lan.identity().wait_for(|it| it.membership.is_some())).await;
+    }
+    if !config.elects_itself() {
+        bootstrap.start(&running.workers);
+    } else if config.looks_for_cluster() && !raft.has_log() {
+        let lan = running.lan.clone();
+        let is_dev = config.dev;
+        lan.search().await;
+        running.workers.spawn_until_end("cluster search", async move {
+            lan.until_no_cluster_is_found().await;
+            if is_dev {
+                tracing::warn!(
+                    target: "agent.server",
+                    "found no cluster of -dev agents, so this server forms its own; to join other servers, start it \
+                     with -data-dir and without -dev"
+                );
+            } else {
+                tracing::info!(target: "agent.server", "found no cluster at the join addresses, so this server forms one");
+            }
+            bootstrap.form_alone().await;
+        });
+    }
+}
+
+pub(super) fn is_passive(lan: &Gossip) -> agent_local::IsPassive {
+    let identity = lan.identity();
+    Box::new(move || identity.borrow().state == IdentityState::Passive)
+}
+
+async fn announce(raft: Raft, pools: Vec<Gossip>) {
+    let mut state = raft.state();
+    let id = loop {
+        if raft.has_log() {
+            pools.iter().for_each(Gossip::set_has_state);
+        }
+        if let Some(id) = raft.store().cluster_id() {
+            break id;
+        }
+        if state.changed().await.is_err() {
+            return;
+        }
+    };
+    for pool in pools {
+        pool.announce_cluster(id.to_string()).await;
+    }
+}
+
+/// Keeps the cluster ID in a client's requests current. The first one is set before this returns.
+fn name_in_requests(mut identity: watch::Receiver<Identity>, connections: agent_rpc::Pool) -> impl Future<Output = ()> {
+    let update = move |identity: &Identity| {
+        connections.set_cluster_id(identity.membership.as_ref().and_then(|it| it.cluster_id.parse().ok()));
+    };
+    update(&identity.borrow_and_update());
+    async move {
+        while identity.changed().await.is_ok() {
+            update(&identity.borrow_and_update());
+        }
+    }
+}
+
+/// Logs the cluster ID, and keeps it for the next start.
+async fn record(mut identity: watch::Receiver<Identity>, data_dir: Option<PathBuf>) {
+    let mut recorded: Option<Membership> = None;
+    while let Ok(Identity { membership, is_dev, .. }) =
+        identity.wait_for(|it| it.membership != recorded).map(|it| it.as_deref().cloned().map_err(drop)).await
+    {
+        let id = membership.as_ref().map(|it| &it.cluster_id);
+        if let Some(id) = id.filter(|id| recorded.as_ref().is_none_or(|before| before.cluster_id != **id)) {
+            tracing::info!(target: "agent", %id, "this agent belongs to a cluster");
+        }
+        recorded.clone_from(&membership);
+        let Some(data_dir) = data_dir.clone() else { continue };
+        // A restarted agent has no reason to wait for a `-dev` cluster.
+        let written = tokio::task::spawn_blocking(move || write(&data_dir, membership.filter(|_| !is_dev))).await;
+        if let Ok(Err(error)) = written {
+            tracing::warn!(target: "agent", %error, "failed to record the cluster ID in the data directory");
+        }
+    }
+}
+
+fn write(data_dir: &Path, membership: Option<Membership>) -> std::io::Result<()> {
+    let Some(Membership { cluster_id, servers }) = membership else {
+        return [ID_FILE, SERVERS_FILE].iter().try_for_each(|name| atomic_file::remove(&data_dir.join(name)));
+    };
+    let lines: String = servers.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
+    atomic_file::replace(&data_dir.join(SERVERS_FILE), lines.as_bytes())?;
+    atomic_file::replace(&data_dir.join(ID_FILE), format!("{cluster_id}\n").as_bytes())
+}
+
+/// Logs each state in which the agent waits or refuses for long, with its way out, and keeps a condition meanwhile.
+async fn advise(mut identity: watch::Receiver<Identity>) {
+    loop {
+        let Identity { state, cause, .. } = identity.borrow_and_update().clone();
+        let has_ended = |identity: &Identity| identity.state != state;
+        if timeout(REPORTED_AFTER, identity.wait_for(has_ended)).await.is_err()
+            && let Some(advice) = state.way_out(&cause)
+        {
+            tracing::warn!(name: EXPLAINED, target: "agent", "{advice}");
+            conditions::set(Kind::JoinFailed, CONDITION_SUBJECT, || advice.clone());
+        }
+        if identity.wait_for(has_ended).await.is_err() {
+            return;
+        }
+        conditions::clear(Kind::JoinFailed, CONDITION_SUBJECT);
+    }
+}
+
+/// Stops a server whose data directory is a copy of another voter's, for good: once the original is down, the copy
+/// could elect a leader that lacks acknowledged writes.
+async fn stop_if_copy(raft: Raft, data_dir: PathBuf, tasks: Tasks) {
+    let has_original_answered = raft.until_copy().await;
+    if has_original_answered {
+        let marked = tokio::task::spawn_blocking(move || agent_datadir::mark_as_copy(&data_dir).to_string()).await;
+        return tasks.fail(marked.unwrap_or_else(|error| error.to_string()));
+    }
+    // Gossip is no proof, so the data directory is not marked. The agent keeps running without Raft, because after an
+    // automatic restart it would vote again.
+    tracing::error!(
+        target: "agent.server.raft",
+        "the servers list another live member with this node ID, so this server takes no part in Raft: if its data \
+         directory is a copy of that one's, stop it and move that directory aside; if it was moved, restart it when \
+         that member has failed"
+    );
+}
