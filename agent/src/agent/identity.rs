@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_config::Config;
 use agent_gossip::{Gossip, Identity, IdentityState, Membership};
 use agent_raft::Raft;
+use agent_raft::bootstrap::BootstrapCoordinator;
 use agent_runtime::atomic_file;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
@@ -47,7 +48,7 @@ pub(super) fn follow(
     tasks: &Tasks,
 ) {
     tasks.spawn_until_end("identity files", record(lan.identity(), config.data_dir.clone()));
-    tasks.spawn_until_end("identity advice", advise(lan.identity()));
+    tasks.spawn_until_end("identity advice", advise(lan.identity(), config.elects_itself()));
     let Some(raft) = raft else {
         return tasks.spawn_until_end("cluster ID", name_in_requests(lan.identity(), connections.clone()));
     };
@@ -71,25 +72,41 @@ pub(super) async fn begin(config: &Config, running: &Running) {
         // After a timeout the server joins anyway: another cluster shuts it out as soon as it announces its ID.
         let _ = timeout(ASSIGNMENT_TIME_MAX, running.lan.identity().wait_for(|it| it.membership.is_some())).await;
     }
+    if !raft.has_log() && config.bootstrap_snapshot.is_none() && !raft.starts_alone() {
+        running.lan.search().await;
+    }
+    let identity = running.lan.identity();
     if !config.elects_itself() {
-        bootstrap.start(&running.workers);
-    } else if config.looks_for_cluster() && !raft.has_log() {
-        let lan = running.lan.clone();
-        let is_dev = config.dev;
-        lan.search().await;
-        running.workers.spawn_until_end("cluster search", async move {
-            lan.until_no_cluster_is_found().await;
-            if is_dev {
-                tracing::warn!(
-                    target: "agent.server",
-                    "found no cluster of -dev agents, so this server forms its own; to join other servers, start it \
-                     with -data-dir and without -dev"
-                );
-            } else {
-                tracing::info!(target: "agent.server", "found no cluster at the join addresses, so this server forms one");
-            }
-            bootstrap.form_alone().await;
-        });
+        running.workers.spawn_until_end("raft-bootstrap", found_together(bootstrap, identity));
+    } else if config.looks_for_cluster() {
+        running.workers.spawn_until_end("raft-bootstrap", found_alone(bootstrap, identity, config.dev));
+    }
+}
+
+async fn found_alone(bootstrap: BootstrapCoordinator, mut identity: watch::Receiver<Identity>, is_dev: bool) {
+    if identity.wait_for(|it| it.state == IdentityState::Founding).await.is_err() {
+        return;
+    }
+    if is_dev {
+        tracing::warn!(
+            target: "agent.server",
+            "found no cluster of -dev agents, so this server forms its own; to join other servers, start it with \
+             -data-dir and without -dev"
+        );
+    } else {
+        tracing::info!(target: "agent.server", "found no cluster at the join addresses, so this server forms one");
+    }
+    bootstrap.form_alone().await;
+}
+
+/// Follows `bootstrap_expect`, except while the servers of a cluster that this server has seen may return.
+async fn found_together(bootstrap: BootstrapCoordinator, mut identity: watch::Receiver<Identity>) {
+    while identity.wait_for(|it| it.state != IdentityState::Joining).await.is_ok() {
+        tokio::select! {
+            biased;
+            _ = identity.wait_for(|it| it.state == IdentityState::Joining) => {}
+            () = bootstrap.clone().run() => return,
+        }
     }
 }
 
@@ -159,12 +176,14 @@ fn write(data_dir: &Path, membership: Option<Membership>) -> std::io::Result<()>
 }
 
 /// Logs each state in which the agent waits or refuses for long, with its way out, and keeps a condition meanwhile.
-async fn advise(mut identity: watch::Receiver<Identity>) {
+async fn advise(mut identity: watch::Receiver<Identity>, elects_itself: bool) {
     loop {
         let Identity { state, cause, .. } = identity.borrow_and_update().clone();
+        // Any other server is meant to wait for a leader, and logs its own advice if there is none.
+        let is_unusual = elects_itself || state != IdentityState::Joining;
         let has_ended = |identity: &Identity| identity.state != state;
         if timeout(REPORTED_AFTER, identity.wait_for(has_ended)).await.is_err()
-            && let Some(advice) = state.way_out(&cause)
+            && let Some(advice) = state.way_out(&cause).filter(|_| is_unusual)
         {
             tracing::warn!(name: EXPLAINED, target: "agent", "{advice}");
             conditions::set(Kind::JoinFailed, CONDITION_SUBJECT, || advice.clone());

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use agent_config::Config;
+use agent_gossip::IdentityState;
 use agent_raft::{ChangeError, Operation};
 use shared_events::consul_server::ConsulServer;
 use shared_events::{AgentEvent, RaftState, Role};
@@ -31,6 +32,8 @@ const REMOVAL_MAX: Duration = Duration::from_secs(5);
 /// The longest time for which a leadership transfer may delay the stop. Raft has its own limit for a transfer, which
 /// adapts to the network and the disk.
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
+/// The most entries that a learner may lack to take over from the only voter.
+const HEIR_LAG_MAX: u64 = 250;
 /// The shortest duration of a client's leave, even if it knows no other member. Other members may still know the
 /// client, and a second signal must arrive while it is still leaving. Consul's clients take 4 s.
 const CLIENT_LEAVE_MIN: Duration = Duration::from_secs(1);
@@ -106,8 +109,11 @@ impl Running {
             None => tracing::info!(target: "agent.client", "client starting leave"),
         }
         self.local.stop_sync().await;
-        self.promote_heir().await;
-        self.leave_raft().await;
+        // The node ID of a passive agent may be that of another server.
+        if self.lan.identity().borrow().state != IdentityState::Passive {
+            self.promote_heir().await;
+            self.leave_raft().await;
+        }
         if !rejoins {
             for pool in self.wan.iter().chain([&self.lan]) {
                 pool.forget_members().await;
@@ -127,17 +133,19 @@ impl Running {
     /// The learner that takes over from this server, if this is the only voter, and whether it has `bootstrap`.
     fn heir(&self) -> Option<(uuid::Uuid, bool)> {
         let raft = self.raft.as_ref()?;
-        let peers = raft.state().borrow().peers.clone();
-        let is_only_voter = peers.iter().filter(|peer| peer.voter).map(|peer| &peer.id).eq([&self.server_id]);
+        let state = raft.state().borrow().clone();
+        if !state.peers.iter().filter(|peer| peer.voter).map(|peer| &peer.id).eq([&self.server_id]) {
+            return None;
+        }
+        let mut learners = raft.reconfiguration().followers();
+        learners
+            .retain(|it| it.matched > state.commit.saturating_sub(HEIR_LAG_MAX) && raft.reconfiguration().answers(it));
         let members = self.lan.members().borrow().clone();
-        let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
-        let followers = raft.reconfiguration().followers();
-        let answers =
-            |id| followers.iter().any(|it| it.id == id && it.matched > 0 && raft.reconfiguration().answers(it));
-        let mut heirs = servers
-            .filter(|it| !it.tags.is_nonvoter)
-            .filter_map(|it| Some((it.tags.id.parse().ok()?, it.tags.is_bootstrap)));
-        heirs.find(|(id, _)| is_only_voter && answers(*id))
+        let servers = members.iter().filter_map(ConsulServer::from_member);
+        servers.filter(|server| server.is_alive() && !server.tags.is_nonvoter).find_map(|server| {
+            let learner = learners.iter().find(|learner| learner.id.to_string() == server.tags.id)?;
+            Some((learner.id, server.tags.is_bootstrap))
+        })
     }
 
     /// Gives a learner a vote before the only voter leaves, so that the cluster does not end with this server.

@@ -15,7 +15,6 @@ impl Gossip {
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         Self {
             identity: watch::channel(super::Identity::default()).1,
-            no_cluster_found: tokio_util::sync::CancellationToken::new(),
             pool: Pool::Lan,
             scope: Scope::new(Pool::Lan, true),
             local: nowhere,

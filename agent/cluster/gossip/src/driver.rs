@@ -24,7 +24,6 @@ use shared_events::{MemberEvent, MemberState};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 use super::decrypt_failures::DecryptFailureLog;
 use super::keyring::Keyring;
@@ -58,7 +57,6 @@ pub(super) struct DriverParts {
     pub(super) local: IpAddr,
     pub(super) members: watch::Sender<Arc<Vec<MemberState>>>,
     pub(super) identity: watch::Sender<Identity>,
-    pub(super) no_cluster_found: CancellationToken,
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
     pub(super) merges: watch::Sender<Option<SocketAddr>>,
@@ -76,7 +74,6 @@ pub(super) struct Driver {
     udp: Datagrams,
     members: watch::Sender<Arc<Vec<MemberState>>>,
     identity: watch::Sender<Identity>,
-    no_cluster_found: CancellationToken,
     stats: watch::Sender<Stats>,
     member_events: mpsc::Sender<MemberEvent>,
     member_events_dropped: u64,
@@ -122,7 +119,6 @@ impl Driver {
             udp: parts.udp,
             members: parts.members,
             identity: parts.identity,
-            no_cluster_found: parts.no_cluster_found,
             stats: parts.stats,
             member_events: parts.member_events,
             member_events_dropped: 0,
@@ -286,7 +282,6 @@ impl Driver {
                 // clusters as can be watched.
                 let _ = self.strangers.try_send(Refusal { name: name.to_string(), address, reason, at: clock::now() });
             }
-            Notice::NoClusterFound => self.no_cluster_found.cancel(),
             Notice::MergeRequested { peer } => {
                 self.merges.send_replace(Some(peer));
             }

@@ -67,7 +67,6 @@ use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 /// Requests that wait for the pool's task. When the queue is full, callers wait.
 const REQUESTS_MAX: usize = 64;
@@ -138,7 +137,6 @@ pub struct Gossip {
     requests: mpsc::Sender<Request>,
     members: watch::Receiver<Arc<Vec<MemberState>>>,
     identity: watch::Receiver<Identity>,
-    no_cluster_found: CancellationToken,
     stats: watch::Receiver<Stats>,
     name: String,
     merge_requests: watch::Receiver<Option<SocketAddr>>,
@@ -175,7 +173,6 @@ impl Gossip {
             // The list has this agent from the start.
             let (members_sender, members) = watch::channel(Arc::new(swim.member_states()));
             let (identity_sender, identity) = watch::channel(swim.identity());
-            let no_cluster_found = CancellationToken::new();
             let (stats_sender, stats) = watch::channel(swim.stats());
             let (requests_sender, requests) = mpsc::channel(REQUESTS_MAX);
             let snapshot_writer = options
@@ -201,7 +198,6 @@ impl Gossip {
                 local: bound.ip(),
                 members: members_sender,
                 identity: identity_sender,
-                no_cluster_found: no_cluster_found.clone(),
                 stats: stats_sender,
                 member_events,
                 requests,
@@ -215,7 +211,6 @@ impl Gossip {
                 requests: requests_sender,
                 members,
                 identity,
-                no_cluster_found,
                 stats,
                 name: options.name,
                 merge_requests,
@@ -239,7 +234,7 @@ impl Gossip {
         self.perform(Operation::AnnounceCluster(id)).await;
     }
 
-    /// Lets this server without state search for a cluster. [`Self::until_no_cluster_is_found`] has the result.
+    /// Lets this server without state search for a cluster. [`Self::identity`] has the result.
     pub async fn search(&self) {
         self.perform(Operation::Search).await;
     }
@@ -249,13 +244,9 @@ impl Gossip {
         self.perform(Operation::ShortenSearch).await;
     }
 
-    pub async fn until_no_cluster_is_found(&self) {
-        self.no_cluster_found.cancelled().await;
-    }
-
     async fn perform(&self, operation: Operation) {
         // An error is ignored: it means that the pool's task has ended.
-        let _ = self.requests.send(Request::Plain(operation)).await;
+        let _ = self.requests.send(Request::WithoutReply(operation)).await;
     }
 
     /// This agent's cluster, and its standing there. A change is published before that of the members.

@@ -13,49 +13,17 @@ type Reply<T> = oneshot::Sender<T>;
 
 #[derive(Debug)]
 pub(super) enum Request {
-    Join {
-        to: SocketAddr,
-        cause: JoinCause,
-        reply: Reply<Result<(), agent_swim::PushPullError>>,
-    },
-    Ping {
-        name: String,
-        reply: Reply<()>,
-    },
-    /// An operation that has no reply.
-    Plain(Operation),
-    SendDirect {
-        to: SocketAddr,
-        payload: Vec<u8>,
-    },
-    ForceLeave {
-        name: String,
-        prune: bool,
-        unresponsive: bool,
-        reply: Reply<Result<(), ForceLeaveRefusal>>,
-    },
-    Leave {
-        reply: Reply<()>,
-    },
-    FireEvent {
-        name: String,
-        payload: Vec<u8>,
-        reply: Reply<Result<(), FireEventRefusal>>,
-    },
-    Query {
-        params: QueryParams,
-        reply: Reply<Result<QueryResult, QueryRefusal>>,
-    },
-    Coordinates {
-        reply: Reply<PoolCoordinates>,
-    },
-    SetCoordinate {
-        name: String,
-        coordinate: Coordinate,
-    },
-    ForgetCoordinate {
-        name: String,
-    },
+    Join { to: SocketAddr, cause: JoinCause, reply: Reply<Result<(), agent_swim::PushPullError>> },
+    Ping { name: String, reply: Reply<()> },
+    WithoutReply(Operation),
+    SendDirect { to: SocketAddr, payload: Vec<u8> },
+    ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
+    Leave { reply: Reply<()> },
+    FireEvent { name: String, payload: Vec<u8>, reply: Reply<Result<(), FireEventRefusal>> },
+    Query { params: QueryParams, reply: Reply<Result<QueryResult, QueryRefusal>> },
+    Coordinates { reply: Reply<PoolCoordinates> },
+    SetCoordinate { name: String, coordinate: Coordinate },
+    ForgetCoordinate { name: String },
 }
 
 /// Network coordinates of a pool at one moment.
@@ -105,7 +73,7 @@ impl PendingReplies {
                 self.pings.insert(id, reply);
                 Operation::Ping { id, name }
             }
-            Request::Plain(operation) => operation,
+            Request::WithoutReply(operation) => operation,
             Request::SendDirect { to, payload } => Operation::SendDirect { to, payload },
             Request::ForceLeave { name, prune, unresponsive, reply } => {
                 self.force_leaves.insert(id, reply);

@@ -30,6 +30,8 @@ const SEARCH_TIME: Duration = Duration::from_secs(4);
 /// The rest of a search after all join addresses have answered: the time that a member needs to announce that it
 /// awaits this server.
 const SEARCH_TIME_AMONG_PEERS: Duration = Duration::from_millis(500);
+/// About this many clients announce that they await a server.
+const SPOKESMEN: usize = 16;
 /// A server that has left, or is not listed, is forgotten when its cluster has run this long without it.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
@@ -37,8 +39,8 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 pub(super) struct ClusterChoice {
     pub(super) state: State,
     pub(super) cause: String,
-    /// This server has no state, and founds a cluster if it sees none.
-    pub(super) may_found: bool,
+    /// This server has started without state or snapshot.
+    pub(super) searches: bool,
     /// The other servers that may have the data of this agent's cluster, with the time at which each was last listed.
     pub(super) holders: BTreeMap<Name, (SocketAddr, Moment)>,
     /// The members that announce that their cluster awaits this server.
@@ -84,8 +86,8 @@ impl Swim {
         self.cluster_choice.holders = servers.into_iter().map(|(name, at)| (Name::from(&*name), (at, now))).collect();
     }
 
-    /// Passes an event that the member `cause` has brought about to the state machine. Carries out the actions of a
-    /// search, and returns the others.
+    /// Passes an event that the member `cause` has brought about to the state machine. Starts a search, and returns
+    /// any other action.
     pub(super) fn fire(&mut self, now: Moment, event: Event, cause: &str, out: &mut Output) -> Option<Action> {
         let choice = &mut self.cluster_choice;
         let (state, action) = choice.state.next(event);
@@ -94,15 +96,10 @@ impl Swim {
             choice.cause = cause.to_owned();
             out.identity_changed = true;
         }
-        match action? {
-            Action::StartSearch => self.deadlines.arm(Timer::Search, now + SEARCH_TIME),
-            Action::Found => {
-                choice.may_found = false;
-                out.notices.push(Notice::NoClusterFound);
-            }
-            other => return Some(other),
+        if action == Some(Action::StartSearch) {
+            self.deadlines.arm(Timer::Search, now + SEARCH_TIME);
         }
-        None
+        action
     }
 
     /// Runs after each input, and fires the events that follow from the listed members.
@@ -115,7 +112,7 @@ impl Swim {
             && !(has_living_server && self.cluster_choice.candidates.is_empty());
         if self.clusters.own.is_some() && !has_doubts {
             self.fire(now, Event::HasCluster, "", out);
-        } else if self.cluster_choice.may_found {
+        } else if self.cluster_choice.searches {
             let sign = self.sign_of_cluster().cloned();
             let event = if sign.is_some() { Event::SeesCluster } else { Event::SeesNoCluster };
             self.fire(now, event, sign.as_deref().unwrap_or_default(), out);
@@ -124,8 +121,9 @@ impl Swim {
             self.announce_tag(MOVED_TO_TAG, None, out);
         }
         // A running server speaks for its thousands of clients, and only to one that has not noticed it.
-        let is_due =
-            |wiped: &&Server| if self.is_server() { wiped.cluster != Cluster::New } else { !has_living_server };
+        let is_due = |wiped: &&Server| {
+            if self.is_server() { wiped.cluster != Cluster::New } else { !has_living_server && self.is_spokesman() }
+        };
         let wiped = self.awaited_server().filter(is_due).cloned();
         if self.announce_tag(AWAITS_TAG, wiped.as_ref().map(|server| &*server.name), out)
             && let Some(server) = wiped
@@ -134,14 +132,20 @@ impl Swim {
         }
     }
 
-    /// A member because of which this server must not found a cluster: one that awaits it, a server that has a cluster
-    /// even if it has failed, or a server with a lower ID that is searching too.
+    /// Whether this client is among the few of a large pool that announce what all of them see.
+    fn is_spokesman(&self) -> bool {
+        crc32fast::hash(self.me.as_bytes()) as usize % self.live_count().max(1) < SPOKESMEN
+    }
+
+    /// A member because of which this server must not found a cluster: one that awaits it, a searching founder with a
+    /// lower ID, or a server that has a cluster. A failed one may return with the data, unless it ran with `-dev` or an
+    /// operator's join has given it up.
     fn sign_of_cluster(&self) -> Option<&Name> {
         let own_id = &self.admission.policy.as_ref()?.node_id;
         let is_dev = self.is_in_dev_cluster();
+        let is_given_up = self.join_targets.is_by_operator;
         let is_sign = |(member, server): &(&Member, &Server)| match &server.cluster {
-            // A `-dev` server takes its data with it, and counts for a durable one only at a join address.
-            _ if member.is_dead_or_left() && (server.is_dev || server.cluster == Cluster::New) => false,
+            _ if member.is_dead_or_left() && (is_given_up || server.is_dev || server.cluster == Cluster::New) => false,
             Cluster::New => server.is_dev == is_dev && (server.is_founder || is_dev) && server.node_id < *own_id,
             Cluster::Id(id) if server.is_dev && !is_dev => self.config.tags.get(JOINS_TAG) == Some(id),
             _ => self.may_join(server),
@@ -176,8 +180,11 @@ impl Swim {
     fn remember_holders(&mut self, now: Moment, out: &mut Output) {
         let listed: Vec<_> = self.own_servers().map(|(member, server)| (member.has_left(), server.clone())).collect();
         let living = self.living_servers().filter(|(_, server)| self.is_own(server)).count();
-        let runs = 2 * (living + usize::from(self.is_server())) >= self.cluster_choice.holders.len().max(1);
+        let is_server = self.is_server();
         let holders = &mut self.cluster_choice.holders;
+        let left = listed.iter().filter(|(has_left, server)| *has_left && holders.contains_key(&server.name)).count();
+        // With this server, half of the other ones are a majority.
+        let runs = 2 * living >= holders.len() - left && (living > 0 || is_server);
         for (_, server) in listed.into_iter().filter(|(has_left, _)| !has_left) {
             let before = insert_within_limit(holders, server.name, (server.address, now), &mut self.counters.refused);
             out.identity_changed |= before.is_none_or(|(address, _)| address != server.address);
@@ -186,11 +193,6 @@ impl Swim {
         holders.values_mut().filter(|_| !runs).for_each(|(_, at)| *at = now);
         holders.retain(|_, (_, at)| now.since(*at) < FORGOTTEN_AFTER);
         out.identity_changed |= holders.len() < count;
-    }
-
-    /// Whether a server has the name or the address of one that may have the data of this agent's cluster.
-    fn replaces_holder(&self, server: &Server) -> bool {
-        self.cluster_choice.holders.iter().any(|(name, (address, _))| server.replaces(name, *address))
     }
 
     /// Whether the data of this client's cluster is gone, since these servers, or others without it that are listed,
@@ -214,7 +216,8 @@ impl Swim {
 
     fn may_be_wiped(&self, server: &Server) -> bool {
         let is_new = server.cluster == Cluster::New || self.is_other(server);
-        self.config.pool == Pool::Lan && is_new && server.is_founder && !server.is_dev && self.replaces_holder(server)
+        let replaces_holder = self.cluster_choice.holders.iter().any(|(name, (at, _))| server.replaces(name, *at));
+        self.config.pool == Pool::Lan && is_new && server.is_founder && !server.is_dev && replaces_holder
     }
 
     fn is_named(&self, server: &Server) -> bool {
@@ -233,7 +236,7 @@ impl Swim {
     /// answers. `cause` is that of the join which has met them.
     fn is_successor(&self, servers: &[&Server], cause: JoinCause) -> bool {
         let has = |holds: &dyn Fn(&Server) -> bool| servers.iter().any(|server| holds(server));
-        let is_pointed_at = cause == JoinCause::SoleAddresses && !has(&|server| self.replaces_holder(server));
+        let is_pointed_at = cause == JoinCause::SoleAddresses && servers.len() >= self.cluster_choice.holders.len();
         if has(&|server| self.is_named(server)) || (is_pointed_at && self.clusters.awaits_own_servers) {
             return true;
         }

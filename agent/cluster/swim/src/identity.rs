@@ -6,11 +6,13 @@ use std::net::SocketAddr;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// The agent has no cluster. A client takes the first one that it meets, and a server waits for a leader.
+    /// The agent has no cluster. A client takes the first one that it meets.
     #[default]
     New,
-    /// A server without state, which founds a cluster unless it soon sees one.
+    /// A server without state, which has seen no cluster yet.
     Searching,
+    /// Such a server after its search. It founds a cluster: alone with `bootstrap`, or else once enough others do.
+    Founding,
     /// Such a server, which has seen a cluster and waits for its leader.
     Joining,
     Member,
@@ -26,7 +28,7 @@ pub enum State {
 pub(super) enum Event {
     /// This agent has a cluster, and no reason to doubt that a server of it runs.
     HasCluster,
-    /// This server has no state, may found a cluster, and sees none.
+    /// This server has no state, and sees no cluster.
     SeesNoCluster,
     SeesCluster,
     SearchEnds,
@@ -45,7 +47,6 @@ pub(super) enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     StartSearch,
-    Found,
     /// Start again without Raft state, provided that the cluster is unused.
     StartOver,
     Move,
@@ -62,8 +63,8 @@ impl State {
             (Passive, _) | (_, NodeIsClaimed) => (Passive, None),
             (_, HasCluster) => (Member, None),
             (New | Joining, SeesNoCluster) => (Searching, Some(Action::StartSearch)),
-            (New | Searching, SeesCluster) => (Joining, None),
-            (Searching, SearchEnds) => (New, Some(Action::Found)),
+            (New | Searching | Founding, SeesCluster) => (Joining, None),
+            (Searching, SearchEnds) => (Founding, None),
             (Member, MeetsHome) => (Member, Some(Action::StartOver)),
             (Member | Stranded, MeetsSuccessor) => (Member, Some(Action::Move)),
             (Member, MeetsImpostor) => (Stranded, None),
@@ -74,10 +75,10 @@ impl State {
     /// Why an agent in this state waits because of the member `other`, and the operator's next step.
     pub fn way_out(self, other: &str) -> Option<String> {
         Some(match self {
-            Self::New | Self::Searching | Self::Member => return None,
+            Self::New | Self::Searching | Self::Founding | Self::Member => return None,
             Self::Joining => format!(
-                "this server founds no cluster, since it waits for that of {other}; if its servers are gone for good, \
-                 run the command join between this server and a client, or force-leave -prune for each of them"
+                "this server founds no cluster, since {other} has one; if its servers are gone for good, \
+                 run the command join between this server and a client, or without clients start it again"
             ),
             Self::Stranded => format!(
                 "this client waits for its own servers, and refuses {other}; if they are gone for good, run the \
@@ -149,9 +150,9 @@ mod tests {
     #[test]
     fn every_state_has_a_way_out() {
         let all = reachable(State::New, &SPONTANEOUS);
-        assert_eq!(all.len(), 7);
+        assert_eq!(all.len(), 8);
         for state in all {
-            let is_transient = reachable(state, &[SearchEnds]).contains(&State::New);
+            let is_transient = state == State::New || reachable(state, &[SearchEnds]).contains(&State::Founding);
             assert_eq!(state.way_out("s1").is_none(), is_transient || state == State::Member, "{state:?}");
             let ends_by_itself = reachable(state, &SPONTANEOUS).contains(&State::Member);
             assert_eq!(ends_by_itself, state != State::Copy, "{state:?}");
@@ -162,8 +163,9 @@ mod tests {
     #[test]
     fn an_agent_that_waits_or_refuses_neither_founds_a_cluster_nor_starts_over() {
         for state in reachable(State::New, &SPONTANEOUS).into_iter().filter(|state| state.way_out("s1").is_some()) {
-            let mut actions = SPONTANEOUS.iter().filter_map(|event| state.next(*event).1);
-            assert!(!actions.any(|action| matches!(action, Action::Found | Action::StartOver)), "{state:?}");
+            for (next, action) in SPONTANEOUS.map(|event| state.next(event)) {
+                assert!(next != State::Founding && action != Some(Action::StartOver), "{state:?}");
+            }
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct JoinTargets {
     /// The join addresses, each with the server that a peer's state last listed at that address, even as failed.
     servers: BTreeMap<SocketAddr, Option<Server>>,
     /// Whether an operator's join has been answered, and its address has replaced those of the configuration.
-    is_by_operator: bool,
+    pub(super) is_by_operator: bool,
 }
 
 impl Swim {

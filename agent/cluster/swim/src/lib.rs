@@ -150,7 +150,7 @@ pub enum Operation {
     Ping { id: OperationId, name: String },
     /// Sets the cluster ID of this server. Has no reply.
     AnnounceCluster(String),
-    /// Lets this server without state search for a cluster. Ends in [`Notice::NoClusterFound`] unless it finds one.
+    /// Lets this server without state search for a cluster. [`Swim::identity`] has the result.
     Search,
     /// An agent has answered at each join address, so the search may end early. Has no reply.
     ShortenSearch,
@@ -256,8 +256,6 @@ pub enum Notice {
     MergeRequested {
         peer: SocketAddr,
     },
-    /// This server should found a cluster.
-    NoClusterFound,
     /// Our leave has spread; the driver may stop.
     Left,
     Log(LogEvent),
@@ -585,7 +583,7 @@ impl Swim {
             Input::DialFailed { dial, reason, refused } => self.on_dial_failure(now, dial, reason, refused, out),
             Input::Operation(Operation::Join { id, to, cause }) => self.start_join(now, Join { id, to, cause }, out),
             Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
-            Input::Operation(Operation::Search) => self.cluster_choice.may_found = self.clusters.own.is_none(),
+            Input::Operation(Operation::Search) => self.cluster_choice.searches = true,
             Input::Operation(Operation::ShortenSearch) => self.shorten_search(now),
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::ForgetCoordinate { name }) => self.vivaldi.forget_non_member(&name),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use shared_events::{MemberEvent, MemberReport, MemberStatus, NameHolder};
+use shared_events::{MemberEvent, MemberReport, MemberStatus, NameHolder, Pool};
 use shared_time::Moment;
 
 use super::admission::{Exchange, Rejection};
@@ -140,7 +140,11 @@ impl Swim {
             matches!(state, State::Alive | State::Suspect) && alive.address != self.config.address && !is_gone
         };
         let others = members.iter().filter(is_other).count();
-        let of_node: Vec<_> = members.iter().filter(|(it, _)| it.node == &*self.me || is_same_node(us, it)).collect();
+        let has_node = |alive: &Alive<'_>| {
+            (alive.node == &*self.me || is_same_node(us, alive))
+                && to_tags(alive.meta).get("dc") == self.config.tags.get("dc")
+        };
+        let of_node: Vec<_> = members.iter().filter(|(alive, _)| has_node(alive)).collect();
         let holder = of_node.iter().copied().find(is_other).map(|(alive, _)| alive);
         if is_passive {
             self.hasten_push_pull(now);
@@ -169,7 +173,10 @@ impl Swim {
         let has_id = |member: &Member| member.meta.windows(id.len()).any(|part| part == id.as_bytes());
         let is_other = |member: &Member| *member.name != *joiner.node && member.address != joiner.address;
         let holder = self.members.values().find(|it| !it.is_dead_or_left() && is_other(it) && has_id(it));
-        if let Some(holder) = holder.filter(|holder| is_same_node(holder, joiner)).map(|it| it.name.to_string()) {
+        let is_lan = self.config.pool == Pool::Lan;
+        if let Some(holder) =
+            holder.filter(|holder| is_lan && is_same_node(holder, joiner)).map(|it| it.name.to_string())
+        {
             self.reject(now, joiner, &Rejection::NodeIdInUse { name: joiner.node.to_owned(), id, holder }, out);
         }
     }

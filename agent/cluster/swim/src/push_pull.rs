@@ -68,7 +68,8 @@ pub enum PushPullError {
 impl Swim {
     pub(super) fn start_push_pull(&mut self, now: Moment, out: &mut Output) {
         self.deadlines.arm(Timer::PushPull, now + self.config.timing.push_pull_interval_for(self.live_count()));
-        self.last_review.forget();
+        // The review runs again although nothing has changed, since a ping may have been lost.
+        self.last_review.clear();
         let Some(name) = self.random_members(1, |member| member.state == State::Alive).pop() else { return };
         let Some(member) = self.members.get(&name) else { return };
         let with = member.address;

@@ -19,15 +19,7 @@ use super::strangers::{Cluster, Server};
 use super::{Output, Swim};
 
 /// The servers of the last review, with their states at that time.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct LastReview(Vec<(Server, State)>);
-
-impl LastReview {
-    /// Lets the review run again although nothing has changed, since a ping may have been lost.
-    pub(super) fn forget(&mut self) {
-        self.0.clear();
-    }
-}
+pub(super) type LastReview = Vec<(Server, State)>;
 
 impl Swim {
     /// Runs after each input: lets a client choose its cluster, hides the listed strangers, and checks their liveness
@@ -48,7 +40,7 @@ impl Swim {
         let candidates = self.cluster_choice.candidates.values().map(|candidate| &candidate.server);
         let disputed = self.with_own_servers(listed.chain(candidates).cloned().collect());
         let state_of = |server: &Server| self.members.get(&server.name).map_or(State::Alive, |member| member.state);
-        let current = LastReview(disputed.iter().map(|server| (server.clone(), state_of(server))).collect());
+        let current: LastReview = disputed.iter().map(|server| (server.clone(), state_of(server))).collect();
         if current == self.last_review || self.liveness_checks.has_review() {
             return;
         }

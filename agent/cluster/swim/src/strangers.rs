@@ -110,7 +110,7 @@ impl fmt::Display for Stranger {
             "this client waits for its own servers; if they are gone for good, run the command join on this client"
         } else {
             "to replace one cluster by the other, stop all servers of the old one and run the command join; to add a \
-             server to the other cluster, move its data directory aside"
+             server to the other cluster, move its data directory aside, and start it without bootstrap"
         };
         write!(f, "{}; {next_step}", self.server.cluster)
     }
@@ -122,7 +122,6 @@ impl Swim {
         self.config.tags.remove(JOINS_TAG);
         self.announce_tag(CLUSTER_TAG, Some(&id), out);
         self.clusters.own = Some(Cluster::Id(id));
-        self.cluster_choice.may_found = false;
         out.identity_changed = true;
     }
 
@@ -202,7 +201,7 @@ impl Swim {
                 }
                 continue;
             }
-            if self.is_own(&server) {
+            if self.is_own(&server) && self.config.pool == Pool::Lan {
                 self.fire(now, Event::MeetsOriginal, &server.name, out);
             } else if let Some(peer) = self.join_address_of(&server, exchange) {
                 self.meet_home(now, peer, out);

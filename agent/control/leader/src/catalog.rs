@@ -67,7 +67,15 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
             is_running(member) && !id.is_empty() && holders.get(id).is_some_and(|holder| *holder != name)
         };
         let members = representatives(namesakes, node).filter(|member| !is_clone(member));
-        steps.extend(members.filter_map(|member| step(context, member, node)));
+        for member in members {
+            // A member that has returned with a new ID gets its name only once the former node is critical.
+            let is_replaced = |node: &&NodeHealth| {
+                namesakes.len() == 1 && is_running(member) && has_other_id(node, member) && serf_health(node).is_some()
+            };
+            let end = node.filter(is_replaced).and_then(mark_failed);
+            steps.extend(end.map(|command| Step { member: member.name.clone(), reason: Reason::Failed, command }));
+            steps.extend(step(context, member, node));
+        }
     }
     // Only nodes with a `serfHealth` check are reaped. Nodes that were registered through the catalog API have none,
     // and stay.
@@ -109,6 +117,11 @@ fn is_running(member: &MemberState) -> bool {
 
 fn node_id(member: &MemberState) -> &str {
     member.tags.get("id").map_or("", String::as_str)
+}
+
+fn has_other_id(node: &NodeHealth, member: &MemberState) -> bool {
+    let ids = [&*node.node.fields.id, node_id(member)];
+    !ids.contains(&"") && !ids[0].eq_ignore_ascii_case(ids[1])
 }
 
 fn step(context: &PlanContext, member: &MemberState, node: Option<&NodeHealth>) -> Option<Step> {
@@ -342,6 +355,14 @@ mod tests {
         assert!(
             world.settle(&[original(MemberStatus::Failed), clone]).contains(&("renamed".to_owned(), Reason::Joined))
         );
+    }
+
+    #[test]
+    fn a_member_that_has_returned_unnoticed_with_a_new_id_gets_its_name() {
+        const NEW_ID: &str = "50e4a748-2192-161a-0510-9bf59fe950b5";
+        let mut world = check_story(&[(client("host", ID, MemberStatus::Alive), Some(Reason::Joined))]);
+        world.settle(&[client("host", NEW_ID, MemberStatus::Alive)]);
+        assert_eq!(world.catalog()[0].node.fields.id, NEW_ID);
     }
 
     #[test]

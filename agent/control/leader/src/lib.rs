@@ -47,10 +47,12 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 /// seconds.
 const UNCONFIRMED_TIME_MAX: Duration = Duration::from_millis(1_500);
 
-/// How often a server without a leader logs [`NO_QUORUM_ADVICE`].
+/// How often a server without a leader logs what to do.
 const ADVICE_INTERVAL: Duration = Duration::from_secs(60);
 const NO_QUORUM_ADVICE: &str = "this server has no leader: start the other voters; if they are gone for good, stop the \
                                 remaining servers and recover with raft/peers.json, which raft/peers.info explains";
+const NO_CLUSTER_ADVICE: &str = "no leader has added this server: start the servers that have Raft data; if there are \
+                                 none, start all servers again with bootstrap_expect set to their number";
 
 /// The pause after a failed comparison.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -126,13 +128,13 @@ impl Duties {
                 }
                 advised_at = clock::now();
             } else {
-                let lacks_leader = !state.confirmed && !state.peers.is_empty();
+                let advice = if state.peers.is_empty() { NO_CLUSTER_ADVICE } else { NO_QUORUM_ADVICE };
                 inherited_peers = state.peers;
-                if !lacks_leader {
+                if state.confirmed {
                     advised_at = clock::now();
                 } else if clock::now().since(advised_at) >= ADVICE_INTERVAL {
                     advised_at = clock::now();
-                    warn!(name: EXPLAINED, target: "agent.server", "{NO_QUORUM_ADVICE}");
+                    warn!(name: EXPLAINED, target: "agent.server", "{advice}");
                 }
                 if let Ok(Err(_)) = timeout(ADVICE_INTERVAL / 4, raft.changed()).await {
                     return;

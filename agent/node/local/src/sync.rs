@@ -77,6 +77,8 @@ pub(super) struct Syncer {
     failure_log: LogThrottle,
     /// The current sync has written an entry.
     has_written: bool,
+    /// The catalog had this node at another address in the last full sync.
+    has_other_address: bool,
     /// A full sync has read the catalog before.
     has_compared: bool,
     /// Whether there was no leader recently. A new leader may still be creating the tokens of the configuration, so the
@@ -117,6 +119,7 @@ impl Syncer {
             is_failure_proven: false,
             failure_log: LogThrottle::new(),
             has_written: false,
+            has_other_address: false,
             has_compared: false,
             expects_tokens: true,
             blocked: BTreeMap::new(),
@@ -219,9 +222,15 @@ impl Syncer {
                 report_undone(pending_services(&state).difference(&pending));
             }
             self.has_compared = true;
+            self.has_other_address =
+                reply.answer.as_ref().is_some_and(|it| it.node.fields.address != state.node().address);
             log_in_sync(&state);
         }
         self.push().await
+    }
+
+    fn is_of_other_host(&self, write: &CatalogWrite) -> bool {
+        self.has_other_address && *entry_of(write) == EntryId::Node
     }
 
     fn check_node_is_own(&self) -> Result<(), SyncFailure> {
@@ -256,8 +265,8 @@ impl Syncer {
                         self.has_written = true;
                     }
                     Err(error) if error.is_denied() => self.block(write, error).await,
-                    // A refusal concerns only its entry. But if the node is refused, it belongs to another agent.
-                    Err(error) if matches!(error.origin(), Error::Refused(_)) && *entry_of(write) != EntryId::Node => {
+                    // A refusal concerns only its entry, unless it shows that another host has this node.
+                    Err(error) if matches!(error.origin(), Error::Refused(_)) && !self.is_of_other_host(write) => {
                         refused = Some(failure_of(write, error))
                     }
                     Err(error) => failed = Some(failure_of(write, error)),

@@ -34,6 +34,10 @@ pub(crate) const CASES: &[(&str, &str)] = &[
         "passed after advice: join at the client",
         "form s1 s2 s3 c1 bootstrap; kill s1 s2 s3; retire s2 s3; wipe s1; start s1; wait 20",
     ),
+    (
+        "passed",
+        "form s1 s2 s3 c1; kill s2 s3; wipe s3; start s3; add s4 s5; wait 5; stop s1; peers s1; retire s2; wait 20",
+    ),
     // Replacements
     ("passed", "form s1 s2 s3 c1 secured; save s1; silence s1 s2 s3; restore s4 s5 s6"),
     ("passed", "form s1 s2 s3 c1; stop s2 s3; save s1; restore s4 s5 s6; wait 3; join s4 c1; wait 15; stop s1"),

@@ -11,9 +11,10 @@ use crate::programs::Key;
 use crate::site::{Role, data_dir, keys_on_disk};
 use crate::steps::{datacenter_of, is_server};
 
-/// Returns the size of a quorum in the Raft configuration that a server last had.
-fn quorum_at(server: &str) -> usize {
-    let text = fs::read_to_string(data_dir(server).join("raft/peers.info.json")).unwrap_or_default();
+/// Returns the size of a quorum in the Raft configuration that a server last had, or is about to get.
+pub(crate) fn quorum_at(server: &str) -> usize {
+    let read = |name| fs::read_to_string(data_dir(server).join("raft").join(name));
+    let text = read("peers.json").or_else(|_| read("peers.info.json")).unwrap_or_default();
     let peers: Vec<Value> = serde_json::from_str(&text).unwrap_or_default();
     peers.iter().filter(|peer| peer["non_voter"] != true).count() / 2 + 1
 }

@@ -11,6 +11,7 @@ use agent_simulator::{Disk, Link};
 use rustix::process::Signal;
 use serde_json::json;
 
+use crate::data_loss::quorum_at;
 use crate::judge::{Failure, Forfeits};
 use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, copy_directory, data_dir, keys_on_disk, remove_directory};
@@ -392,7 +393,11 @@ impl Run {
     }
 
     fn leave(&mut self, host: &str) {
-        if self.site.value(host, "PUT /v1/agent/leave", "").is_some() {
+        let is_leaving = |site: &Site| site.log(host).contains("starting leave");
+        let was_leaving = is_leaving(&self.site);
+        // A leave can take longer than the request waits.
+        self.site.value(host, "PUT /v1/agent/leave", "");
+        if !was_leaving && is_leaving(&self.site) {
             self.site.machine(host).is_stopping = true;
             self.site.has_stopped(host);
             self.retire(host);
@@ -426,7 +431,7 @@ impl Run {
     }
 
     /// Starts a new cluster on these hosts in place of the current servers.
-    fn replace_servers(&mut self, hosts: &[&str], snapshot: Option<&str>) {
+    pub(crate) fn replace_servers(&mut self, hosts: &[&str], snapshot: Option<&str>) {
         let Some(datacenter) = hosts.first().map(|host| datacenter_of(host)) else { return };
         for old in self.site.servers(datacenter) {
             self.site.machine(&old).role = Role::Replaced;
@@ -464,10 +469,16 @@ impl Run {
         let datacenter = datacenter_of(member);
         self.restored.extend(peers.keys().flat_map(|host| keys_on_disk(&data_dir(host))));
         self.may_need_advice = true;
-        for other in self.site.servers(datacenter) {
-            if !peers.contains_key(&other) && !keys_on_disk(&data_dir(&other)).is_empty() {
-                self.site.machine(&other).role = Role::Replaced;
-                self.forfeit(datacenter, []);
+        let mut left_out = self.site.servers(datacenter);
+        left_out.retain(|other| !peers.contains_key(other) && !keys_on_disk(&data_dir(other)).is_empty());
+        // The manual demands that servers which could form a second cluster never start again.
+        let have_quorum = left_out.iter().any(|other| left_out.len() >= quorum_at(other));
+        for other in left_out {
+            self.site.machine(&other).role = Role::Replaced;
+            self.forfeit(datacenter, []);
+            if have_quorum {
+                self.cut_power(&other);
+                self.site.machine(&other).is_retired = true;
             }
         }
     }

@@ -54,7 +54,7 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 7] = [
+const ADVICE: [Advice; 8] = [
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
     Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
@@ -62,6 +62,7 @@ const ADVICE: [Advice; 7] = [
     Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
     Advice { name: "join at the server", text: "between this server and a client", follow: join_at_server },
+    Advice { name: "bootstrap again", text: "start all servers again with bootstrap_expect", follow: bootstrap_again },
 ];
 
 fn restore_node_id(run: &mut Run, host: &str, line: &str) {
@@ -110,7 +111,16 @@ fn move_data_aside(run: &mut Run, host: &str, _: &str) {
         run.note(format_args!("  moves the data of {server} aside"));
         run.halt(&server, Signal::KILL);
         remove_directory(&data_dir(&server));
+        run.site.machine(&server).settings["bootstrap"].take();
+        run.needs_joins = true;
         run.start(&server);
+    }
+}
+
+fn bootstrap_again(run: &mut Run, host: &str, _: &str) {
+    let servers = run.site.servers(datacenter_of(host));
+    if servers.iter().all(|server| keys_on_disk(&data_dir(server)).is_empty()) {
+        run.replace_servers(&Vec::from_iter(servers.iter().map(String::as_str)), None);
     }
 }
 
@@ -210,7 +220,8 @@ impl Run {
         for host in self.site.with_role(Role::Member) {
             let first = self.site.servers(datacenter_of(&host)).remove(0);
             if first != host {
-                self.join(&first, &host, "");
+                let is_behind_firewall = self.site.form.has("firewall") && !is_server(&host);
+                if is_behind_firewall { self.join(&host, &first, "") } else { self.join(&first, &host, "") }
             } else if datacenter_of(&host) == SECONDARY {
                 self.site.servers(PRIMARY).iter().for_each(|server| self.join(&host, server, "?wan=1"));
             }
@@ -221,9 +232,10 @@ impl Run {
         let members = self.site.with_role(Role::Member);
         let rpc_address = |host: &str| format!("{}:8300", address(host));
         for host in &members {
-            let servers = self.site.servers(datacenter_of(host));
+            // A server that `peers.json` left out may have been added again.
+            let mut servers = self.site.machines.keys().filter(|server| !server.starts_with('x'));
             let leader = self.site.value(host, "GET /v1/status/leader", "").unwrap_or_default();
-            require(servers.iter().any(|server| leader == rpc_address(server)), host, "names no member as leader")?;
+            require(servers.any(|server| leader == rpc_address(server)), host, "names no member as leader")?;
         }
         for server in members.iter().filter(|host| is_server(host)) {
             let first = &self.site.servers(datacenter_of(server))[0];

@@ -114,6 +114,7 @@ impl Site {
         if self.form.has("fixed-ids") {
             settings["node_id"] = self.new_id().into();
         }
+        let had_disk_fault = self.machines.get(name).is_some_and(|old| old.had_disk_fault);
         let host = self.machines.remove(name).map_or_else(|| Arc::new(Host::simulated(address(name))), |old| old.host);
         if self.form.has("firewall") && !is_server(name) {
             host.machine().reject_tcp(8301);
@@ -127,7 +128,7 @@ impl Site {
             is_retired: false,
             process: None,
             is_stopping: false,
-            had_disk_fault: false,
+            had_disk_fault,
             log_start: 0,
         };
         self.machines.entry(name.to_owned()).or_insert(machine)

@@ -10,7 +10,6 @@ use std::time::Duration;
 use agent_rpc::{
     Call, Connection, DialError, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload,
 };
-use agent_runtime::tasks::Tasks;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
@@ -136,14 +135,6 @@ impl BootstrapCoordinator {
         })
     }
 
-    /// Runs until this server has Raft state.
-    pub fn start(self, tasks: &Tasks) {
-        let token = tasks.token();
-        tasks.spawn("raft-bootstrap", async move {
-            token.run_until_cancelled(self.run()).await;
-        });
-    }
-
     /// Forms a cluster of this server alone, unless a leader has added it.
     pub async fn form_alone(&self) {
         let founder =
@@ -153,7 +144,8 @@ impl BootstrapCoordinator {
         }
     }
 
-    async fn run(self) {
+    /// Runs until this server has Raft state. It may be dropped at any moment, as in a crash.
+    pub async fn run(self) {
         let mut state = self.initializer.state();
         let mut members = self.members.clone();
         let mut logged = String::new();
