@@ -51,8 +51,9 @@ const UNCONFIRMED_TIME_MAX: Duration = Duration::from_millis(1_500);
 const ADVICE_INTERVAL: Duration = Duration::from_secs(60);
 const NO_QUORUM_ADVICE: &str = "this server has no leader: start the other voters; if they are gone for good, stop the \
                                 remaining servers and recover with raft/peers.json, which raft/peers.info explains";
-const NO_CLUSTER_ADVICE: &str = "no leader has added this server: start the servers that have Raft data; if there are \
-                                 none, start all servers again with bootstrap_expect set to their number";
+const NO_CLUSTER_ADVICE: &str = "no leader has added this server: start the servers that have Raft data; to replace \
+                                 them instead, stop them all, and start the new ones again with bootstrap_expect set to \
+                                 their number";
 
 /// The pause after a failed comparison.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -62,7 +62,7 @@ const ADVICE: [Advice; 8] = [
     Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
     Advice { name: "join at the server", text: "between this server and a client", follow: join_at_server },
-    Advice { name: "bootstrap again", text: "start all servers again with bootstrap_expect", follow: bootstrap_again },
+    Advice { name: "bootstrap again", text: "start the new ones again with bootstrap_expect", follow: bootstrap_again },
 ];
 
 fn restore_node_id(run: &mut Run, host: &str, line: &str) {
@@ -117,10 +117,12 @@ fn move_data_aside(run: &mut Run, host: &str, _: &str) {
     }
 }
 
-fn bootstrap_again(run: &mut Run, host: &str, _: &str) {
+fn bootstrap_again(run: &mut Run, host: &str, line: &str) {
     let servers = run.site.servers(datacenter_of(host));
     if servers.iter().all(|server| keys_on_disk(&data_dir(server)).is_empty()) {
-        run.replace_servers(&Vec::from_iter(servers.iter().map(String::as_str)), None);
+        replace_cluster(run, host, line);
+        let snapshot = run.site.machine(host).settings["bootstrap_snapshot"].clone();
+        run.replace_servers(&Vec::from_iter(servers.iter().map(String::as_str)), snapshot.as_str());
     }
 }
 
