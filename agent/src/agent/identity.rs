@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_config::Config;
-use agent_gossip::{Gossip, Identity, IdentityState, Membership};
+use agent_gossip::Gossip;
 use agent_raft::Raft;
 use agent_raft::bootstrap::BootstrapCoordinator;
 use agent_runtime::atomic_file;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
+use agent_swim::identity::{Identity, Membership, State};
 use futures_util::FutureExt;
 use shared_api::conditions::Kind;
 use tokio::sync::watch;
@@ -84,7 +85,7 @@ pub(super) async fn begin(config: &Config, running: &Running) {
 }
 
 async fn found_alone(bootstrap: BootstrapCoordinator, mut identity: watch::Receiver<Identity>, is_dev: bool) {
-    if identity.wait_for(|it| it.state == IdentityState::Founding).await.is_err() {
+    if identity.wait_for(|it| it.state == State::Founding).await.is_err() {
         return;
     }
     if is_dev {
@@ -101,10 +102,10 @@ async fn found_alone(bootstrap: BootstrapCoordinator, mut identity: watch::Recei
 
 /// Follows `bootstrap_expect`, except while the servers of a cluster that this server has seen may return.
 async fn found_together(bootstrap: BootstrapCoordinator, mut identity: watch::Receiver<Identity>) {
-    while identity.wait_for(|it| it.state != IdentityState::Joining).await.is_ok() {
+    while identity.wait_for(|it| it.state != State::Joining).await.is_ok() {
         tokio::select! {
             biased;
-            _ = identity.wait_for(|it| it.state == IdentityState::Joining) => {}
+            _ = identity.wait_for(|it| it.state == State::Joining) => {}
             () = bootstrap.clone().run() => return,
         }
     }
@@ -112,7 +113,7 @@ async fn found_together(bootstrap: BootstrapCoordinator, mut identity: watch::Re
 
 pub(super) fn is_passive(lan: &Gossip) -> agent_local::IsPassive {
     let identity = lan.identity();
-    Box::new(move || identity.borrow().state == IdentityState::Passive)
+    Box::new(move || identity.borrow().state == State::Passive)
 }
 
 async fn announce(raft: Raft, pools: Vec<Gossip>) {
@@ -180,7 +181,7 @@ async fn advise(mut identity: watch::Receiver<Identity>, elects_itself: bool) {
     loop {
         let Identity { state, cause, .. } = identity.borrow_and_update().clone();
         // Any other server is meant to wait for a leader, and logs its own advice if there is none.
-        let is_unusual = elects_itself || state != IdentityState::Joining;
+        let is_unusual = elects_itself || state != State::Joining;
         let has_ended = |identity: &Identity| identity.state != state;
         if timeout(REPORTED_AFTER, identity.wait_for(has_ended)).await.is_err()
             && let Some(advice) = state.way_out(&cause).filter(|_| is_unusual)

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use agent_config::Config;
-use agent_gossip::IdentityState;
 use agent_raft::{ChangeError, Operation};
+use agent_swim::identity::State;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{AgentEvent, RaftState, Role};
 use tokio::sync::oneshot;
@@ -110,7 +110,7 @@ impl Running {
         }
         self.local.stop_sync().await;
         // The node ID of a passive agent may be that of another server.
-        if self.lan.identity().borrow().state != IdentityState::Passive {
+        if self.lan.identity().borrow().state != State::Passive {
             self.promote_heir().await;
             self.leave_raft().await;
         }

@@ -44,7 +44,7 @@ use agent_runtime::clock;
 use agent_runtime::sockets::{self, Datagrams};
 use agent_runtime::tasks::Tasks;
 use agent_swim::admission::AdmissionPolicy;
-pub use agent_swim::identity::{Identity, Membership, State as IdentityState};
+use agent_swim::identity::{Identity, Membership};
 use agent_swim::query::QueryParams;
 use agent_swim::timing::Timing;
 use agent_swim::{ForceLeaveRefusal, Operation, Output, Stats, Swim};
