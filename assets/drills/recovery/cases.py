@@ -39,7 +39,7 @@ CASES = {
     "wiped-bootstrap-server-without-joins": (
         f"{THREE} bootstrap no-join; kill s1 s2 s3 c1; wipe s1; start s1 c1; wait 8; {OTHERS_RETURN}"
     ),
-    "wiped-only-server": "form s1 c1 dead-join; stop s1 c1; wipe s1; start s1; wait 5; start c1; await",
+    "wiped-only-server": "form s1 c1 dead-join; stop s1 c1; wipe s1; start s1; create-tokens s1; start c1; await",
     "wiped-in-turn": f"{THREE} fixed-ids; {WIPE_IN_TURN}; await",
     "only-server-with-overlap": "form s1 c1; add s2; wait 5; stop s1; retire s1; await",
     "mistaken-peers": (

@@ -382,6 +382,7 @@ OPERATIONS: dict[str, Operation] = {
     "join-wan": join,
     "lock": lock,
     "register": lock,
+    "create-tokens": lock,
     "wait": wait,
     "await": await_goals,
 }

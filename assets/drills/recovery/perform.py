@@ -205,7 +205,7 @@ class Performance:
         at_once(halt_one, agents)
         self.give_up_writes_of_formers(agents)
 
-    def do_form(self, _step: Step, agents: Sequence[Agent]) -> None:
+    def do_create_tokens(self, _step: Step, _agents: Sequence[Agent]) -> None:
         def create(path: str, body: Settings) -> None:
             def is_created() -> bool:
                 # A request that times out may take effect, and its repetition is then refused.
@@ -213,14 +213,17 @@ class Performance:
 
             insist(f"s1 takes {path}", is_created, FORM_LIMIT_S)
 
+        for name, rules in RULES.items():
+            create("acl/policy", {"Name": name, "Rules": rules})
+            create("acl/token", {"SecretID": secret(name), "Policies": [{"Name": name}]})
+
+    def do_form(self, step: Step, agents: Sequence[Agent]) -> None:
         if "firewall" in self.world.options:
             for client in self.world.clients():
                 self.site.reject_gossip_over_tcp(client.host)
         primary = self.world.servers(PRIMARY)
         self.start(primary, {})
-        for name, rules in RULES.items():
-            create("acl/policy", {"Name": name, "Rules": rules})
-            create("acl/token", {"SecretID": secret(name), "Policies": [{"Name": name}]})
+        self.do_create_tokens(step, agents)
         self.start(self.world.servers(SECONDARY), {"retry_join_wan": [self.site.address("s1")]})
         self.start(self.world.clients(), {})
         for goal in goals_of(self.world, Step("await")):
