@@ -78,7 +78,8 @@ fn the_token_does_not_go_with_an_address_that_only_the_console_understands() {
 
 #[test]
 fn a_command_has_the_terminal_and_gets_the_token_only_on_request() {
-    let agent = DevAgent::start("");
+    // Without an agent token, a finding would take the cursor whenever it arrives before the first screen.
+    let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
     let directory = agent.directory.path();
     let common = "kinds = ['servers']\nwait = true\nrun = 'echo $QUORATE_NODE has [$CONSUL_HTTP_TOKEN]'";
     let file = format!("[commands.plain]\nkey = '('\n{common}\n[commands.trusted]\nkey = ')'\ntoken = true\n{common}");
