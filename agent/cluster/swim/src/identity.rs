@@ -11,9 +11,9 @@ pub enum State {
     New,
     /// A server without state, which has seen no cluster yet.
     Searching,
-    /// Such a server after its search. It founds a cluster: alone with `bootstrap`, or else once enough others do.
+    /// A server whose search has found no cluster. It founds one: alone with `bootstrap`, or else with enough others.
     Founding,
-    /// Such a server, which has seen a cluster and waits for its leader.
+    /// A server without state, which has seen a cluster and waits for its leader.
     Joining,
     Member,
     /// A client without a running server, which refuses the cluster that it has met.
@@ -105,7 +105,7 @@ pub struct Membership {
     pub servers: BTreeMap<String, SocketAddr>,
 }
 
-/// What the rest of the agent needs to know of the state machine.
+/// The state of the machine and its cluster, as published to the rest of the agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     pub state: State,
