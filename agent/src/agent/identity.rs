@@ -30,7 +30,13 @@ const CONDITION_SUBJECT: &str = "cluster";
 
 /// The cluster of the last run. A server has its ID in its Raft data.
 pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Membership> {
-    let read = |name| std::fs::read_to_string(config.data_dir.as_ref()?.join(name)).ok();
+    let read = |name| match std::fs::read_to_string(config.data_dir.as_ref()?.join(name)) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            tracing::warn!(target: "agent", file = name, %error, "cannot read the last cluster, so any may be joined");
+            None
+        }
+        text => text.ok(),
+    };
     let id = match raft {
         Some(raft) => raft.store().cluster_id()?,
         None => read(ID_FILE)?.trim().parse().ok()?,

@@ -31,7 +31,7 @@ use super::keys::KeyOperations;
 use super::log_lines::{self, Scope};
 use super::request::{PendingReplies, PoolCoordinates, Request};
 use super::serf_events::{SerfEvent, SerfEventSender};
-use super::stranger_watch::Refusal;
+use super::stranger_watch::Stranger;
 use super::streams::{StreamContext, StreamEvent, listen, run_dial};
 use super::tcp::{INVALID_MESSAGE, LABELLED_MESSAGE};
 use super::traffic::{LABELLED, Traffic};
@@ -61,7 +61,7 @@ pub(super) struct DriverParts {
     pub(super) member_events: mpsc::Sender<MemberEvent>,
     pub(super) merges: watch::Sender<Option<SocketAddr>>,
     pub(super) direct: broadcast::Sender<Vec<u8>>,
-    pub(super) strangers: mpsc::Sender<Refusal>,
+    pub(super) strangers: mpsc::Sender<Stranger>,
     pub(super) requests: mpsc::Receiver<Request>,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Driver {
     member_events_dropped: u64,
     merges: watch::Sender<Option<SocketAddr>>,
     direct: broadcast::Sender<Vec<u8>>,
-    strangers: mpsc::Sender<Refusal>,
+    strangers: mpsc::Sender<Stranger>,
     tasks: Tasks,
     pending_replies: PendingReplies,
     /// Replies to streams that peers opened.
@@ -278,9 +278,11 @@ impl Driver {
             Notice::Direct(payload) => drop(self.direct.send(payload)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
             Notice::Log(LogEvent::Stranger { name, address, reason }) => {
+                let name = name.to_string();
+                let stranger = Stranger { name, address, reason, refused_at: clock::now(), unanswered_pings: 0 };
                 // If the queue is full, this refusal is dropped: the queue already holds as many servers of other
                 // clusters as can be watched.
-                let _ = self.strangers.try_send(Refusal { name: name.to_string(), address, reason, at: clock::now() });
+                let _ = self.strangers.try_send(stranger);
             }
             Notice::MergeRequested { peer } => {
                 self.merges.send_replace(Some(peer));

@@ -170,8 +170,8 @@ impl Gossip {
                 PushPullError::Rejected(rejection @ Rejection::ForeignServer { .. }) if !has_state => {
                     JoinError::ForeignServer(rejection)
                 }
-                PushPullError::Rejected(Rejection::OtherCluster(stranger)) => {
-                    JoinError::Stranger { text, is_dev: stranger.server.is_dev }
+                PushPullError::Rejected(Rejection::OtherCluster(server)) => {
+                    JoinError::Stranger { text, is_dev: server.is_dev }
                 }
                 PushPullError::Rejected(Rejection::ForeignServer { .. } | Rejection::Original { .. })
                 | PushPullError::Preflight(_) => JoinError::Stranger { text, is_dev: false },

@@ -30,53 +30,49 @@ const CONDITION_TIME: Duration = Duration::from_secs(20);
 /// cluster that has never formed.
 const MEMORY: Duration = Duration::from_secs(15 * 60);
 
-pub(super) struct Refusal {
+pub(super) struct Stranger {
     pub(super) name: String,
     pub(super) address: SocketAddr,
     pub(super) reason: String,
-    pub(super) at: Moment,
-}
-
-struct Stranger {
-    refusal: Refusal,
-    unanswered_pings: u32,
+    pub(super) refused_at: Moment,
+    pub(super) unanswered_pings: u32,
 }
 
 impl Stranger {
     fn report(&self) {
-        let Refusal { name, address, reason, .. } = &self.refusal;
+        let Self { name, address, reason, .. } = self;
         conditions::hold(Kind::Stranger, name, CONDITION_TIME, || format!("at {address}: {reason}"));
     }
 
     async fn ping(&mut self, gossip: &Gossip) {
         // The ping has no name, so that any agent at that address answers it.
-        let is_answered = gossip.ping_tcp("", self.refusal.address, PING_TIME_MAX).await.is_ok();
+        let is_answered = gossip.ping_tcp("", self.address, PING_TIME_MAX).await.is_ok();
         self.unanswered_pings = if is_answered { 0 } else { self.unanswered_pings + 1 };
     }
 
     fn lasts(&self, members: &[MemberState]) -> bool {
-        let address = self.refusal.address;
+        let address = self.address;
         let is_at_address =
             |member: &MemberState| member.address.parse() == Ok(address.ip()) && member.port == address.port();
         let has_joined = members.iter().any(|member| member.status == MemberStatus::Alive && is_at_address(member));
         let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive).count();
-        let is_forgotten = servers > 1 && clock::now().since(self.refusal.at) > MEMORY;
+        let is_forgotten = servers > 1 && clock::now().since(self.refused_at) > MEMORY;
         let has_stopped = self.unanswered_pings >= UNANSWERED_PINGS_MAX;
         !has_joined && !is_forgotten && !has_stopped
     }
 }
 
 /// Keeps the condition of each stranger that still answers pings. Returns when the pool's task has ended.
-pub(super) async fn run(gossip: Gossip, mut refusals: mpsc::Receiver<Refusal>) {
+pub(super) async fn run(gossip: Gossip, mut refusals: mpsc::Receiver<Stranger>) {
     let mut strangers: BTreeMap<String, Stranger> = BTreeMap::new();
     loop {
         let next =
             if strangers.is_empty() { Ok(refusals.recv().await) } else { timeout(INTERVAL, refusals.recv()).await };
         match next {
             Ok(None) => return,
-            Ok(Some(refusal)) => {
-                if strangers.len() < STRANGERS_MAX || strangers.contains_key(&refusal.name) {
-                    strangers.insert(refusal.name.clone(), Stranger { refusal, unanswered_pings: 0 });
+            Ok(Some(stranger)) => {
+                if strangers.len() < STRANGERS_MAX || strangers.contains_key(&stranger.name) {
+                    strangers.insert(stranger.name.clone(), stranger);
                 }
             }
             Err(_) => {

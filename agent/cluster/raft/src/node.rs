@@ -35,7 +35,6 @@ use super::membership::changes::{ChangeError, Reconfiguration};
 use super::membership::data_loss::Admission;
 use super::membership::maintenance::Maintenance;
 use super::membership::operator::Operation;
-use super::membership::stranger_log::StrangerLog;
 use super::open::{self, Storage};
 use super::proposal_queue::ProposalQueue;
 use super::read_index::ReadIndex;
@@ -142,7 +141,7 @@ impl Raft {
     ) -> Result<Self, OpenError> {
         let id = ServerId::from(options.node_id);
         let own = Peer { name: options.node_name.clone(), address: options.address.clone() };
-        let Storage { log, snapshots, incoming, agreement, seed } = storage;
+        let Storage { log, snapshots, incoming, agreement, seed, is_recovered } = storage;
         let takeover = seed.as_ref().map(|seed| seed.takeover.clone());
         let published = Arc::new(seed.map(|seed| PublishedStore::with_seed(seed.store)).unwrap_or_default());
         let timing = Timing::new(options.multiplier);
@@ -170,7 +169,7 @@ impl Raft {
             .start(state.clone(), tasks);
         let voter = Voter::new(id, core.clone(), observed.clone());
         let campaigns = tasks.token().child_token();
-        campaign::start(voter.clone(), clients, campaigns.clone(), tasks);
+        campaign::start(voter.clone(), clients, is_recovered, campaigns.clone(), tasks);
         start_storage_tasks(&options, &core, &log, Arc::clone(&snapshots), retention.subscribe(), &state, tasks);
         let peers = observed.peers.clone();
         let lost_voters = observed.lost_voters.clone();
@@ -183,7 +182,6 @@ impl Raft {
             timing,
             contact: observed.contact.clone(),
             campaigns,
-            strangers: StrangerLog::default(),
         };
         observed.replicas.start(id, options.dir.clone(), reconfiguration.clone(), tasks).await;
         let inner = Inner {

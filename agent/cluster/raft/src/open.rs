@@ -25,6 +25,8 @@ pub(super) struct Storage {
     pub(super) incoming: IncomingSnapshot,
     pub(super) agreement: Agreement,
     pub(super) seed: Option<Seed>,
+    /// A `peers.json` has replaced the configuration at this start.
+    pub(super) is_recovered: bool,
 }
 
 /// Opens log and snapshots below `options.dir`, or in memory, and recovers the configuration from `peers.json` if there
@@ -62,6 +64,7 @@ async fn adopt_snapshot_term(storage: &Storage) -> std::io::Result<()> {
     Ok(())
 }
 
+/// Also returns the number of bytes of an unsynced tail that were cut off the log.
 fn open_dir(
     dir: Option<PathBuf>,
     node_id: uuid::Uuid,
@@ -91,33 +94,9 @@ fn open_dir(
         None => (Arc::new(MemoryDisk::default()), Arc::new(MemoryDisk::default()), log::SEGMENT_BYTES_IN_MEMORY),
     };
     let agreement = Agreement::open(dir.as_deref()).map_err(io)?;
-    let disks =
-        Disks { log: log_disk, snapshots: snapshot_disk, segment_bytes, is_log_expected: previous_id.is_some() };
-    let (storage, cut_bytes) = open_disks(disks, agreement, on_failure, io)?;
-    if let Some(data_dir) = data_dir {
-        server_id::write(data_dir, node_id).map_err(io)?;
-    }
-    Ok((storage, cut_bytes, recovery))
-}
-
-struct Disks {
-    log: Arc<dyn Disk>,
-    snapshots: Arc<dyn Disk>,
-    segment_bytes: u64,
-    /// Whether this server has had a log before, so that a missing log counts as damage.
-    is_log_expected: bool,
-}
-
-/// Opens the log and the snapshots. Also returns the number of bytes of an unsynced tail that were cut off the log.
-fn open_disks(
-    disks: Disks,
-    agreement: Agreement,
-    on_failure: log::OnFailure,
-    io: impl Fn(std::io::Error) -> OpenError,
-) -> Result<(Storage, u64), OpenError> {
-    let Disks { log: log_disk, snapshots: snapshot_disk, segment_bytes, is_log_expected } = disks;
-    let is_log_missing = !is_log_expected && log::is_missing(&*log_disk).map_err(&io)?;
-    if is_log_missing && !snapshot::names(&*snapshot_disk).map_err(&io)?.is_empty() {
+    let is_log_expected = previous_id.is_some();
+    let is_log_missing = !is_log_expected && log::is_missing(&*log_disk).map_err(io)?;
+    if is_log_missing && !snapshot::names(&*snapshot_disk).map_err(io)?.is_empty() {
         return Err(OpenError::Damaged(format!(
             "the Raft log in {} is gone, but there are snapshots in {}; nothing was changed. Restore the data \
              directory from a backup, or, where other servers have the data, remove this server from the \
@@ -135,11 +114,15 @@ fn open_disks(
         tracing::error!(target: "agent.server.raft", "skipped a damaged snapshot: {text}");
     };
     let mut incoming = IncomingSnapshot::new(Arc::clone(&snapshot_disk));
-    incoming.discard().map_err(&io)?;
+    incoming.discard().map_err(io)?;
     let snapshots = Snapshots::open(snapshot_disk, log.purged(), log_damage).map_err(|error| match error {
         snapshot::OpenSnapshotsError::Io(source) => io(source),
         snapshot::OpenSnapshotsError::Refused(text) => OpenError::Damaged(text),
     })?;
-    let storage = Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, seed: None };
-    Ok((storage, cut_bytes))
+    if let Some(data_dir) = data_dir {
+        server_id::write(data_dir, node_id).map_err(io)?;
+    }
+    let is_recovered = recovery.is_some();
+    let storage = Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, seed: None, is_recovered };
+    Ok((storage, cut_bytes, recovery))
 }

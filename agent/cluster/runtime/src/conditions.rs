@@ -49,6 +49,14 @@ pub fn hold(kind: Kind, subject: &str, time: Duration, evidence: impl Fn() -> St
     observe(kind, subject, Lifetime::For(time), &evidence);
 }
 
+/// Like [`hold`], and returns whether the condition has begun with this call, so that the caller logs it once.
+pub fn begin(kind: Kind, subject: &str, time: Duration, evidence: impl Fn() -> String) -> bool {
+    hold(kind, subject, time, evidence);
+    let table = TABLE.lock();
+    let entry = table.0.get(&kind).and_then(|subjects| subjects.get(cut(subject, SUBJECT_BYTES_MAX)));
+    entry.is_some_and(|entry| entry.seen.count == 1)
+}
+
 /// Counts an occurrence of something that also happens by chance. It becomes a condition only while it
 /// [repeats](Recurrence::repeats).
 pub fn recur(kind: Kind, subject: &str, evidence: impl Fn() -> String) {

@@ -18,7 +18,7 @@ use super::identity;
 use super::join::JoinCause;
 use super::liveness_check::Liveness;
 use super::member::{Member, to_tags};
-use super::strangers::{Cluster, Stranger};
+use super::strangers::{Cluster, Server};
 use super::{LogEvent, Notice, Output, Swim};
 
 /// Limit on remembered reports.
@@ -62,8 +62,14 @@ pub enum Rejection {
          servers of Quorate need a datacenter of their own (-datacenter), or start this one as a client"
     )]
     ForeignServer { name: String, datacenter: String },
-    #[error("Member '{}' is a server of another cluster, and two clusters never merge: {}", .0.server.name, .0)]
-    OtherCluster(Box<Stranger>),
+    #[error(
+        "Member '{}' is a server of another cluster, and two clusters never merge: {}; to replace one cluster by the \
+         other, stop all servers of the old one and run the command join, for a -dev cluster on the client; to add a \
+         server to the other cluster, move its data directory aside, and start it without bootstrap",
+        .0.name,
+        .0.cluster
+    )]
+    OtherCluster(Box<Server>),
     /// This server's data directory is a copy of that of the pool's only server, which is still running.
     #[error("{}", identity::State::Copy.way_out(.name).unwrap_or_default())]
     Original { name: String },
@@ -238,11 +244,8 @@ impl Swim {
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
         self.counters.members_rejected += 1;
         let stranger = match rejection {
-            // For a server of another cluster, only that cluster is logged, since the refused side finds the next step
-            // in the error of its join. A client that has lost its own servers logs the whole text, since its users may
-            // have no other hint.
-            Rejection::OtherCluster(stranger) if stranger.is_refused_in_outage => Some(stranger.to_string()),
-            Rejection::OtherCluster(stranger) => Some(stranger.server.cluster.to_string()),
+            // Only the cluster is logged, since the refused side finds the next step in the error of its join.
+            Rejection::OtherCluster(server) => Some(server.cluster.to_string()),
             // A HashiCorp server is reported as belonging to another cluster only once this server has a cluster. Until
             // then, gossip may still list the servers that this one replaces.
             Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul.to_string()),
@@ -291,7 +294,7 @@ impl Rejection {
             | Self::OutOfReach { name }
             | Self::ForbiddenAddress { name, .. }
             | Self::ForeignServer { name, .. } => name,
-            Self::OtherCluster(stranger) => &stranger.server.name,
+            Self::OtherCluster(server) => &server.name,
         }
     }
 }

@@ -118,10 +118,8 @@ impl Swim {
             // A client that rejects the peer answers with an error instead of its state. It may list no live server, so
             // the peer could not tell from that state that the clusters differ.
             Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
-            Err(Rejection::OtherCluster(stranger))
-                if is_by_operator && stranger.server.is_dev && self.is_in_dev_cluster() =>
-            {
-                out.notices.push(Notice::MergeRequested { peer: stranger.server.address });
+            Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.is_dev && self.is_in_dev_cluster() => {
+                out.notices.push(Notice::MergeRequested { peer: stranger.address });
             }
             _ => {}
         }

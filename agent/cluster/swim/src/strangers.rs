@@ -16,7 +16,7 @@ use shared_time::Moment;
 
 use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State};
-use super::identity::{self, Event};
+use super::identity::Event;
 use super::join::JoinCause;
 use super::liveness_check::Liveness;
 use super::member::{Member, to_meta, to_tags};
@@ -56,14 +56,6 @@ impl Server {
     }
 }
 
-/// A refused server. Its text has the reason and the next step.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stranger {
-    pub server: Server,
-    /// Whether this client refuses the server although no server of its own cluster runs.
-    pub(super) is_refused_in_outage: bool,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Clusters {
     pub(super) own: Option<Cluster>,
@@ -101,18 +93,6 @@ impl fmt::Display for Cluster {
             Self::Consul => f.write_str("it is a HashiCorp Consul server"),
             Self::Id(id) => write!(f, "its cluster ID is {id}"),
         }
-    }
-}
-
-impl fmt::Display for Stranger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let next_step = if self.is_refused_in_outage {
-            "this client waits for its own servers; if they are gone for good, run the command join on this client"
-        } else {
-            "to replace one cluster by the other, stop all servers of the old one and run the command join; to add a \
-             server to the other cluster, move its data directory aside, and start it without bootstrap"
-        };
-        write!(f, "{}; {next_step}", self.server.cluster)
     }
 }
 
@@ -403,10 +383,7 @@ impl Swim {
                 Rejection::ForeignServer { name: server.name.to_string(), datacenter: policy.datacenter.clone() }
             }
             _ if self.is_own(&server) => Rejection::Original { name: server.name.to_string() },
-            _ => {
-                let is_refused_in_outage = self.cluster_choice.state == identity::State::Stranded;
-                Rejection::OtherCluster(Box::new(Stranger { server, is_refused_in_outage }))
-            }
+            _ => Rejection::OtherCluster(Box::new(server)),
         }
     }
 

@@ -38,6 +38,8 @@ pub(crate) const CASES: &[(&str, &str)] = &[
         "passed",
         "form s1 s2 s3 c1; kill s2 s3; wipe s3; start s3; add s4 s5; wait 5; stop s1; peers s1; retire s2; wait 20",
     ),
+    // Only s3 has the last writes, and s4 and s5 are a quorum without it.
+    ("passed", "form s1 s2 s3 s4 s5 c1; kill s4 s5; wait 3; kill s1 s2 s3; retire s1 s2; peers s3 s4 s5"),
     // Replacements
     ("passed", "form s1 s2 s3 c1 secured; save s1; silence s1 s2 s3; restore s4 s5 s6"),
     ("passed", "form s1 s2 s3 c1; stop s2 s3; save s1; restore s4 s5 s6; wait 3; join s4 c1; wait 15; stop s1"),

@@ -28,6 +28,9 @@ use crate::types::{Config, ServerId, Vote};
 const STAGGER: Duration = Duration::from_millis(40);
 /// The pause between two requests to a voter that may not have noticed the leader's death yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a server that has recovered with `peers.json` leaves an election to a voter with a longer log. The limit
+/// ends the wait for a voter that cannot win.
+const DEFERRALS_MAX: u32 = 10;
 
 /// PURE: when this server campaigns next.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +59,8 @@ impl Timer {
 enum PreVote {
     Won,
     Lost,
+    /// A voter has a longer log, and this server leaves the election to it.
+    Deferred,
     /// A voter is in a later term, with this vote.
     Outdated(Vote),
 }
@@ -66,12 +71,16 @@ struct Candidate {
     /// Whether this server gave up its last campaign in favour of another candidate. It does not yield twice in a row,
     /// since that candidate may be unable to win.
     has_yielded: bool,
+    /// Above 0 from a recovery until the first leader. A quorum of the new configuration may lack entries that the old
+    /// one has committed, so the candidate hears all voters.
+    deferrals_left: u32,
 }
 
 /// Runs until `end` is cancelled or Raft stops, which `observer` reports.
-pub(crate) fn start(voter: Voter, clients: ClientFactory, end: CancellationToken, tasks: &Tasks) {
+pub(crate) fn start(voter: Voter, clients: ClientFactory, is_recovered: bool, end: CancellationToken, tasks: &Tasks) {
+    let deferrals_left = if is_recovered { DEFERRALS_MAX } else { 0 };
     tasks.spawn("raft-campaign", async move {
-        end.run_until_cancelled(Candidate { voter, clients, has_yielded: false }.run()).await;
+        end.run_until_cancelled(Candidate { voter, clients, has_yielded: false, deferrals_left }.run()).await;
     });
 }
 
@@ -93,6 +102,9 @@ impl Candidate {
             if state.vote != timer.vote {
                 timer.vote = state.vote;
                 timer.voted_at = Some(now);
+            }
+            if state.is_leader || contact.heard_at(state.vote.leader_id.term).is_some() {
+                self.deferrals_left = 0;
             }
             let is_alone = state.membership.nodes().count() == 1;
             // A lone server sets no timer for its first election: the agent starts that election when it is ready to
@@ -144,6 +156,7 @@ impl Candidate {
             PreVote::Won if has_rival && may_yield => self.has_yielded = true,
             PreVote::Won => self.voter.core.trigger().elect(false).await?,
             PreVote::Lost => {}
+            PreVote::Deferred => self.deferrals_left -= 1,
             // This server adopts the voter's later term. Otherwise the server with the longest log might never be
             // elected.
             PreVote::Outdated(later) => {
@@ -184,10 +197,15 @@ impl Candidate {
             others.map(|id| async move { (id, self.ask(id, state).await) }).collect();
         let mut granted = BTreeSet::from([self.voter.id]);
         let mut latest = state.vote;
-        while !is_quorum(state.membership.membership().get_joint_config(), &granted) {
+        let may_defer = self.deferrals_left > 0;
+        let configuration = state.membership.membership().get_joint_config();
+        while !is_quorum(configuration, &granted) || (may_defer && !answers.is_empty()) {
             match answers.next().await {
                 Some((id, Some(answer))) if answer.vote_granted => {
                     granted.insert(id);
+                }
+                Some((_, Some(answer))) if may_defer && answer.last_log_id > state.last_log => {
+                    return PreVote::Deferred;
                 }
                 Some((_, Some(answer))) if answer.vote.leader_id.term > latest.leader_id.term => latest = answer.vote,
                 Some(_) => {}

@@ -7,10 +7,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_rpc::Priority;
+use agent_runtime::conditions::{self, EXPLAINED};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::VoteRequest;
 use serde::{Deserialize, Serialize};
+use shared_api::conditions::Kind;
 use shared_events::RaftPeer;
+use shared_events::consul_server::STRANGER_MESSAGE;
 use uuid::Uuid;
 
 use super::changes::{ChangeError, Reconfiguration};
@@ -21,6 +24,7 @@ use crate::types::{Config, ServerId, Vote};
 
 /// The time limit for asking a server: enough for a dial with TLS on a slow link.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const CONDITION_TIME: Duration = Duration::from_secs(60);
 
 /// A server's report about its cluster. The names of the fields are on the wire.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -81,7 +85,7 @@ impl Reconfiguration {
         let theirs = self.affiliation_of((id, address)).await.map_err(|error| refuse(&error))?;
         let theirs = theirs.ok_or_else(|| refuse(&"its response does not fit the request"))?;
         self.affiliation().check(&theirs).map_err(|stranger| {
-            self.strangers.report(name, &stranger);
+            report_stranger(name, &stranger);
             refuse(&stranger)
         })
     }
@@ -124,6 +128,14 @@ impl Reconfiguration {
             voters.push(own);
         }
         Ok(Some(Affiliation { voters, voted_for: Some(voted_for), ..Affiliation::default() }))
+    }
+}
+
+/// Counts the refusal of a server of another cluster, given by name or IP address, and logs it when its condition begins.
+pub(crate) fn report_stranger(server: &str, reason: &dyn std::fmt::Display) {
+    metrics::counter!("quorate.raft.strangers_refused").increment(1);
+    if conditions::begin(Kind::Stranger, server, CONDITION_TIME, || reason.to_string()) {
+        tracing::warn!(name: EXPLAINED, target: "agent.server.raft", server, %reason, "{STRANGER_MESSAGE}");
     }
 }
 

@@ -17,7 +17,6 @@ use uuid::Uuid;
 
 use super::data_loss::LostVoters;
 use super::peer_directory::PeerDirectory;
-use super::stranger_log::StrangerLog;
 use crate::election::leader_contact::LeaderContact;
 use crate::election::timing::Timing;
 use crate::storage::OpenRaft;
@@ -71,7 +70,6 @@ pub struct Reconfiguration {
     pub(crate) state: watch::Receiver<RaftState>,
     pub(crate) peers: PeerDirectory,
     pub(crate) lost_voters: LostVoters,
-    pub(crate) strangers: StrangerLog,
     pub(crate) timing: Timing,
     pub(crate) contact: LeaderContact,
     /// Cancelling this token stops the election timer.

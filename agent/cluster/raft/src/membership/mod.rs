@@ -7,4 +7,3 @@ pub(super) mod divergence;
 pub(super) mod maintenance;
 pub(super) mod operator;
 pub(super) mod peer_directory;
-pub(super) mod stranger_log;

@@ -56,6 +56,9 @@ impl Reconfiguration {
         let own = self.core.node_id();
         match operation {
             Operation::Remove(id) if id == own.0 => {
+                // The last leader may be leaving too, and gets the time to ask for its removal. Otherwise the two would
+                // hand the leadership back and forth.
+                tokio::time::sleep(self.heartbeat_interval()).await;
                 self.transfer_leadership(None).await?;
                 Err(ChangeError::NotLeader)
             }

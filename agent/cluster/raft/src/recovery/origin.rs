@@ -33,9 +33,14 @@ impl Origin {
     /// Returns the origin of an earlier attempt, or else stores and returns `current`.
     pub(super) async fn keep(dir: &Path, current: Self) -> io::Result<Self> {
         let path = dir.join(FILE);
-        let keep = move || match fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
-            Some(earlier) => Ok(earlier),
-            None => atomic_file::replace(&path, &serde_json::to_vec(&current)?).map(|()| current),
+        let keep = move || match fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Ok(earlier) => Ok(earlier),
+            Err(missing) if missing.kind() == io::ErrorKind::NotFound => {
+                atomic_file::replace(&path, &serde_json::to_vec(&current)?).map(|()| current)
+            }
+            Err(error) => {
+                Err(io::Error::other(format!("read {FILE}: {error}; copy it from another server, or remove it")))
+            }
         };
         blocking(keep).await
     }

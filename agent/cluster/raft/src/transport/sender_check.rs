@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::message::{Message, Request};
 use super::server::Server;
+use crate::membership::affiliation::report_stranger;
 use crate::membership::changes::Reconfiguration;
 use crate::membership::peer_directory::Suffrage;
 use crate::types::{ServerId, Vote};
@@ -43,7 +44,7 @@ impl Server {
             return Ok(());
         }
         let checked = raft.pool.check_cluster(request.cluster);
-        checked.inspect_err(|refusal| raft.strangers.report(&from.to_string(), &refusal.text))?;
+        checked.inspect_err(|refusal| report_stranger(&from.to_string(), &refusal.text))?;
         let has_id = request.cluster.is_some();
         match &request.message {
             Message::Append(record) | Message::PipelinedAppend(record) => {
@@ -96,7 +97,7 @@ impl Server {
         let reason = "it claims to lead, and no voter of this cluster follows it";
         let may_be_deposed = vote.leader_id.term < own.term;
         if !may_be_deposed {
-            raft.strangers.report(&from.to_string(), &reason);
+            report_stranger(&from.to_string(), &reason);
         }
         Err(Refusal::new(RefusalCode::WrongServer, reason))
     }

@@ -28,6 +28,7 @@ use crate::bootstrap::agreement::Agreement;
 use crate::election::observations::Observations;
 use crate::election::vote_reason::VoteReason;
 use crate::election::voting::Voter;
+use crate::membership::affiliation::report_stranger;
 use crate::membership::changes::Reconfiguration;
 use crate::membership::data_loss::Admission;
 use crate::membership::divergence::{self, Claims, History};
@@ -355,7 +356,7 @@ impl Server {
         let name = |id| self.observed.peers.name_of(id);
         if self.observed.peers.suffrage_of(leader) != Some(Suffrage::Voter) {
             let reason = "it is no voter here, and its Raft log has another history";
-            self.reconfiguration.strangers.report(&name(leader), &reason);
+            report_stranger(&name(leader), &reason);
             return Err(Refusal::new(RefusalCode::WrongServer, reason));
         }
         let text = divergence::describe(&name(self.id), &name(leader), index);

@@ -47,7 +47,7 @@ fn a_dev_server_gets_a_client_in_an_outage_only_by_a_join_at_that_client() {
     let laptop = datacenter.new_servers(DEV, 1);
     datacenter.start_servers(&laptop);
     let refusal = datacenter.join_by_operator(laptop[0].host, 0).expect_err("a laptop");
-    assert!(refusal.contains("run the command join on this client"), "{refusal}");
+    assert!(refusal.contains("for a -dev cluster on the client"), "{refusal}");
     datacenter.permitted.insert(DEV.to_owned());
     assert_eq!(datacenter.join_by_operator(0, laptop[0].host), Ok(()));
 }
