@@ -52,7 +52,8 @@ pub(super) struct ClusterChoice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trust {
-    /// The cluster has run beside a majority of this client's servers, so it is no successor.
+    /// The cluster has run beside a majority of this client's servers, or an operator has moved the client away from
+    /// it, so it is no successor.
     Rival,
     /// An operator has joined a client to the cluster.
     Named,
@@ -340,6 +341,11 @@ impl Swim {
         if self.config.tags.get(MOVED_TO_TAG).is_some_and(|named| named != cluster.to_tag()) {
             let is_founded = self.cluster_choice.trust.contains_key(&Cluster::New);
             self.announce_tag(MOVED_TO_TAG, is_founded.then(|| cluster.to_tag()), out);
+        }
+        if let Some(former @ Cluster::Id(_)) = self.clusters.own.clone()
+            && self.cluster_choice.trust.get(&cluster) == Some(&Trust::Named)
+        {
+            self.set_trust(former, Trust::Rival);
         }
         self.cluster_choice.trust.retain(|other, trust| *trust == Trust::Rival && *other != cluster);
         self.cluster_choice.holders.clear();

@@ -60,6 +60,7 @@ impl State {
             (Copy, OperatorJoins) => (Member, None),
             (Copy, _) | (_, MeetsOriginal) => (Copy, None),
             (Passive, NodeIsFree) => (New, None),
+            (Passive, MeetsSuccessor) => (Passive, Some(Action::Move)),
             (Passive, _) | (_, NodeIsClaimed) => (Passive, None),
             (_, HasCluster) => (Member, None),
             (New | Joining, SeesNoCluster) => (Searching, Some(Action::StartSearch)),

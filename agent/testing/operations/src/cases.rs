@@ -54,6 +54,7 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 c1; add s2; catch-up s2; leave s1"),
     ("passed", "form s1 c1; add s2; catch-up s2; stop s1; wait 10; retire s1"),
     ("passed", "form s1 c1; add s2; wait 20; retire s2"),
+    ("passed", "form s1 c1 c2; power-cut c1; interrupt s1; move c1 c3; wait 1.85; start c3; wipe s1; start s1"),
     // Strangers
     ("passed", "form s1 c1; clone c1 x1 same-name; wait 3; stop x1; wait 5"),
     ("passed", "form s1 c1; clone c1 x1 same-id; wait 3; stop x1; wait 5"),

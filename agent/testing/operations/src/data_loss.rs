@@ -29,6 +29,19 @@ impl Run {
         self.may_need_advice = true;
     }
 
+    /// Notes that as many empty servers run as `bootstrap_expect` asks for, and none with data. They may form a cluster,
+    /// as in Consul. No key is given up by that.
+    pub(crate) fn after_starting(&mut self, host: &str) {
+        let mut servers = self.site.servers(datacenter_of(host));
+        let has_data = |server: &String| !keys_on_disk(&data_dir(server)).is_empty();
+        let expected = self.site.machine(host).settings["bootstrap_expect"].as_u64().filter(|count| *count > 1);
+        let stopped = Vec::from_iter(servers.extract_if(.., |server| !self.site.is_running(server)));
+        let are_enough = expected.is_some_and(|count| servers.len() as u64 >= count);
+        if are_enough && !stopped.is_empty() && !servers.iter().any(has_data) && stopped.iter().any(has_data) {
+            self.forfeit(datacenter_of(host), []);
+        }
+    }
+
     /// Counts a server whose data is about to be lost. Returns the keys on the disk of each other member, or none if
     /// the cluster does not depend on this host.
     fn lose_disk(&mut self, host: &str) -> Option<Vec<BTreeSet<Key>>> {

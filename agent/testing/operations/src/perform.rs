@@ -211,7 +211,9 @@ impl Run {
             return self.start_copy(host);
         }
         self.site.start(host);
-        if !is_server(host) {
+        if is_server(host) {
+            self.after_starting(host);
+        } else {
             self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);
         }
     }
@@ -222,6 +224,9 @@ impl Run {
         if self.is_disturbed {
             remove_directory(&data_dir(host).join("serf"));
             self.site.machine(host).settings["retry_join"] = json!([]);
+            if !data_dir(host).join("raft/peers.json").exists() {
+                self.split(&[host]);
+            }
         }
         self.site.start(host);
         sleep(MEETING_TIME);
@@ -409,6 +414,9 @@ impl Run {
         if is_server(host) && self.site.servers(datacenter_of(host)).iter().any(|other| other != host) {
             self.cut_power(host);
             self.before_destroying(host);
+            if self.site.machine(host).role == Role::Replaced {
+                self.forfeit(datacenter_of(host), &keys_on_disk(&data_dir(host)) - &self.restored);
+            }
             self.site.machine(host).role = Role::Outsider;
             self.site.machine(host).is_retired = true;
         }

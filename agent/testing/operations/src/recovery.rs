@@ -54,8 +54,9 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 8] = [
+const ADVICE: [Advice; 9] = [
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
+    Advice { name: "correct peers.json", text: "Correct that file", follow: recover_with_peers },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
     Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
     Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
