@@ -392,6 +392,8 @@ impl Run {
             if let Some(model) = servers.first().filter(|_| !self.site.machines.contains_key(host)) {
                 let expect = self.site.machine(model).settings["bootstrap_expect"].clone();
                 self.site.install(host, Role::Member).settings["bootstrap_expect"] = expect;
+                // The new server may be the first by its name, and then has no join address.
+                self.needs_joins |= self.site.form.has("no-join");
                 self.start(host);
             }
         }

@@ -54,13 +54,14 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 9] = [
+const ADVICE: [Advice; 10] = [
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
     Advice { name: "correct peers.json", text: "Correct that file", follow: recover_with_peers },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
     Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
     Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
     Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
+    Advice { name: "empty this server", text: "with an empty data directory", follow: empty_server },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
     Advice { name: "join at the server", text: "between this server and a client", follow: join_at_server },
     Advice { name: "bootstrap again", text: "start the new ones again with bootstrap_expect", follow: bootstrap_again },
@@ -116,6 +117,11 @@ fn move_data_aside(run: &mut Run, host: &str, _: &str) {
         run.needs_joins = true;
         run.start(&server);
     }
+}
+
+fn empty_server(run: &mut Run, host: &str, line: &str) {
+    run.halt(host, Signal::KILL);
+    move_data_aside(run, host, line);
 }
 
 fn bootstrap_again(run: &mut Run, host: &str, line: &str) {

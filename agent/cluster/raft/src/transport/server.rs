@@ -355,7 +355,8 @@ impl Server {
         let Some(index) = history.contradiction(claims) else { return Ok(()) };
         let name = |id| self.observed.peers.name_of(id);
         if self.observed.peers.suffrage_of(leader) != Some(Suffrage::Voter) {
-            let reason = "it is no voter here, and its Raft log has another history";
+            let reason = "it is no voter here, and its Raft log has another history; if it leads the right cluster, stop \
+                          this server, and start it with an empty data directory";
             report_stranger(&name(leader), &reason);
             return Err(Refusal::new(RefusalCode::WrongServer, reason));
         }
