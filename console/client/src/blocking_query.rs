@@ -20,6 +20,7 @@ use crate::request_error::{RequestError, poll_error};
 
 /// How long the agent may hold a request.
 const WAIT: Duration = Duration::from_secs(60);
+const SHORT_WAIT: Duration = Duration::from_secs(2);
 /// The pause after a response without an index. A request without an index does not block, so the query would otherwise
 /// spin.
 const NO_INDEX_PAUSE: Duration = Duration::from_secs(1);
@@ -65,6 +66,12 @@ impl BlockingQuery {
     /// suggests.
     pub(crate) fn with_pause(self, pause_min: Duration) -> Self {
         Self { pause_min, ..self }
+    }
+
+    /// A query that the agent holds only briefly, for data of which it watches only a part. Consul: the index of config
+    /// entries is that of all kinds, but only a change of the listed kind ends the wait.
+    pub(crate) fn with_short_wait(self) -> Self {
+        Self { watch: Watch::new(SHORT_WAIT), ..self }
     }
 
     /// A query of a path that names one object, such as a key. Status 404 is reported as empty data.

@@ -26,8 +26,10 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     let source = Source::List(kind);
     let query = if request.is_key_scan {
         BlockingQuery::of_key_scan(session, source)
-    } else {
+    } else if request.more_paths.is_empty() {
         BlockingQuery::new(session, source)
+    } else {
+        BlockingQuery::new(session, source).with_short_wait()
     };
     let select = |watch: &CatalogWatch| watch.lists.contains(&kind).then_some(());
     let decode = move |answer: Answer| {

@@ -1,6 +1,6 @@
 //! Reads, writes and deletes one object of any [`ObjectType`].
 //!
-//! Consul has check-and-set only for config entries. For other objects, a consistent read just before the write detects
+//! Consul has check-and-set only for config entries and intentions. For other objects, a consistent read just before the write detects
 //! a conflicting change, unless that change happens between the two requests.
 //!
 //! The editor and `console apply` both write through this module. A stored secret is hidden from the model, and put
@@ -34,6 +34,8 @@ pub enum WriteError {
     Exists(ObjectType, String),
     #[error("{}", t!("not written: the catalog has no node {node}; create it in :catalog-nodes", node = .0))]
     NoNode(String),
+    #[error("{}", t!("not written: {field} belongs to all intentions of the destination; set it in :config-entries", field = .0))]
+    NotOfIntention(String),
     #[error(transparent)]
     Secret(#[from] UnknownSecret),
     #[error("{}", crate::jobs::describe(.0))]
@@ -72,7 +74,7 @@ pub fn create<'a>(
         let request = match object {
             ObjectType::Node => catalog::register_node(client, document, None),
             ObjectType::Instance => catalog::register_instance(client, document).await?,
-            ObjectType::Intention => intention::write(client, document, None).await?,
+            ObjectType::Intention => intention::change(client, None, Some(&document)).await?,
             ObjectType::ConfigEntry => client.put(object.path()).query("cas", 0).json_body(&document),
             ObjectType::Query => client.post(object.path()).json_body(&document),
             _ => client.put(object.path()).json_body(&document),
@@ -95,7 +97,7 @@ pub fn replace<'a>(
         let request = match object {
             ObjectType::Node => catalog::register_node(client, document, stored.as_ref()),
             ObjectType::Instance => catalog::register_instance(client, document).await?,
-            ObjectType::Intention => intention::write(client, document, stored.as_ref()).await?,
+            ObjectType::Intention => intention::change(client, stored.as_ref(), Some(&document)).await?,
             ObjectType::ConfigEntry => client.put(object.path()).query("cas", index).json_body(&document),
             _ => client.put(&path(object, id)).json_body(&document),
         };
@@ -122,7 +124,9 @@ pub fn delete<'a>(
                 let (node, id) = console_plan::document::node_and_id(id);
                 catalog::deregister(client, &node, id)
             }
-            ObjectType::Intention => intention::delete(client, id).await?,
+            ObjectType::Intention => {
+                intention::change(client, intention::read(client, id).await?.as_ref(), None).await?
+            }
             ObjectType::Session => client.put(&format!("/v1/session/destroy/{id}")),
             _ => client.delete(&path(object, id)),
         };

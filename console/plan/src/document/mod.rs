@@ -95,6 +95,8 @@ impl ObjectType {
             Self::Intention => &["Precedence", "CreatedAt", "UpdatedAt"],
             Self::ConfigEntry => &["Status"],
             Self::Node => &["Datacenter"],
+            // An agent reports the default one of `Ports` as `Port`, and refuses a registration with both.
+            Self::Instance if stored.get("Ports").is_some_and(|ports| ports[0].is_object()) => &["PeerName", "Port"],
             Self::Instance => &["PeerName"],
             _ => &[],
         };
@@ -117,9 +119,7 @@ impl ObjectType {
             // The only entry of the kind `mesh` has no name of its own.
             Self::ConfigEntry => format!("{}/{}", field("Kind"), or("Name", "Kind")),
             Self::Intention => {
-                let peer = field("SourcePeer");
-                let prefix = if peer.is_empty() { String::new() } else { format!("peer:{peer}/") };
-                format!("{prefix}{} => {}", field("SourceName"), field("DestinationName"))
+                format!("{} => {}", intention_side(fields, "Source"), intention_side(fields, "Destination"))
             }
             Self::Instance => instance_id(field("Node"), or("ID", "Name")),
             _ => return None,
@@ -148,6 +148,20 @@ pub fn index(stored: &Fields) -> u64 {
 /// The text of a field, which is empty unless the field is a string.
 pub fn text_of<'a>(fields: &'a Fields, name: &str) -> &'a str {
     fields.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The `Source` or the `Destination` of an intention, with all that tells it from others of the same name.
+pub fn intention_side(intention: &Fields, side: &str) -> String {
+    let field = |name: &str| text_of(intention, &format!("{side}{name}"));
+    let qualifiers = [("peer:", "Peer"), ("group:", "SamenessGroup"), ("partition:", "Partition"), ("", "NS")];
+    let given = qualifiers.into_iter().filter(|(_, name)| !is_default(name, field(name)));
+    given.flat_map(|(label, name)| [label, field(name), "/"]).chain([field("Name")]).collect()
+}
+
+/// Whether a field has the value that a missing one has. Only namespaces and partitions are called `default`.
+pub fn is_default(field: &str, value: &str) -> bool {
+    let is_tenancy = ["NS", "Namespace", "Partition"].iter().any(|ending| field.ends_with(ending));
+    value.is_empty() || (is_tenancy && value == "default")
 }
 
 /// The ID of an instance, `NODE/ID`. Both parts may contain slashes, so those of the node are escaped.
@@ -187,6 +201,13 @@ mod tests {
             json!({"ID": "1", "Name": "r", "Policies": [{"ID": "2", "Name": "p"}, {"ID": "3"}], "ModifyIndex": 7});
         let expected = json!({"Name": "r", "Policies": [{"Name": "p"}, {"ID": "3"}]});
         assert_eq!(ObjectType::Role.editable(&fields(stored)), fields(expected));
+    }
+
+    #[test]
+    fn an_instance_with_ports_is_edited_without_its_derived_port() {
+        let has_port =
+            |ports| ObjectType::Instance.editable(&fields(json!({"Port": 80, "Ports": ports}))).contains_key("Port");
+        assert_eq!([json!([{"Port": 80}]), json!([]), Value::Null].map(has_port), [false, true, true]);
     }
 
     #[test]

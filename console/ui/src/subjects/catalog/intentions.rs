@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use console_plan::document::ObjectType;
+use console_plan::document::{Fields, ObjectType, intention_side, text_of};
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
@@ -16,6 +16,16 @@ use crate::kind::writable::Writable;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
 
+const IDENTITY: [&str; 7] = [
+    "SourceName",
+    "SourceNS",
+    "SourcePartition",
+    "SourcePeer",
+    "SourceSamenessGroup",
+    "DestinationName",
+    "DestinationNS",
+];
+
 pub static INTENTIONS: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("intentions", "list the intentions of a Consul cluster")),
     writable: Some(Writable::of::<Intention>(ObjectType::Intention)),
@@ -27,9 +37,11 @@ pub static INTENTIONS: ObjectKind = ObjectKind {
 struct Intention {
     /// The identity of the intention, made of its source and destination: since Consul 1.9, an intention has no ID.
     key: String,
-    source_name: String,
-    source_peer: String,
-    destination_name: String,
+    /// The services with their peers, partitions and namespaces.
+    source: String,
+    destination: String,
+    /// The fields that tell the intention from others.
+    identity: Vec<(String, String)>,
     /// The action of the intention; empty if rules for HTTP requests decide instead.
     action: String,
     description: String,
@@ -37,11 +49,6 @@ struct Intention {
 }
 
 impl Intention {
-    fn source(&self) -> String {
-        let Self { source_name: name, source_peer: peer, .. } = self;
-        if peer.is_empty() { name.clone() } else { format!("peer:{peer}/{name}") }
-    }
-
     fn action(&self) -> &str {
         if self.action.is_empty() { "L7 rules" } else { &self.action }
     }
@@ -52,8 +59,8 @@ impl Resource for Intention {
     const PERMISSION: &'static str = "intention:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("SOURCE", &["source"], (8, 32), |_, row| row.source().into()).strong().searched(),
-        Column::<Self>::new("DESTINATION", &["destination"], (11, 32), |_, row| row.destination_name.as_str().into())
+        Column::<Self>::new("SOURCE", &["source"], (8, 32), |_, row| row.source.as_str().into()).strong().searched(),
+        Column::<Self>::new("DESTINATION", &["destination"], (11, 32), |_, row| row.destination.as_str().into())
             .strong()
             .searched(),
         Column::<Self>::new("ACTION", &["action"], (8, 8), |_, row| row.action().into()).searched(),
@@ -83,11 +90,10 @@ impl Resource for Intention {
     }
 
     fn detail(&self) -> Detail {
-        let service = |name: &str| (name != "*").then(|| SERVICES.object(name));
-        let source = if self.source_peer.is_empty() { service(&self.source_name) } else { None };
+        let service = |name: &str| (!name.contains(['*', '/'])).then(|| SERVICES.object(name));
         let fields = vec![
-            Field::new("source", self.source()).linked(source),
-            Field::new("destination", &self.destination_name).linked(service(&self.destination_name)),
+            Field::new("source", &self.source).linked(service(&self.source)),
+            Field::new("destination", &self.destination).linked(service(&self.destination)),
             Field::new("action", self.action()),
             Field::new(t!("description"), &self.description),
         ];
@@ -95,14 +101,16 @@ impl Resource for Intention {
     }
 
     fn json(&self) -> JsonRequest {
-        JsonRequest::new(Self::PATH)
-            .with("SourceName", &self.source_name)
-            .with("SourcePeer", &self.source_peer)
-            .with("DestinationName", &self.destination_name)
+        self.identity.iter().fold(JsonRequest::new(Self::PATH), |request, (field, value)| request.with(field, value))
     }
 
     fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
-        let with_key = |row: Self| Self { key: format!("{} => {}", row.source(), row.destination_name), ..row };
-        Ok(resource::decode_list(body)?.into_iter().map(with_key).collect())
+        let row = |fields: Fields| {
+            let [source, destination] = ["Source", "Destination"].map(|side| intention_side(&fields, side));
+            let identity = IDENTITY.map(|name| (name.to_owned(), text_of(&fields, name).to_owned())).into();
+            let key = ObjectType::Intention.id_in(&fields).unwrap_or_default();
+            Ok(Self { key, source, destination, identity, ..serde_json::from_value(fields.into())? })
+        };
+        resource::decode_list(body)?.into_iter().map(row).collect()
     }
 }
