@@ -75,6 +75,15 @@ pub struct Options {
     /// The kinds of objects and the folders of keys to export, plan or apply.
     pub kinds: Vec<String>,
     pub folders: Vec<String>,
+    /// The patterns of the names that a directory manages, and of those that it leaves alone.
+    pub only: Vec<String>,
+    pub exclude: Vec<String>,
+    /// The folder of keys that a directory is applied to.
+    pub into: Option<String>,
+    /// Whether a warning of a plan is an error.
+    pub strict: bool,
+    /// Whether a plan shows the values that may be secrets.
+    pub reveal: bool,
     /// Whether a plan also deletes the objects that have no file.
     pub prune: bool,
     /// The ID of the only plan that may be applied.
@@ -138,6 +147,7 @@ macro_rules! sets {
 /// The verbs that obey the flags of a migration: `migrate`, and the screen (the empty verb) for its command `:migrate`.
 const MIGRATING: &[&str] = &["migrate", ""];
 
+const PLANNING: &[&str] = &["plan", "apply"];
 const WITH_FILES: &[&str] = &["export", "plan", "apply"];
 
 /// All flags, in the order of the help. Help, completions and the parser use this table.
@@ -416,8 +426,27 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(WITH_FILES),
-    switch("prune", "also delete objects without a file, in the kinds and folders of DIR", sets!(prune))
-        .only(&["plan", "apply"]),
+    flag("only", "PATTERN", "export: claim only these names of a kind, such as policies/shop-*", |options, value| {
+        options.only.push(value.to_owned());
+        Ok(())
+    })
+    .only(&["export"]),
+    flag("exclude", "PATTERN", "leave these objects alone, such as keys/*/password", |options, value| {
+        options.exclude.push(value.to_owned());
+        Ok(())
+    })
+    .only(WITH_FILES),
+    flag("into", "FOLDER", "apply the keys of DIR to this folder instead of their own", |options, value| {
+        if value.is_empty() {
+            bail!("needs a folder of keys, or / for all");
+        }
+        options.into = Some(value.to_owned());
+        Ok(())
+    })
+    .only(PLANNING),
+    switch("strict", "fail if the plan has a warning", sets!(strict)).only(PLANNING),
+    switch("reveal", "show the values in a plan that may be secrets", sets!(reveal)).only(PLANNING),
+    switch("prune", "also delete objects without a file, in the claim of DIR", sets!(prune)).only(PLANNING),
     flag("plan", "ID", "apply: stop unless the plan is still the one that console plan printed", |options, value| {
         options.plan = Some(value.to_owned());
         Ok(())

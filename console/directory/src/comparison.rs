@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use console_plan::document::Fields;
 use console_plan::object::{Content, Kind, Name};
 use console_plan::{Action, Plan, Step, Wanted};
 use serde_json::Value;
@@ -26,26 +27,32 @@ pub(crate) struct Comparison {
     pub(crate) plan: Plan,
     /// The objects of the scope that have no file, and that the plan keeps.
     pub(crate) extra: Vec<Name>,
+    /// The request body of each object other than a key that the plan writes.
+    pub(crate) bodies: BTreeMap<Name, Fields>,
 }
 
 pub(crate) fn compare(declaration: &Declaration, current: &Current, prunes: bool) -> Result<Comparison, Error> {
     let mut wanted = match_names(declaration, current)?;
-    match_binding_rules(&declaration.binding_rules, current, &mut wanted);
-    let names = current.managed(&declaration.scope).map(|(name, _)| name);
-    let mut extra: Vec<Name> = names.filter(|name| !wanted.contains_key(name)).cloned().collect();
+    match_binding_rules(declaration, current, &mut wanted);
+    let undeclared = current.managed(&declaration.scope).filter(|(name, _)| !wanted.contains_key(name));
+    let undeclared: Vec<(&Name, &Content)> = undeclared.map(|(name, stored)| (name, &stored.content)).collect();
+    let mut extra: Vec<Name> = undeclared.iter().map(|(name, _)| (*name).clone()).collect();
     if prunes {
-        if let Some(name) = extra.iter().find(|name| declaration.partial.contains(&name.kind)) {
-            return Err(Error::PartialExport(name.clone()));
-        }
-        extra.iter().try_for_each(|name| declaration.refuse_unread_file(name))?;
+        declaration.refuse_prune(&undeclared)?;
         wanted.extend(extra.drain(..).map(|name| (name, None)));
     }
     resolve_links(current, &mut wanted)?;
     let plan = Plan::between(&current.state, wanted);
+    let mut bodies = BTreeMap::new();
     for step in &plan.steps {
-        validate(step, current).map_err(|cause| cause.of(&step.name))?;
+        let Some(Content::Document(new)) = &step.after else { continue };
+        validate(step, new, current).map_err(|cause| cause.of(&step.name))?;
+        let stored = current.responses.get(&step.name).unwrap_or(&Value::Null);
+        let whole = document::with_unknown_fields(step.name.kind, new, stored);
+        let whole = whole.map_err(|field| ObjectError::UnknownField(field).of(&step.name))?;
+        bodies.insert(step.name.clone(), document::to_body(&whole));
     }
-    Ok(Comparison { plan, extra })
+    Ok(Comparison { plan, extra, bodies })
 }
 
 /// Matches the declared objects that have names with those of the cluster. Consul: a name that differs only by case is
@@ -55,7 +62,7 @@ fn match_names(declaration: &Declaration, current: &Current) -> Result<Wanted, E
     let documents = current.state.keys().filter(|name| name.kind != Kind::Key);
     let existing: BTreeMap<_, &Name> = documents.map(|name| (folded(name), name)).collect();
     let mut wanted = Wanted::new();
-    for (name, content) in &declaration.objects {
+    for (name, content) in declaration.objects.iter().filter(|(name, _)| !current.is_locked(name)) {
         let name = existing.get(&folded(name)).copied().unwrap_or(name);
         if current.unmanaged.contains(name) {
             return Err(ObjectError::Unmanaged.of(name));
@@ -67,9 +74,10 @@ fn match_names(declaration: &Declaration, current: &Current) -> Result<Wanted, E
 
 /// Matches the declared binding rules with those of the cluster. An edited rule must replace the old one, which would
 /// otherwise go on granting until a prune.
-fn match_binding_rules(declared: &[Value], current: &Current, wanted: &mut Wanted) {
-    let mut unmatched: Vec<&Value> = declared.iter().collect();
-    let existing: Vec<_> = current.state.iter().filter(|(name, _)| name.kind == Kind::BindingRule).collect();
+fn match_binding_rules(declaration: &Declaration, current: &Current, wanted: &mut Wanted) {
+    let mut unmatched: Vec<&Value> = declaration.binding_rules.iter().collect();
+    let existing: Vec<_> =
+        current.managed(&declaration.scope).filter(|(name, _)| name.kind == Kind::BindingRule).collect();
     for is_same in SAME_RULE {
         for (name, stored) in &existing {
             let old = document_of(&stored.content);
@@ -116,8 +124,7 @@ fn resolve_links(current: &Current, wanted: &mut Wanted) -> Result<(), Error> {
 
 /// Validates the fields that a step changes. Others are not checked, because the cluster may have names and rules that
 /// this version would not accept.
-fn validate(step: &Step, current: &Current) -> Result<(), ObjectError> {
-    let Some(Content::Document(new)) = &step.after else { return Ok(()) };
+fn validate(step: &Step, new: &Value, current: &Current) -> Result<(), ObjectError> {
     let old = step.before.as_ref().map_or(&Value::Null, |stored| document_of(&stored.content));
     let is_new = step.action() == Action::Create;
     let method = text(new, "AuthMethod");

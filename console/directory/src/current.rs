@@ -11,6 +11,7 @@ use console_plan::object::{Content, Kind, Name, State, Stored};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 use shared_acl::Resource;
+use shared_api::kv::SEMAPHORE_FLAGS;
 use shared_api::query::FILTERED_BY_ACLS;
 use shared_client::Client;
 use shared_cluster::service_impact::Visibility;
@@ -26,8 +27,12 @@ const BUILT_IN: &str = "00000000-0000-0000-0000-0000000000";
 
 #[derive(Debug, Default)]
 pub(crate) struct Current {
+    /// The address of the agent that was read.
+    pub(crate) agent: String,
     /// The objects that were read. Roles refer to policies, so both kinds are read if the scope has either.
     pub(crate) state: State,
+    /// The objects other than keys as the API has them, with the fields that this release does not know.
+    pub(crate) responses: BTreeMap<Name, Value>,
     /// Built-in policies, and queries that end with a session. They are neither exported nor pruned.
     pub(crate) unmanaged: BTreeSet<Name>,
     /// The prepared queries that have a stored token, each with whether the token in use may read that token.
@@ -55,7 +60,7 @@ impl Current {
         if kinds.contains(&Kind::Policy) || kinds.contains(&Kind::Role) {
             kinds.extend([Kind::Policy, Kind::Role]);
         }
-        let mut current = Self::default();
+        let mut current = Self { agent: client.address().to_owned(), ..Self::default() };
         for kind in kinds {
             let failed = |cause| Error::of_read(kind, cause);
             let mut is_filtered = false;
@@ -106,6 +111,7 @@ impl Current {
                 "" => {}
                 token => drop(self.query_tokens.insert(name.clone(), token != HIDDEN)),
             }
+            self.responses.insert(name.clone(), fields.clone());
             self.state.insert(name, stored);
         }
         Ok(())
@@ -113,7 +119,23 @@ impl Current {
 
     /// The objects of the scope that an export writes to files, and that a plan may change or prune.
     pub(crate) fn managed<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = (&'a Name, &'a Stored)> {
-        self.state.iter().filter(|(name, _)| scope.has(name) && !self.unmanaged.contains(name))
+        self.state.iter().filter(|(name, _)| scope.has(name) && !self.unmanaged.contains(name) && !self.is_locked(name))
+    }
+
+    /// Whether a key belongs to the programs that lock it: a session holds it, or it lists the holders of a semaphore.
+    pub(crate) fn is_locked(&self, name: &Name) -> bool {
+        let is_semaphore = |stored: &Stored| matches!(stored.content, Content::Value { flags: SEMAPHORE_FLAGS, .. });
+        self.state.get(name).is_some_and(|stored| stored.is_locked || is_semaphore(stored))
+    }
+
+    /// Whether the file of an object lacks a field other than a query's token.
+    pub(crate) fn has_unknown_fields(&self, name: &Name) -> bool {
+        let (Some(stored), Some(mut response)) = (self.state.get(name), self.responses.get(name).cloned()) else {
+            return false;
+        };
+        response["Token"].take();
+        let document = document_of(&stored.content);
+        document::with_unknown_fields(name.kind, document, &response).as_ref() != Ok(document)
     }
 
     /// Whether an object was not read although it may exist.
@@ -139,6 +161,12 @@ pub(crate) async fn may_read(client: &Client, names: Vec<Name>) -> BTreeMap<Name
     let questions: Vec<(Resource, &str)> = names.iter().map(|(resource, it)| (*resource, it.text.as_str())).collect();
     let answers = token_access::may_read(client, &questions).await.unwrap_or_default();
     names.into_iter().map(|(_, name)| name).zip(answers).collect()
+}
+
+/// The size limit of a value at the agent. `None` if the token may not read the agent's configuration.
+pub(crate) async fn value_limit(client: &Client) -> Option<usize> {
+    let agent: Value = client.gateway().get("/v1/agent/self").json().await.ok()?;
+    usize::try_from(agent["DebugConfig"]["KVMaxValueSize"].as_u64()?).ok()
 }
 
 pub(crate) fn to_stored(kind: Kind, fields: &Value) -> Result<Stored, InvalidField> {

@@ -3,6 +3,7 @@
 //! A document has the fields of the API in a fixed order, without empty ones and those that servers assign. It refers
 //! to policies by name, since their IDs differ between clusters.
 
+use console_plan::document::is_default;
 use console_plan::object::Kind;
 use serde_json::{Map, Value, json};
 
@@ -96,14 +97,23 @@ const TARGET: Shape = Record(&[("Datacenter", Text), ("Peer", Text)]);
 
 /// The normal form of an object of any kind but keys.
 pub(crate) fn normalize(kind: Kind, value: &Value, source: Source) -> Result<Value, InvalidField> {
-    let shape = match kind {
+    shape_of(kind).normalize(value, "", source)
+}
+
+/// Adds to a document the fields of the `stored` object that the normal form lacks, such as those of later versions
+/// and the token of a query. The error is the path of one that has no certain place in the document.
+pub(crate) fn with_unknown_fields(kind: Kind, document: &Value, stored: &Value) -> Result<Value, String> {
+    shape_of(kind).with_unknown_fields(document, stored, "")
+}
+
+fn shape_of(kind: Kind) -> Shape {
+    match kind {
         Kind::Key => Record(&[]),
         Kind::Policy => POLICY,
         Kind::Role => ROLE,
         Kind::BindingRule => BINDING_RULE,
         Kind::PreparedQuery => QUERY,
-    };
-    shape.normalize(value, "", source)
+    }
 }
 
 /// The body of the request that writes a document.
@@ -164,6 +174,54 @@ impl Shape {
         }
     }
 
+    fn with_unknown_fields(self, new: &Value, stored: &Value, path: &str) -> Result<Value, String> {
+        match (self, stored) {
+            (Record(fields), Value::Object(stored)) => {
+                let mut whole = new.as_object().cloned().unwrap_or_default();
+                let is_default = |name: &str, value: &Value| value.as_str().is_some_and(|text| is_default(name, text));
+                for (name, value) in stored.iter().filter(|(name, value)| !is_empty(value) && !is_default(name, value))
+                {
+                    let kept = match fields.iter().find(|(known, _)| known == name) {
+                        Some((_, shape)) => shape.with_unknown_fields(&new[name], value, &path_to(path, name))?,
+                        None if ASSIGNED.contains(&name.as_str()) => continue,
+                        None => value.clone(),
+                    };
+                    whole.extend((!is_empty(&kept)).then(|| (name.clone(), kept)));
+                }
+                Ok(whole.into())
+            }
+            (List(shape) | Set(shape), Value::Array(stored)) => {
+                let normal = |item| shape.normalize(item, path, Source::Api).unwrap_or_default();
+                let mut rest: Vec<(Value, &Value)> = stored.iter().map(|item| (normal(item), item)).collect();
+                let mut whole = Vec::new();
+                let mut has_new_item = false;
+                for item in new.as_array().into_iter().flatten() {
+                    // The normal form of a set has one item for all that differ only in unknown fields.
+                    let count = if matches!(self, Set(_)) { usize::MAX } else { 1 };
+                    let same: Vec<_> = rest.extract_if(.., |(normal, _)| normal == item).take(count).collect();
+                    has_new_item |= same.is_empty();
+                    whole.extend(same.is_empty().then(|| item.clone()));
+                    for (_, stored) in same {
+                        whole.push(shape.with_unknown_fields(item, stored, path)?);
+                    }
+                }
+                // An item that is gone may have been edited into a new one. Of equal items, it may be any.
+                let is_in_doubt = |item: &Value| rest.iter().any(|(gone, _)| gone == item);
+                for (normal, stored) in
+                    stored.iter().map(|it| (normal(it), it)).filter(|(it, _)| has_new_item && is_in_doubt(it))
+                {
+                    let whole = shape.with_unknown_fields(&normal, stored, path)?;
+                    let mut fields = whole.as_object().into_iter().flatten();
+                    if let Some((name, _)) = fields.find(|(name, value)| normal[name.as_str()] != **value) {
+                        return Err(format!("{path}[].{name}"));
+                    }
+                }
+                Ok(whole.into())
+            }
+            _ => Ok(new.clone()),
+        }
+    }
+
     fn description(self) -> &'static str {
         match self {
             Assigned | Text | Rules => "a text in quotes",
@@ -184,7 +242,7 @@ fn normalize_record(
     path: &str,
     source: Source,
 ) -> Result<Value, InvalidField> {
-    let path_of = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+    let path_of = |name: &str| path_to(path, name);
     let known = || fields.iter().map(|(name, _)| *name);
     let is_known = |name: &str| known().chain(ASSIGNED).any(|known| known.eq_ignore_ascii_case(name));
     let given = || given.iter().filter(|(_, value)| !is_empty(value));
@@ -206,6 +264,10 @@ fn normalize_record(
         }
     }
     Ok(normal.into())
+}
+
+fn path_to(parent: &str, field: &str) -> String {
+    if parent.is_empty() { field.to_owned() } else { format!("{parent}.{field}") }
 }
 
 /// Whether a value is one of Go's zero values, which mean the same as a missing field.

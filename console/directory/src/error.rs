@@ -10,7 +10,7 @@ use shared_client::Error::Status;
 
 use crate::document::InvalidField;
 use crate::manifest::MANIFEST;
-use crate::scope::{folder_name, kind_names, label};
+use crate::scope::{InvalidPattern, folder_name, kind_names, label};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -20,8 +20,14 @@ pub enum Error {
     UnknownKind(String),
     #[error("{MANIFEST} does not claim {0}; add it there, or remove the flag")]
     Unclaimed(String),
-    #[error("the file of kv export has only keys; remove --kind")]
+    #[error(transparent)]
+    Pattern(#[from] InvalidPattern),
+    #[error("{MANIFEST} claims the {} with other patterns or none; put the pattern into its list \"only\"", folder_name(*.0))]
+    ClaimedOtherwise(Kind),
+    #[error("the file of kv export and --into concern only keys; remove --kind")]
     OnlyKeys,
+    #[error("--into needs one folder to take the keys from; name it with --folder")]
+    SeveralFolders,
     #[error("the file of kv export claims no folder; name the one to prune with --folder")]
     NothingToPrune,
     #[error("read the {}: {cause}", folder_name(*.kind))]
@@ -72,7 +78,11 @@ pub enum FileError {
     TooLarge(usize),
     #[error("it is in the way of the export, and is no part of an earlier one; move it, or choose another directory")]
     InTheWay,
-    #[error("it is missing; console export writes one")]
+    #[error(transparent)]
+    Pattern(#[from] InvalidPattern),
+    #[error("it is damaged; remove it")]
+    DamagedRecord,
+    #[error("it is missing; console export writes one, and --into FOLDER applies a tree without one")]
     NoManifest,
     #[error("it has the format {0}, which needs a later console")]
     LaterFormat(u64),
@@ -82,7 +92,7 @@ pub enum FileError {
     KeysWithoutFolders,
     #[error("it has flags for the key {0:?}, which has no file; remove that line")]
     FlagsWithoutKey(String),
-    #[error("it is outside the folders that {MANIFEST} claims; add its folder there, or remove the file")]
+    #[error("it is outside the folders and patterns that {MANIFEST} claims; add it there, or remove the file")]
     OutsideOfClaim,
     #[error("the files of this folder end with {0}; rename or remove it")]
     Extension(&'static str),
@@ -97,6 +107,22 @@ pub enum FileError {
         label(.name)
     )]
     UnreadButPruned { name: Name, escaped: String },
+    #[error("this name is not read, so --prune would delete {}; leave that alone with --exclude, or remove the file", label(.0))]
+    UnreadInPlainTree(Name),
+    #[error("git ignores this file, so --prune cannot tell that {} should go; exclude it from the claim, or delete it by hand", label(.0))]
+    IgnoredButPruned(Name),
+    #[error("it is not read, and may be the file of {}, which --prune would delete; move it back, or remove it", label(.0))]
+    MovedButPruned(Name),
+    #[error(
+        "it has more than {0} unread files, which may include those that --prune misses; give the export a folder of its own"
+    )]
+    TooManyUnread(usize),
+    #[error("it belongs to an export, whose files are no plain keys; give the directory of that export")]
+    ExportInPlainTree,
+    #[error("it is missing, so --prune would delete all claimed keys; if you mean that, create the folder")]
+    NoKeysFolder,
+    #[error("it has no keys, so --prune would empty the folder; delete that by hand if you mean it")]
+    EmptyTree,
     #[error("it must be a list of binding rules")]
     NotAList,
     #[error("a secret does not belong in a file; remove \"Token\", and the query keeps the token that it has")]
@@ -127,6 +153,12 @@ pub enum ObjectError {
     InvalidTtl(String),
     #[error("a change would lose its token, which only a token with acl:write can read; use such a token")]
     HiddenQueryToken,
+    #[error("a change would lose {0}, which this console does not know; change the object with Consul's own tools")]
+    UnknownField(String),
+    #[error(
+        "its value has {bytes} bytes, and the agent accepts {limit}; shorten it, or raise limits.kv_max_value_size"
+    )]
+    TooLarge { bytes: usize, limit: usize },
 }
 
 impl Error {

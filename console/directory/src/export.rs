@@ -14,9 +14,10 @@ use shared_values::secret::Hidden;
 
 use crate::current::Current;
 use crate::error::{AtPath, Error, FileError};
+use crate::last_export;
 use crate::layout::{self, GIT_ATTRIBUTES};
 use crate::manifest::{MANIFEST, Manifest};
-use crate::scope::{KINDS, Scope, folder_name, is_acl, label};
+use crate::scope::{KINDS, Scope, folder_name, is_acl, listed};
 use crate::tree::{self, Tree};
 
 /// The git attribute that keeps git from converting the line ends of values. It overrides the attributes of the folders
@@ -42,24 +43,16 @@ pub(crate) struct Destination {
     tree: Tree,
 }
 
-/// Exports the objects of `selection`. Without one, it exports what the directory already claims, or everything into a
+/// Exports the objects of `selection`. Without a kind, it exports what the directory already claims, or everything into a
 /// new directory.
-pub fn export<'a>(
-    client: &'a Client,
-    root: &'a Path,
-    selection: Option<Scope>,
-) -> BoxFuture<'a, Result<Exported, Error>> {
+pub fn export<'a>(client: &'a Client, root: &'a Path, mut selection: Scope) -> BoxFuture<'a, Result<Exported, Error>> {
     async move {
         let manifest = Manifest::read(root)?;
-        let scope = match (selection, &manifest) {
-            (Some(selection), _) => selection,
-            (None, Some(manifest)) => manifest.claim.clone(),
-            (None, None) => {
-                let has_acls = token_access::has_acls(client).await?;
-                Scope::new(KINDS.into_iter().filter(|kind| has_acls || !is_acl(*kind)).collect(), &[])
-            }
-        };
-        let destination = Destination::open(root, manifest.unwrap_or_default(), scope)?;
+        if manifest.is_none() && selection.kinds.is_empty() {
+            let has_acls = token_access::has_acls(client).await?;
+            selection.kinds.extend(KINDS.into_iter().filter(|kind| has_acls || !is_acl(*kind)));
+        }
+        let destination = Destination::open(root, manifest.unwrap_or_default(), selection)?;
         let current = Current::read(client, &destination.scope).await?;
         destination.write(&current)
     }
@@ -68,15 +61,16 @@ pub fn export<'a>(
 
 impl Destination {
     pub(crate) fn open(root: &Path, manifest: Manifest, scope: Scope) -> Result<Self, Error> {
-        let scope = scope.or_folders(&manifest.claim.folders);
+        let scope = scope.within(&manifest.claim);
         let claim = &manifest.claim;
+        claim.require_room_for(&scope)?;
         let tree = Tree::read(root, &claim.union(&scope).kinds, &manifest.long_names)?;
         for logical in tree.files.keys() {
             let is_of_claimed_kind = claim.kinds.iter().any(|kind| logical.starts_with(folder_name(*kind)));
             let refusal = match layout::owner(logical) {
-                Ok(name) if claim.has(&name) => continue,
+                Ok(name) if claim.claims_file(&name) || (is_of_claimed_kind && scope.excludes(&name)) => continue,
                 Err(_) if is_of_claimed_kind => continue,
-                Ok(name) if is_of_claimed_kind && !scope.has(&name) => FileError::OutsideOfClaim,
+                Ok(name) if is_of_claimed_kind && !scope.claims_file(&name) => FileError::OutsideOfClaim,
                 _ => FileError::InTheWay,
             };
             return Err(refusal.at(&tree.path(logical)));
@@ -93,10 +87,23 @@ impl Destination {
     /// kind whose list may be incomplete.
     pub(crate) fn write(&self, current: &Current) -> Result<Exported, Error> {
         let claim = self.manifest.claim.union(&self.scope);
-        let is_replaced = |name: &Name| self.scope.has(name) && !current.may_hide(name);
+        let is_refreshed = |name: &Name| self.scope.claims_file(name) && !current.may_hide(name);
+        let is_of_refreshed = |logical: &str| layout::owner(logical).is_ok_and(|name| is_refreshed(&name));
         let mut files = self.tree.files.clone();
-        files.retain(|logical, _| !layout::owner(logical).is_ok_and(|name| is_replaced(&name)));
-        files.extend(layout::files(current, &self.scope));
+        files.retain(|logical, _| !is_of_refreshed(logical));
+        // A file has all binding rules of its auth method, so it gets those of the whole claim.
+        files.extend(layout::files(current, &claim).into_iter().filter(|(logical, _)| is_of_refreshed(logical)));
+
+        let record = last_export::read(&self.root)?;
+        let edits = last_export::edits(&self.root, &self.tree, &files, record.as_ref());
+        let mut record = record.unwrap_or_default();
+        record.agent.clone_from(&current.agent);
+        record.hashes.retain(|logical, _| !is_of_refreshed(logical) || edits.contains(logical));
+        let exported = files.iter().filter(|(logical, _)| is_of_refreshed(logical) && !edits.contains(logical));
+        record.hashes.extend(exported.map(|(logical, bytes)| (logical.clone(), last_export::hash(bytes))));
+        files.extend(edits.iter().map(|logical| ((*logical).clone(), self.tree.files[*logical].clone())));
+        let edited: BTreeSet<Name> = edits.iter().filter_map(|logical| layout::owner(logical).ok()).collect();
+        let is_replaced = |name: &Name| is_refreshed(name) && !edited.contains(name);
         let update = self.tree.update_to(&files, &claim)?;
         let attributes = self.new_attributes()?;
 
@@ -105,7 +112,9 @@ impl Destination {
         let mut counts: BTreeMap<Kind, usize> = self.scope.kinds.iter().map(|kind| (*kind, 0)).collect();
         for (name, stored) in current.managed(&self.scope) {
             *counts.entry(name.kind).or_default() += 1;
-            if let Content::Value { flags: bits @ 1.., .. } = stored.content {
+            if let Content::Value { flags: bits @ 1.., .. } = stored.content
+                && is_replaced(name)
+            {
                 flags.insert(name.text.clone(), bits);
             }
         }
@@ -122,10 +131,11 @@ impl Destination {
         if let Some(attributes) = attributes {
             tree::write_plain(&self.root.join(GIT_ATTRIBUTES), &attributes)?;
         }
+        last_export::write(&self.root, &record)?;
         manifest.write(&self.root)?;
 
         let written = update.written.into_iter().map(|(path, _)| path).collect();
-        Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current) })
+        Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current, &edits) })
     }
 
     /// The new content of [`GIT_ATTRIBUTES`], or `None` if it needs no change. Existing lines are kept.
@@ -147,13 +157,15 @@ impl Destination {
 
     fn partial_kinds(&self, current: &Current, claim: &Scope) -> BTreeSet<Kind> {
         let is_refreshed = |kind: &Kind| {
-            self.scope.kinds.contains(kind) && (*kind != Kind::Key || self.scope.folders == claim.folders)
+            self.scope.kinds.contains(kind)
+                && (*kind != Kind::Key || self.scope.folders == claim.folders)
+                && self.scope.patterns(*kind) == claim.patterns(*kind)
         };
         let still_partial = self.manifest.partial.iter().filter(|kind| !is_refreshed(kind));
         still_partial.chain(current.partial.keys()).copied().collect()
     }
 
-    fn notes(&self, current: &Current) -> Vec<(Mark, String)> {
+    fn notes(&self, current: &Current, edits: &BTreeSet<&String>) -> Vec<(Mark, String)> {
         let mut notes = Vec::new();
         for hidden in current.hidden_kinds() {
             notes.push((
@@ -161,18 +173,33 @@ impl Destination {
                 format!("{hidden}; {MANIFEST} marks the export as partial, which stops --prune"),
             ));
         }
-        let kept: Vec<String> = self.names().filter(|name| current.may_hide(name)).map(|name| label(&name)).collect();
-        if !kept.is_empty() {
-            let names = first_names(kept.iter().map(String::as_str), 3);
-            notes.push((Mark::Warning, format!("hidden or deleted, so their files stay as they are: {names}")));
+        let hidden = Vec::from_iter(self.names().filter(|name| current.may_hide(name)));
+        notes.extend(listed(Mark::Warning, "hidden or deleted, so their files stay as they are", hidden.iter()));
+        let locked = current.state.keys().filter(|name| self.scope.has(name) && current.is_locked(name));
+        notes.extend(listed(Mark::Quiet, "held by a session, and left out", locked));
+        let edits = first_names(edits.iter().map(|logical| self.tree.relative_path(logical)), 5);
+        if !edits.is_empty() {
+            let text = format!(
+                "kept, as edits that are not applied: {edits}; to take the cluster's version, remove the file and export"
+            );
+            notes.push((Mark::Warning, text));
         }
+        let partly_known =
+            current.managed(&self.scope).map(|(name, _)| name).filter(|name| current.has_unknown_fields(name));
+        let what = "have fields that this console does not know, so an object made from their files would lack them";
+        notes.extend(listed(Mark::Warning, what, partly_known));
         let secrets = current.managed(&self.scope).filter(|(name, stored)| match &stored.content {
             Content::Value { bytes, .. } => !bytes.is_empty() && Hidden::of(&name.text, bytes) != Hidden::Nothing,
             Content::Document(_) | Content::Recorded => false,
         });
-        let secrets = first_names(secrets.map(|(name, _)| name.text.as_str()), 3);
-        if !secrets.is_empty() {
-            notes.push((Mark::Warning, format!("check these values for secrets before you commit: {secrets}")));
+        let secrets: Vec<&str> = secrets.map(|(name, _)| name.text.as_str()).collect();
+        if let Some(first) = secrets.first() {
+            let names = first_names(secrets.iter().copied(), 3);
+            let pattern = layout::logical_path(Kind::Key, first, "").replace('\'', "?");
+            let text = format!(
+                "check these values for secrets before you commit: {names}; export with --exclude '{pattern}' leaves one out"
+            );
+            notes.push((Mark::Warning, text));
         }
         notes
     }

@@ -14,6 +14,8 @@ mod document;
 mod error;
 pub mod export;
 mod file_name;
+mod git;
+mod last_export;
 mod layout;
 mod manifest;
 pub mod proposal;
@@ -22,5 +24,6 @@ pub mod store;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod unread;
 
 pub use self::error::{Error, FileError};

@@ -1,4 +1,4 @@
-//! `quorate.json`: the kinds and folders that a directory claims, and the facts about keys that their files cannot
+//! `quorate.json`: the objects that a directory claims, and the facts about keys that their files cannot
 //! hold.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,13 +8,14 @@ use console_plan::object::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AtPath, Error, FileError};
-use crate::scope::{Scope, folder_name, kind_named, typed_folder};
+use crate::scope::{Pattern, Scope, folder_name, kind_named, typed_folder};
 use crate::{layout, tree};
 
 pub(crate) const MANIFEST: &str = "quorate.json";
-const FORMAT: u64 = 1;
+/// The newest format. A claim without patterns is written in format 1, which 0.5.0 reads too.
+const FORMAT: u64 = 2;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Manifest {
     pub(crate) claim: Scope,
     /// The kinds of which the export may have missed objects: ACLs hid them, or it was interrupted.
@@ -32,6 +33,10 @@ struct Fields {
     kinds: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     folders: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    only: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    exclude: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     partial: Vec<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -54,8 +59,12 @@ impl Manifest {
 
     pub(crate) fn write(&self, root: &Path) -> Result<(), Error> {
         let names = |kinds: &BTreeSet<Kind>| kinds.iter().map(|kind| folder_name(*kind).to_owned()).collect();
+        let Scope { only, exclude, .. } = &self.claim;
+        let texts = |patterns: &[Pattern]| patterns.iter().map(|pattern| pattern.text.clone()).collect();
         let fields = Fields {
-            format: FORMAT,
+            format: if only.is_empty() && exclude.is_empty() { 1 } else { FORMAT },
+            only: texts(only),
+            exclude: texts(exclude),
             kinds: names(&self.claim.kinds),
             folders: self.claim.folders.iter().map(|folder| typed_folder(folder).to_owned()).collect(),
             partial: names(&self.partial),
@@ -71,12 +80,14 @@ impl Manifest {
         if format > FORMAT {
             return Err(FileError::LaterFormat(format));
         }
-        let Fields { kinds, folders, partial, flags, long_names, .. } = serde_json::from_str(&text)?;
+        let Fields { kinds, folders, only, exclude, partial, flags, long_names, .. } = serde_json::from_str(&text)?;
         let kinds = known(kinds)?;
         if kinds.contains(&Kind::Key) == folders.is_empty() {
             return Err(FileError::KeysWithoutFolders);
         }
-        Ok(Self { claim: Scope::new(kinds, &folders), partial: known(partial)?, flags, long_names })
+        let (only, exclude) = (Pattern::parse_all(&only)?, Pattern::parse_all(&exclude)?);
+        let claim = Scope { only, exclude, ..Scope::new(kinds, &folders) };
+        Ok(Self { claim, partial: known(partial)?, flags, long_names })
     }
 }
 

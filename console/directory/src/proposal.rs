@@ -7,6 +7,7 @@ use std::sync::Arc;
 use console_client::inquiry::dependents;
 use console_client::inquiry::token_access::{self, Grants};
 use console_client::plan::keys;
+use console_plan::document::Fields;
 use console_plan::object::{Content, Kind, Name, State};
 use console_plan::{Action, Plan, Step};
 use futures_util::FutureExt;
@@ -17,18 +18,20 @@ use shared_client::Client;
 use shared_cluster::dependents::{AclObject, Dependents};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::first_names;
+use shared_values::review::Change;
 use shared_values::secret::Hidden;
 
 use crate::comparison::{Comparison, compare};
 use crate::current::{self, Current, document_of};
 use crate::declaration::Declaration;
 use crate::error::{Error, ObjectError};
-use crate::scope::{is_acl, label, noun};
+use crate::scope::{is_acl, label, listed, noun};
 use crate::store::Objects;
 use crate::{difference, document, file_name};
 
 /// The most names that one line lists.
 const NAMED_MAX: usize = 5;
+const VALUE_LIMIT_DEFAULT: usize = 512 << 10;
 
 #[derive(Debug)]
 pub struct Proposal {
@@ -37,7 +40,7 @@ pub struct Proposal {
     pub notes: Vec<(Mark, String)>,
     dependents: BTreeMap<Name, Dependents>,
     loses_access: bool,
-    queries_with_token: BTreeSet<Name>,
+    bodies: BTreeMap<Name, Fields>,
 }
 
 impl Proposal {
@@ -52,12 +55,13 @@ impl Proposal {
             let datacenters = token_access::datacenters(client).await?;
             let datacenter = datacenters.first().cloned().unwrap_or_default();
             let current = read(client, declaration, prunes).await?;
-            let Comparison { mut plan, extra } = compare(declaration, &current, prunes)?;
+            let Comparison { mut plan, extra, bodies } = compare(declaration, &current, prunes)?;
             let dependents = read_dependents(client, &plan).await;
             let is_own = |step: &Step| dependents.get(&step.name).is_some_and(|it| it.has_own_token);
             let mut notes = notes(declaration, &current, &extra);
+            notes.extend(check_sizes(client, &plan).await?);
             if datacenters.len() > 1 && plan.steps.iter().any(|it| matches!(it.name.kind, Kind::Policy | Kind::Role)) {
-                notes.push((Mark::Warning, "policies and roles change in all datacenters".to_owned()));
+                notes.push((Mark::Quiet, "policies and roles change in all datacenters".to_owned()));
             }
             let loss = if plan.steps.iter().any(is_own) {
                 own_loss(client, &current.state, &plan, &datacenter).await
@@ -67,28 +71,36 @@ impl Proposal {
             let loses_access = loss.is_some();
             notes.extend(loss);
             // Order the steps so that the token in use gains its permissions before the writes that may need them, and
-            // loses them at the very end.
+            // loses them at the very end. A value that the agent may refuse comes first, so that nothing else is written.
             plan.steps.sort_by_key(|step| {
                 let needs_grants = matches!(step.name.kind, Kind::Key | Kind::PreparedQuery);
-                (loses_access && is_own(step), step.action() == Action::Delete, needs_grants)
+                (
+                    value_size(step) <= VALUE_LIMIT_DEFAULT,
+                    loses_access && is_own(step),
+                    step.action() == Action::Delete,
+                    needs_grants,
+                )
             });
-            let queries_with_token = current.query_tokens.into_keys().collect();
-            Ok(Self { datacenter, plan: Arc::new(plan), notes, dependents, loses_access, queries_with_token })
+            Ok(Self { datacenter, plan: Arc::new(plan), notes, dependents, loses_access, bodies })
         }
         .boxed()
     }
 
-    /// The ID of the plan, which is equal for two plans with the same steps on the same versions. Values that may be
-    /// secrets do not count, since a hash in a public log would let anybody test guesses.
-    pub fn id(&self) -> String {
+    /// The ID of the plan, which is equal for two plans with the same steps on the same versions. What the plan hides does
+    /// not count unless it `reveals` that, since a hash in a public log would let anybody test guesses.
+    pub fn id(&self, reveals: bool) -> String {
         let mut hash = Sha256::new_with_prefix(&self.datacenter);
         for step in &self.plan.steps {
-            let content = match &step.after {
-                Some(Content::Value { bytes, flags }) if Hidden::of(&step.name.text, bytes) == Hidden::Nothing => {
-                    format!("{flags} {}", file_name::hex(&Sha256::digest(bytes)))
+            let content = match (&step.after, step.change()) {
+                (Some(Content::Value { flags, .. }), Some(change)) => {
+                    format!("{flags} {}", file_name::hex(&Sha256::digest(shown_part(change, reveals))))
                 }
-                Some(content) => document_of(content).to_string(),
-                None => String::new(),
+                (Some(content), _) => document_of(content).to_string(),
+                (None, _) => self
+                    .dependents
+                    .get(&step.name)
+                    .map(|it| [it.tokens.concat(), it.roles.concat()].concat())
+                    .unwrap_or_default(),
             };
             hash.update(format!("\n{:?} {} {content}", label(&step.name), step.expected_index()));
         }
@@ -100,15 +112,23 @@ impl Proposal {
         self.loses_access || self.plan.summary().is_grave()
     }
 
-    /// The changed lines of a step, without secrets.
-    pub fn difference(step: &Step) -> Vec<String> {
-        difference::lines(step)
+    /// The changed lines of a step. Secrets are hidden unless it `reveals` them.
+    pub fn difference(step: &Step, reveals: bool) -> Vec<String> {
+        difference::lines(step, reveals)
     }
 
-    /// Lines about what else a step affects: the lock on a key, or the dependents of a policy or role.
-    pub fn effects(&self, step: &Step) -> Vec<(Mark, String)> {
-        if step.before.as_ref().is_some_and(|stored| stored.is_locked) {
-            return vec![(Mark::Warning, "a session holds this key".to_owned())];
+    /// The number of warnings about the files and the token. What a step does to others is no such warning: it is what
+    /// the plan is reviewed for.
+    pub fn warning_count(&self) -> usize {
+        let remarks = self.plan.steps.iter().flat_map(|step| step.remarks(true)).filter(|(is_warning, _)| *is_warning);
+        remarks.count() + self.notes.iter().filter(|(mark, _)| matches!(mark, Mark::Warning | Mark::Failed)).count()
+    }
+
+    /// Lines about what a step's changed lines do not show: the remarks on a value, or the dependents of a policy or role.
+    pub fn effects(&self, step: &Step, reveals: bool) -> Vec<(Mark, String)> {
+        if step.name.kind == Kind::Key {
+            let marked = |(is_warning, text)| (if is_warning { Mark::Warning } else { Mark::Quiet }, text);
+            return step.remarks(reveals).into_iter().map(marked).collect();
         }
         let Some(dependents) = self.dependents.get(&step.name) else { return Vec::new() };
         let mut dependents = dependents.clone();
@@ -134,7 +154,42 @@ impl Proposal {
         if is_forwarded && self.plan.steps.iter().any(|step| is_acl(step.name.kind)) {
             return Err(Error::AclsOutOfReach(self.datacenter.clone()));
         }
-        Ok(Objects::new(client, self.queries_with_token.clone()))
+        Ok(Objects::new(client, self.bodies.clone()))
+    }
+}
+
+/// A new value without what the plan hides of it. The number of its remarks stands for what they tell of the hidden part.
+fn shown_part(change: Change<'_>, reveals: bool) -> Vec<u8> {
+    let hidden = if reveals { Hidden::Nothing } else { change.hidden() };
+    if hidden == Hidden::Nothing {
+        return change.after.to_vec();
+    }
+    let text = if hidden == Hidden::Whole { "".into() } else { String::from_utf8_lossy(change.after) };
+    let before = String::from_utf8_lossy(change.before.unwrap_or_default());
+    let old: BTreeSet<&str> = before.lines().collect();
+    let shown = |line: &str| match line.trim_end_matches(['\r', '\n']) {
+        bare if hidden.includes(bare) => format!("\0{}\n", old.contains(bare)),
+        _ => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(shown).chain([change.remarks().len().to_string()]).collect::<String>().into_bytes()
+}
+
+fn value_size(step: &Step) -> usize {
+    step.change().map_or(0, |change| change.after.len())
+}
+
+/// Fails if the agent would refuse a value for its size. Returns a warning if it may do so.
+async fn check_sizes(client: &Client, plan: &Plan) -> Result<Option<(Mark, String)>, Error> {
+    let largest = plan.steps.iter().map(|step| (value_size(step), &step.name)).max();
+    let Some((bytes @ 1.., name)) = largest else { return Ok(None) };
+    match current::value_limit(client).await {
+        Some(limit) if bytes > limit => Err(ObjectError::TooLarge { bytes, limit }.of(name)),
+        None if bytes > VALUE_LIMIT_DEFAULT => {
+            let text =
+                format!("{} has {bytes} bytes, above the default limit; the agent's own needs agent:read", label(name));
+            Ok(Some((Mark::Warning, text)))
+        }
+        _ => Ok(None),
     }
 }
 
@@ -170,12 +225,11 @@ async fn read(client: &Client, declaration: &Declaration, prunes: bool) -> Resul
 }
 
 fn notes(declaration: &Declaration, current: &Current, extra: &[Name]) -> Vec<(Mark, String)> {
-    let mut notes: Vec<_> = declaration.notes.iter().map(|text| (Mark::Quiet, text.clone())).collect();
-    if !extra.is_empty() {
-        let labels: Vec<String> = extra.iter().map(label).collect();
-        let names = first_names(labels.iter().map(String::as_str), NAMED_MAX);
-        notes.push((Mark::Quiet, format!("only in the cluster, and kept without --prune: {names}")));
-    }
+    let locked = declaration.objects.keys().filter(|name| current.is_locked(name));
+    let mut notes = declaration.notes.clone();
+    notes.extend(listed(Mark::Quiet, "excluded, so their files are not applied", declaration.excluded.iter()));
+    notes.extend(listed(Mark::Warning, "held by a session, so their files are not applied; remove those", locked));
+    notes.extend(listed(Mark::Quiet, "only in the cluster, and kept without --prune", extra.iter()));
     notes.extend(current.hidden_kinds().map(|text| (Mark::Warning, format!("{text}; the plan leaves those alone"))));
     let has_token =
         |name: &Name| current.query_tokens.keys().any(|known| known.text.to_lowercase() == name.text.to_lowercase());

@@ -1,6 +1,6 @@
 //! Lets the applier of plans write policies, roles, binding rules and prepared queries, beside keys.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -9,8 +9,7 @@ use console_client::objects;
 use console_client::plan::keys::Keys;
 use console_client::plan::{Store, WriteError};
 use console_plan::Step;
-use console_plan::document::ObjectType;
-use console_plan::document::secrets::HIDDEN;
+use console_plan::document::{Fields, ObjectType};
 use console_plan::journal::Journal;
 use console_plan::object::{Kind, Name, State, Stored};
 use futures_util::FutureExt;
@@ -18,15 +17,15 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use shared_client::Client;
 
-use crate::current::{self, Current, document_of, object_type};
-use crate::document::{self, InvalidField};
+use crate::current::{self, Current, object_type};
+use crate::document::InvalidField;
 use crate::scope::label;
 
 #[derive(Debug)]
 pub struct Objects<'a> {
     client: &'a Client,
-    /// The queries whose stored token a write must keep.
-    queries_with_token: BTreeSet<Name>,
+    /// Has the body of each object that the plan writes.
+    bodies: BTreeMap<Name, Fields>,
     altered: Mutex<Vec<Name>>,
     /// The number of steps in the last write.
     last_count: AtomicUsize,
@@ -60,8 +59,8 @@ impl Store for Objects<'_> {
 }
 
 impl<'a> Objects<'a> {
-    pub(crate) fn new(client: &'a Client, queries_with_token: BTreeSet<Name>) -> Self {
-        Self { client, queries_with_token, altered: Mutex::default(), last_count: AtomicUsize::default() }
+    pub(crate) fn new(client: &'a Client, bodies: BTreeMap<Name, Fields>) -> Self {
+        Self { client, bodies, altered: Mutex::default(), last_count: AtomicUsize::default() }
     }
 
     /// After a failure, the steps that the cluster has refused although nobody has changed their objects.
@@ -84,19 +83,16 @@ impl<'a> Objects<'a> {
 
     /// Writes or deletes the object of a step, and returns it as it is stored afterwards.
     async fn send(&self, object: ObjectType, step: &Step) -> Result<Option<Value>, objects::WriteError> {
-        let Some(after) = &step.after else {
+        if step.after.is_none() {
             let id = step.before.as_ref().map_or("", |stored| &stored.id);
             return objects::delete(self.client, object, id, Some(step.expected_index())).await.map(|()| None);
-        };
-        let mut body = document::to_body(document_of(after));
-        if self.queries_with_token.contains(&step.name) {
-            body.insert("Token".to_owned(), HIDDEN.into());
         }
+        let body = &self.bodies[&step.name];
         // A replacement is checked against the stored index. A creation needs no such check, because the servers refuse
         // a second object with the same name.
         let response = match &step.before {
-            Some(stored) => objects::replace(self.client, object, &stored.id, stored.index, &body).await?,
-            None => objects::create(self.client, object, &body).await?,
+            Some(stored) => objects::replace(self.client, object, &stored.id, stored.index, body).await?,
+            None => objects::create(self.client, object, body).await?,
         };
         if object != ObjectType::Query {
             return Ok(Some(response.into()));
@@ -140,6 +136,8 @@ fn unreadable(cause: &InvalidField) -> JobError {
 fn explain(error: objects::WriteError, name: &Name) -> WriteError {
     let named = JobError::Refused(format!("{}: {error}", label(name)));
     match error {
+        // A rate limit is no fault of the object.
+        objects::WriteError::Request(error) if matches!(error.status(), Some(429 | 503)) => error.into(),
         objects::WriteError::Request(error) => match error.into() {
             WriteError::Unknown(_) => WriteError::Unknown(named),
             WriteError::Refused(_) | WriteError::TooLarge(..) => WriteError::Refused(named),

@@ -72,10 +72,13 @@ fn export(root: &Path, current: &Current, scope: Scope) -> Result<Exported, Erro
 
 /// The rows and diffs of the plan, or its error.
 fn plan(root: &Path, current: &Current, prunes: bool) -> String {
-    match Declaration::read(root, None).and_then(|declaration| compare(&declaration, current, prunes)) {
+    match Declaration::read(root, Scope::default(), None).and_then(|declaration| compare(&declaration, current, prunes))
+    {
         Ok(comparison) => {
             let rows = comparison.plan.steps.iter().flat_map(|step| {
-                [format!("{} {}", step.action().sign(), label(&step.name))].into_iter().chain(difference::lines(step))
+                let remarks = step.remarks(false).into_iter().map(|(_, text)| text);
+                let row = format!("{} {}", step.action().sign(), label(&step.name));
+                [row].into_iter().chain(difference::lines(step, false)).chain(remarks)
             });
             rows.collect::<Vec<_>>().join("\n")
         }
@@ -181,7 +184,7 @@ fn edits_become_steps_with_their_lines() {
         (
             "keys/app/url",
             "db:5432\r\n",
-            "~ key app/url\nthe value gains CRLF line ends\nthe value gains a final newline",
+            "~ key app/url\nonly line ends differ\nthe value gains CRLF line ends\nthe value gains a final newline",
         ),
         ("keys/app/db_password", "other", "~ key app/db_password\n(hidden: may be a secret)"),
         ("keys/app/new", "a\npassword = \"x\"", "+ key app/new\n+ a\n+ (hidden: may be a secret)"),
@@ -223,9 +226,10 @@ fn mistakes_are_refused_with_place_and_cause() {
         ("queries/db.json", r#"{"Token": "s3cret"}"#, "a secret does not belong in a file"),
         ("queries/db.json", r#"{"Service": {"Service": "db"}, "DNS": {"TTL": "5"}}"#, "query db: DNS.TTL must be"),
         ("queries/db.json", r#"{"Service": {"Service": "db"}, "DNS": {"TTL": "-5s"}}"#, "query db: DNS.TTL must be"),
+        ("quorate.json", r#"{"format": 2, "kinds": [], "exclude": ["*.pem"]}"#, "must begin with one of keys"),
         ("keys/100%", "", "write % as %25"),
         ("keys/app/%75rl", "", "it names the same object as"),
-        ("quorate.json", r#"{"format": 2}"#, "needs a later console"),
+        ("quorate.json", r#"{"format": 3}"#, "needs a later console"),
         ("quorate.json", r#"{"format": 1, "kinds": ["keys"]}"#, "needs a folder"),
         ("quorate.json", r#"{"format": 1, "kinds": ["keys"], "folders": ["app"]}"#, "keys/other/x: it is outside"),
         ("quorate.json", r#"{"format": 1, "kinds": ["keys"], "folders": ["/"], "flags": {"a": 1}}"#, "has no file"),
@@ -258,6 +262,111 @@ fn second_export_removes_the_files_of_deleted_objects_and_nothing_else() {
     assert_eq!(export(root.path(), &current, folder("app")).unwrap().removed, ["keys/app/db_password", "keys/app/url"]);
     for kept in ["roles/db/tasks.yml", "keys/app/README.md", "keys/other/x"] {
         assert!(root.path().join(kept).exists(), "{kept}");
+    }
+}
+
+#[test]
+fn second_export_keeps_drafts_and_edits_until_they_are_applied() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let root = root.path();
+    let mut current = cluster();
+    export(root, &current, folder("app")).unwrap();
+    put(root, "keys/app/draft", "mine");
+    put(root, "keys/app/url", "mine");
+    add_key(&mut current, "app/url", "theirs", 0);
+    for _ in 0..2 {
+        let exported = export(root, &current, folder("app")).unwrap();
+        assert!(exported.written.is_empty() && exported.removed.is_empty(), "{exported:?}");
+        assert!(exported.notes[0].1.contains("keys/app/draft, keys/app/url"), "{exported:?}");
+    }
+    Declaration::read(root, Scope::default(), None).unwrap().record_applied("").unwrap();
+    let exported = export(root, &current, folder("app")).unwrap();
+    assert_eq!([exported.written, exported.removed], [["keys/app/url"], ["keys/app/draft"]]);
+}
+
+#[test]
+fn a_pattern_covers_its_folder_and_never_widens_a_claim_unseen() {
+    let flags = |folder: &[&str], only: &[&str], exclude: &[&str]| {
+        let [folder, only, exclude] =
+            [folder, only, exclude].map(|it| Vec::from_iter(it.iter().map(|it| (*it).to_owned())));
+        Scope::of_flags(&[], &folder, &only, &exclude).unwrap()
+    };
+    let name = |kind, text: &str| Name { kind, text: text.to_owned() };
+    for (pattern, name, is_excluded) in [
+        ("keys/app", Name::key("app/a/b"), true),
+        ("keys/app/", Name::key("apple"), false),
+        ("policies/WEB.hcl", name(Kind::Policy, "web"), true),
+        ("binding-rules/sso (role:ops)", name(Kind::BindingRule, "sso (role:ops) #2"), true),
+        ("roles/*", name(Kind::Policy, "web"), false),
+    ] {
+        assert_eq!(flags(&[], &[], &[pattern]).excludes(&name), is_excluded, "{pattern}");
+    }
+    let root = shared_files::temporary_directory("export-").unwrap();
+    export(root.path(), &cluster(), folder("app")).unwrap();
+    let refusal = export(root.path(), &cluster(), flags(&["other"], &["keys/*/y"], &[])).unwrap_err();
+    assert!(refusal.to_string().contains("other patterns or none"), "{refusal}");
+}
+
+#[test]
+fn a_prune_stops_where_a_file_may_be_missing_by_accident() {
+    for (from, to, expected) in [
+        ("keys", "keys.bak", "keys.bak/"),
+        ("keys", ".keys", "keys: it is missing"),
+        ("keys/other", "elsewhere", "elsewhere/x: it is not read"),
+        ("policies", "acl", "acl/web.hcl: it is not read"),
+        ("keys/app/db_password", "attic", "- key app/db_password"),
+    ] {
+        let root = shared_files::temporary_directory("export-").unwrap();
+        let mut current = cluster();
+        add_key(&mut current, "app/url", "db:5432", 0);
+        export(root.path(), &current, everything()).unwrap();
+        fs::rename(root.path().join(from), root.path().join(to)).unwrap();
+        let text = plan(root.path(), &current, true);
+        assert!(text.contains(expected), "{to}: {text}");
+        put(root.path(), "keys/.gitignore", "*password\n");
+        assert!(to != "attic" || plan(root.path(), &current, true).contains("git ignores this file"));
+    }
+}
+
+#[test]
+fn a_team_replaces_only_its_own_binding_rules() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let only = ["binding-rules/*:shop-*".to_owned()];
+    export(root.path(), &cluster(), Scope::of_flags(&[], &[], &only, &[]).unwrap()).unwrap();
+    put(root.path(), "binding-rules/sso.json", r#"[{"BindType": "role", "BindName": "shop-ops", "Selector": "a"}]"#);
+    let text = plan(root.path(), &cluster(), true);
+    assert!(text.starts_with("+ binding rule sso (role:shop-ops)") && !text.contains("role:ops"), "{text}");
+    put(root.path(), "binding-rules/sso.json", r#"[{"BindType": "role", "BindName": "ops"}]"#);
+    assert!(plan(root.path(), &cluster(), true).contains("outside the folders and patterns"));
+}
+
+#[test]
+fn an_edit_keeps_each_unknown_field_or_is_refused() {
+    let places =
+        ["", "/Service", "/DNS", "/Service/Failover", "/Service/Failover/Targets/0", "/Service/Failover/Targets/1"];
+    let edits = ["/DNS/TTL", "/Service/Service", "/Service/Failover/Targets/0/Datacenter"];
+    for (place, edit) in places.into_iter().flat_map(|place| edits.map(|edit| (place, edit))) {
+        let failover = json!({"Targets": [{"Datacenter": "sin"}, {"Datacenter": "sin"}]});
+        let mut query = json!({"Name": "db", "Service": {"Service": "db", "Failover": failover}, "DNS": {"TTL": "1s"}});
+        let mut stored = query.clone();
+        stored.pointer_mut(place).unwrap()["Namespace"] = "shop".into();
+        let mut current = Current::default();
+        add(&mut current, Kind::PreparedQuery, &json!([stored]));
+        let root = shared_files::temporary_directory("export-").unwrap();
+        export(root.path(), &current, everything()).unwrap();
+        for document in [&mut query, &mut stored] {
+            *document.pointer_mut(edit).unwrap() = "2s".into();
+        }
+        put(root.path(), "queries/db.json", query.to_string());
+        match compare(&Declaration::read(root.path(), Scope::default(), None).unwrap(), &current, true) {
+            Ok(comparison) => {
+                assert_eq!(json!(Vec::from_iter(comparison.bodies.values())), json!([stored]), "{place} {edit}")
+            }
+            Err(error) => {
+                let is_ambiguous = place.contains("Targets") && edit.contains("Targets");
+                assert!(is_ambiguous && error.to_string().contains("Targets[].Namespace"), "{place} {edit}: {error}");
+            }
+        }
     }
 }
 
@@ -295,7 +404,7 @@ fn values_are_protected_from_git_beside_the_attributes_of_the_user() {
     put(root, ".gitattributes", "* text=auto\n");
     export(root, &cluster(), everything()).unwrap();
     assert_eq!([read(".gitattributes"), read("keys/.gitattributes")], ["* text=auto\n", "* -text\n"]);
-    assert!(Declaration::read(root, None).unwrap().notes.is_empty());
+    assert!(Declaration::read(root, Scope::default(), None).unwrap().notes.is_empty());
     put(root, "keys/.gitattributes", "* filter=crypt");
     for _ in 0..2 {
         export(root, &cluster(), everything()).unwrap();

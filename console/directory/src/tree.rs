@@ -23,6 +23,8 @@ pub(crate) type Files = BTreeMap<String, Bytes>;
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
     root: PathBuf,
+    /// The root is itself a folder of keys, and its names have no escapes.
+    pub(crate) is_plain: bool,
     pub(crate) files: Files,
     /// The path below the root of each file, by its logical path.
     paths: BTreeMap<String, String>,
@@ -45,33 +47,63 @@ pub(crate) struct Update {
 impl Tree {
     /// Reads the folders of these kinds. Git keeps no empty folder, so one that is missing is empty.
     pub(crate) fn read(root: &Path, kinds: &BTreeSet<Kind>, long_names: &BTreeSet<String>) -> Result<Self, Error> {
+        let folders = kinds.iter().map(|kind| folder_name(*kind).to_owned()).collect();
+        Self { root: root.to_owned(), ..Self::default() }.walk(folders, long_names)
+    }
+
+    /// Reads a tree of keys that has no manifest.
+    pub(crate) fn of_plain_keys(root: &Path) -> Result<Self, Error> {
+        Self { root: root.to_owned(), is_plain: true, ..Self::default() }.walk(vec![".".to_owned()], &BTreeSet::new())
+    }
+
+    fn walk(mut self, mut pending: Vec<String>, long_names: &BTreeSet<String>) -> Result<Self, Error> {
         let long_names: BTreeMap<String, &String> =
             long_names.iter().map(|it| (file_name::long_name(it), it)).collect();
-        let mut tree = Self { root: root.to_owned(), ..Self::default() };
-        let mut pending: Vec<String> = kinds.iter().map(|kind| folder_name(*kind).to_owned()).collect();
+        let root = self.root.clone();
         let mut size = 0;
         while let Some(relative) = pending.pop() {
             let path = root.join(&relative);
             if fs::symlink_metadata(&path).is_ok_and(|it| it.is_dir()) {
-                pending.extend(tree.list(relative).at(&path)?);
+                pending.extend(self.list(relative).at(&path)?);
             } else if let Some(bytes) = read_plain(&path).at(&path)? {
                 size += bytes.len();
                 if size >> 20 >= TREE_MIB_MAX {
-                    return Err(FileError::TooLarge(TREE_MIB_MAX).at(root));
+                    return Err(FileError::TooLarge(TREE_MIB_MAX).at(&root));
                 }
-                let logical = logical_path(&relative, &long_names).at(&path)?;
-                if let Some(other) = tree.paths.insert(logical.clone(), relative) {
+                let logical = self.logical_path(&relative, &long_names).at(&path)?;
+                if let Some(other) = self.paths.insert(logical.clone(), relative) {
                     return Err(FileError::Duplicate(root.join(other)).at(&path));
                 }
-                tree.files.insert(logical, bytes.into());
+                self.files.insert(logical, bytes.into());
             }
         }
-        Ok(tree)
+        Ok(self)
     }
 
     /// The path on disk of a file that was read.
     pub(crate) fn path(&self, logical: &str) -> PathBuf {
-        self.root.join(self.paths.get(logical).map_or(logical, String::as_str))
+        self.root.join(self.relative_path(logical))
+    }
+
+    pub(crate) fn relative_path<'a>(&'a self, logical: &'a str) -> &'a str {
+        self.paths.get(logical).map_or(logical, String::as_str)
+    }
+
+    /// The logical path of a path below the root that is no long name.
+    pub(crate) fn decode(&self, relative: &str) -> Option<String> {
+        match relative.strip_prefix('.') {
+            Some(key) if self.is_plain => Some(format!("{}{key}", folder_name(Kind::Key))),
+            _ => file_name::decode(relative),
+        }
+    }
+
+    fn logical_path(&self, relative: &str, long_names: &BTreeMap<String, &String>) -> Result<String, FileError> {
+        match long_names.get(relative) {
+            Some(logical) => Ok((*logical).clone()),
+            None if !relative.contains('/') => Err(std::io::Error::from(ErrorKind::NotADirectory).into()),
+            None if relative.contains(file_name::LONG) && !self.is_plain => Err(FileError::UnlistedLongName),
+            None => self.decode(relative).ok_or(FileError::InvalidName),
+        }
     }
 
     /// Compares the tree with the wanted files, and changes nothing.
@@ -149,15 +181,6 @@ pub(crate) fn write_plain(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     shared_files::write(path, Access::Owner, IfExists::Replace, bytes).at(path)
 }
 
-fn logical_path(relative: &str, long_names: &BTreeMap<String, &String>) -> Result<String, FileError> {
-    match long_names.get(relative) {
-        Some(logical) => Ok((*logical).clone()),
-        None if !relative.contains('/') => Err(std::io::Error::from(ErrorKind::NotADirectory).into()),
-        None if relative.contains(file_name::LONG) => Err(FileError::UnlistedLongName),
-        None => file_name::decode(relative).ok_or(FileError::InvalidName),
-    }
-}
-
 /// Whether the export manages this subfolder. Below `keys/`, it manages only the prefixes in `claim`; of other kinds,
 /// every subfolder.
 fn is_claimed(folder: &str, claim: &Scope) -> bool {
@@ -165,6 +188,6 @@ fn is_claimed(folder: &str, claim: &Scope) -> bool {
     logical.split_once('/').is_some_and(|(kind, prefix)| kind != folder_name(Kind::Key) || claim.has_key(prefix))
 }
 
-fn parents(path: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn parents(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(at, _)| &path[..at])
 }

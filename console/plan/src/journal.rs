@@ -117,5 +117,5 @@ fn inverse(step: &Step, written: &State, index: Option<u64>) -> Step {
         _ => Stored::new(content.clone(), u64::MAX),
     });
     let after = step.before.as_ref().map(|stored| stored.content.clone());
-    Step { name: step.name.clone(), before: left, after, group: step.group }
+    Step { name: step.name.clone(), before: left, after, group: step.group, conditions: Vec::new() }
 }

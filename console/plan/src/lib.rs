@@ -7,6 +7,7 @@
 pub mod document;
 pub mod journal;
 pub mod object;
+mod review;
 pub mod summary;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,8 @@ pub struct Step {
     /// Adjacent steps with the same group number belong in one transaction, like the creation and the deletion of a
     /// moved key.
     pub group: usize,
+    /// The other objects that the step relies on and does not write, each with the index that it must still have.
+    pub conditions: Vec<(Name, u64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,17 +58,20 @@ impl Plan {
     }
 
     /// Makes a plan from groups of wanted changes. Unlike [`Self::between`], it keeps the given order, and each group
-    /// in one transaction.
+    /// in one transaction. An object that is already as wanted is a condition of the later steps of its group.
     pub fn of_groups<G>(current: &State, groups: impl IntoIterator<Item = G>) -> Self
     where
         G: IntoIterator<Item = (Name, Option<Content>)>,
     {
         let mut steps = Vec::new();
         for (group, changes) in groups.into_iter().enumerate() {
+            let mut conditions = Vec::new();
             for (name, after) in changes {
                 let before = current.get(&name);
                 if before.map(|stored| &stored.content) != after.as_ref() {
-                    steps.push(Step { before: before.cloned(), name, after, group });
+                    steps.push(Step { before: before.cloned(), name, after, group, conditions: conditions.clone() });
+                } else if let Some(stored) = before {
+                    conditions.push((name, stored.index));
                 }
             }
         }
@@ -106,9 +112,11 @@ impl Step {
         self.before.as_ref().map_or(0, |stored| stored.index)
     }
 
-    /// Whether `current` has the version that the step expects.
+    /// Whether `current` has the versions that the step expects.
     pub fn is_expected(&self, current: &State) -> bool {
-        current.get(&self.name).map(|stored| stored.index) == self.before.as_ref().map(|stored| stored.index)
+        let index_of = |name| current.get(name).map(|stored| stored.index);
+        let are_conditions_met = self.conditions.iter().all(|(name, index)| index_of(name) == Some(*index));
+        are_conditions_met && index_of(&self.name) == self.before.as_ref().map(|stored| stored.index)
     }
 
     /// Whether `current` has the content that the step leaves.

@@ -63,6 +63,14 @@ fn an_outdated_step_takes_its_group_along() {
 }
 
 #[test]
+fn a_move_relies_on_a_target_that_has_the_value_already() {
+    let changes = [(Name::key("b"), Some(value("1"))), (Name::key("a"), None)];
+    let mut plan = Plan::of_groups(&state(&[("a", "1", 1), ("b", "1", 2)]), [changes]);
+    assert_eq!(rows(&plan.steps), "-a@1");
+    assert_eq!(plan.drop_outdated(&state(&[("a", "1", 1)])), [Name::key("a")]);
+}
+
+#[test]
 fn a_transaction_in_doubt_is_settled_by_what_it_left() {
     let check = |current: &[(&str, &str, u64)], inverse: &str| {
         let mut journal = Journal::new(Arc::new(two_moves()));

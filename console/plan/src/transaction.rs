@@ -1,6 +1,6 @@
 //! Splits steps into transactions that fit the limits of an agent.
 
-use crate::object::{Content, Kind};
+use crate::object::{Content, Kind, Name};
 use crate::{Step, groups};
 
 /// The size of an operation's JSON without its key and value, with the largest possible index and flags.
@@ -24,16 +24,21 @@ impl Size {
     /// The size of one step in a transaction. Consul: `delete-cas` succeeds for a key that is gone, so a deletion needs
     /// a `check-index` operation too.
     fn of_step(step: &Step) -> Self {
-        let is_escaped = |byte: &u8| *byte < b' ' || matches!(byte, b'"' | b'\\');
-        let escapes = step.name.text.bytes().filter(is_escaped).count();
-        let operation = OPERATION_BYTES + step.name.text.len() + escapes * ESCAPE_BYTES;
-        match &step.after {
-            None => Self { operations: 2, bytes: 2 * operation },
+        let operation = Self::of_operation(&step.name);
+        let own = match &step.after {
+            None => operation.plus(operation),
             Some(Content::Value { bytes, .. }) => {
-                Self { operations: 1, bytes: operation + bytes.len().div_ceil(3) * 4 }
+                operation.plus(Self { operations: 0, bytes: bytes.len().div_ceil(3) * 4 })
             }
-            Some(Content::Document(_) | Content::Recorded) => Self { operations: 1, bytes: operation },
-        }
+            Some(Content::Document(_) | Content::Recorded) => operation,
+        };
+        step.conditions.iter().map(|(name, _)| Self::of_operation(name)).fold(own, Self::plus)
+    }
+
+    fn of_operation(name: &Name) -> Self {
+        let is_escaped = |byte: &u8| *byte < b' ' || matches!(byte, b'"' | b'\\');
+        let escapes = name.text.bytes().filter(is_escaped).count();
+        Self { operations: 1, bytes: OPERATION_BYTES + name.text.len() + escapes * ESCAPE_BYTES }
     }
 
     fn plus(self, other: Self) -> Self {

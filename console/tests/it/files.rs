@@ -6,18 +6,20 @@ use std::path::{Path, PathBuf};
 
 use console_directory::declaration::Declaration;
 use console_directory::proposal::Proposal;
+use console_directory::scope::Scope;
 use console_plan::journal::Journal;
 use serde_json::{Value, json};
 use shared_client::{Client, Settings};
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::pseudo_terminal::Launch;
+use crate::pty::run_without_terminal;
 
 const AUTH_METHOD: &str = r#"{"Name": "sso", "Type": "jwt", "Config": {"JWTValidationPubKeys": ["-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEVs/o5+uQbTjL3chynL4wXgUg2R9\nq9UU8I5mEovUf86QZ7kOBIjJwqnzD1omageEHWwHdBO6B+dFabmdT9POxg==\n-----END PUBLIC KEY-----"]}}"#;
 
 /// Runs `VERB DIRECTORY FLAGS…`, and compares the exit code and parts of the output.
 #[track_caller]
-fn check(agent: &DevAgent, root: &Path, line: &str, code: i32, parts: &[&str]) -> String {
+pub(crate) fn check(agent: &DevAgent, root: &Path, line: &str, code: i32, parts: &[&str]) -> String {
     let mut words: Vec<&str> = line.split(' ').collect();
     words.insert(1, root.to_str().expect("UTF-8"));
     let (status, output) = agent.run(&words);
@@ -43,7 +45,7 @@ fn token(agent: &DevAgent, name: &str, rules: &str) -> String {
     format!("--token={}", token["SecretID"].as_str().expect("a secret"))
 }
 
-fn write(root: &Path, path: &str, content: &str) {
+pub(crate) fn write(root: &Path, path: &str, content: &str) {
     fs::create_dir_all(root.join(path).parent().expect("a folder")).expect("created");
     fs::write(root.join(path), content).expect("written");
 }
@@ -131,7 +133,7 @@ fn a_policy_is_compared_just_before_its_write_or_deletion() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let client = runtime.block_on(async { Client::new(&settings) }).expect("valid settings");
     let apply_after_change = |description: &str| {
-        let declaration = Declaration::read(&root, None).expect("valid files");
+        let declaration = Declaration::read(&root, Scope::default(), None).expect("valid files");
         let proposal = runtime.block_on(Proposal::make(&client, &declaration, true)).expect("a plan");
         put(&agent, &path, &json!({"Name": "web", "Description": description}));
         let store = proposal.store(&client).expect("in reach");
@@ -191,8 +193,17 @@ fn a_renamed_policy_names_its_losers_and_a_refused_value_its_file() {
     put(&agent, "acl/role", &json!({"Name": "ops", "Policies": [{"Name": "web"}]}));
     check(&agent, &root, "export", 0, &[]);
     write(&root, "keys/big", &"x".repeat(600_000));
+    write(&root, "keys/a", "x");
+    check(&agent, &root, "plan", 1, &["key big: its value has 600000 bytes, and the agent accepts 524288"]);
+    let writer = token(&agent, "keys", r#"key_prefix "" { policy = "write" }"#);
     let advice = format!("correct {},", root.join("keys/big").display());
-    assert!(!check(&agent, &root, "apply --yes", 1, &["413", &advice]).contains("what is missing"));
+    check(
+        &agent,
+        &root,
+        &format!("apply --yes --kind=keys {writer}"),
+        1,
+        &["above the default", "applied 0 of 2", &advice],
+    );
 
     fs::rename(root.join("policies/web.hcl"), root.join("policies/shop.hcl")).expect("renamed");
     let losses = ["tokens that lose this policy (1): web job", "roles that lose this policy (1): ops"];
@@ -213,4 +224,51 @@ fn the_file_of_kv_export_is_pruned_only_in_a_named_folder() {
         ["app/url", "app/old", "other"].map(|key| agent.value(key)),
         [Some("new".into()), None, Some("x".into())]
     );
+}
+
+#[test]
+fn the_id_covers_what_the_plan_shows_and_no_secret() {
+    let agent = DevAgent::start("");
+    let root = root(&agent);
+    agent.put("kv/app/settings", "threads: 16\npassword: abc\n");
+    check(&agent, &root, "export", 0, &["--exclude 'keys/app/settings'"]);
+    let id = |threads: u32, password: &str, flags: &str| {
+        write(&root, "keys/app/settings", &format!("threads: {threads}\npassword: {password}\n"));
+        let output = check(&agent, &root, &format!("plan --json{flags}"), 2, &[]);
+        assert_eq!(output.contains(password), !flags.is_empty(), "{output}");
+        serde_json::from_str::<Value>(&output).expect("JSON")["id"].as_str().expect("an ID").to_owned()
+    };
+    assert_ne!(id(32, "xyz", ""), id(0, "xyz", ""));
+    assert_eq!(id(32, "uvw", ""), id(32, "xyz", ""));
+    let [other, revealed] = ["uvw", "xyz"].map(|password| id(32, password, " --reveal"));
+    check(&agent, &root, &format!("apply --yes --plan={other}"), 2, &["changed since"]);
+    check(&agent, &root, &format!("apply --yes --plan={revealed}"), 0, &["1 of 1"]);
+}
+
+#[test]
+fn a_plain_tree_is_applied_to_a_folder_and_strict_stops_at_a_warning() {
+    let agent = DevAgent::start("");
+    let root = root(&agent);
+    agent.put("kv/prod/pool", "40");
+    agent.put("kv/prod/old", "x");
+    agent.put("kv/prod/local/x", "x");
+    write(&root, "100%", "x");
+    write(&root, "pool", "50\n");
+    check(&agent, &root, "plan", 1, &["--into"]);
+    let apply = "apply --yes --prune --strict --into=prod --exclude=keys/local/";
+    check(&agent, &root, apply, 1, &["gains a final newline", "1 warning"]);
+    write(&root, "pool", "50");
+    check(&agent, &root, apply, 0, &["+ key prod/100%", "- key prod/old", "3 of 3"]);
+    let (code, output) =
+        run_without_terminal(&[("CONSUL_NAMESPACE", "shop")], &["plan", "x", "--addr", &agent.address]);
+    assert!(code == Some(1) && output.contains("CONSUL_NAMESPACE"), "{output}");
+}
+
+#[test]
+fn a_rate_limit_only_slows_an_export() {
+    let agent = DevAgent::start(r#"limits { request_limits { mode = "enforcing" read_rate = 5 write_rate = 1000 } }"#);
+    for number in 0..60 {
+        put(&agent, "acl/policy", &json!({"Name": format!("team-{number}")}));
+    }
+    check(&agent, &root(&agent), "export", 0, &["policies 60"]);
 }

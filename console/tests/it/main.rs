@@ -23,6 +23,7 @@ mod doctor;
 mod every_key;
 mod fake_agent;
 mod files;
+mod files_of_teams;
 mod first_line;
 mod fixture;
 mod forecasts;

@@ -162,27 +162,27 @@ const BEFORE_LISTS: &[Verb] = &[
         name: "export",
         arguments: "DIR",
         help: "write keys, policies, roles, binding rules and queries as files\n\
-               A later export refreshes what DIR claims, and removes the files of deleted objects.\n\
+               A later export refreshes what DIR claims, and keeps the edits that are not applied.\n\
                Tokens and auth methods are not exported.",
-        flags: &["addr", "json", "kind", "folder"],
+        flags: &["addr", "json", "kind", "folder", "only", "exclude"],
         run: Run::Function(|options| files::export(&target(options)?, options)),
     },
     Verb {
         name: "plan",
         arguments: "DIR",
         help: "print what apply would change; only reads\n\
-               DIR is a directory of console export, or the file of kv export.\n\
+               DIR is a directory of console export, the file of kv export, or with --into any tree of files.\n\
                Exit code: 0 if nothing would change, 2 if something would, 1 on an error.",
-        flags: &["addr", "json", "kind", "folder", "prune"],
+        flags: &["addr", "json", "kind", "folder", "exclude", "into", "prune", "strict", "reveal"],
         run: Run::Function(|options| files::plan(&target(options)?, options)),
     },
     Verb {
         name: "apply",
         arguments: "DIR",
         help: "show the plan, ask, and write the files to the cluster\n\
-               DIR is a directory of console export, or the file of kv export.\n\
+               DIR is a directory of console export, the file of kv export, or with --into any tree of files.\n\
                Exit code: 0 when done, 2 if declined or outdated before the first write, 1 on an error.",
-        flags: &["addr", "json", "yes", "kind", "folder", "prune"],
+        flags: &["addr", "json", "yes", "kind", "folder", "exclude", "into", "prune", "strict", "reveal"],
         run: Run::Function(|options| files::apply(&target_to_change(options, "apply")?, options)),
     },
     Verb {
@@ -374,8 +374,9 @@ fn has_address(options: &Options) -> bool {
 /// The agents of a context or, without one, those of the flags and the environment. Also returns whether the context is
 /// read-only.
 fn cluster(options: &Options, configuration: &Configuration, context: Option<&str>) -> Result<(Vec<Settings>, bool)> {
+    let environment = Settings::from_environment()?;
     let Some(name) = context else {
-        return Ok((prepare(options, options.agents(Settings::from_environment()))?, false));
+        return Ok((prepare(options, options.agents(environment))?, false));
     };
     if !options.addresses.is_empty() {
         bail!("--addr and --context cannot be used together");

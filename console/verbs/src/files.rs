@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use color_eyre::eyre::{Result, bail, eyre};
 use console_client::headless::Target;
 use console_client::inquiry::token_access;
+use console_client::jobs::JobError;
 use console_config::options::Options;
 use console_directory::declaration::Declaration;
 use console_directory::export::Exported;
@@ -27,7 +28,7 @@ use crate::output::print;
 
 pub(crate) fn export(target: &Target, options: &Options) -> Result<ExitCode> {
     let root = path(options, "export")?;
-    let selection = Scope::of_flags(&options.kinds, &options.folders).map_err(one_line)?;
+    let selection = selection(options)?;
     let executor = Executor::new()?;
     let client = executor.block_on(connect(target))?;
     let exported = executor.block_on(console_directory::export::export(&client, root, selection)).map_err(one_line)?;
@@ -41,7 +42,7 @@ pub(crate) fn plan(target: &Target, options: &Options) -> Result<ExitCode> {
     let executor = Executor::new()?;
     let client = executor.block_on(connect(target))?;
     let proposal = executor.block_on(Proposal::make(&client, &declaration, options.prune)).map_err(one_line)?;
-    print_plan(&proposal, options);
+    review(&proposal, options)?;
     Ok(ExitCode::from(if proposal.plan.is_empty() { 0 } else { 2 }))
 }
 
@@ -56,12 +57,12 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
     let client = executor.block_on(connect(target))?;
     let propose = || executor.block_on(Proposal::make(&client, &declaration, options.prune)).map_err(one_line);
     let proposal = propose()?;
-    print_plan(&proposal, options);
+    review(&proposal, options)?;
     if proposal.plan.is_empty() {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(applied(&declaration, &client));
     }
     let store = proposal.store(&client).map_err(one_line)?;
-    if let Some(id) = options.plan.as_ref().filter(|id| **id != proposal.id()) {
+    if let Some(id) = options.plan.as_ref().filter(|id| **id != proposal.id(false) && **id != proposal.id(true)) {
         return Ok(not_applied(&format!("the cluster or the files have changed since plan {}", clean(id))));
     }
     if !options.yes {
@@ -70,7 +71,7 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
         }
         // Plan again after the confirmation. Each write checks only its own object, whereas this finds a change of any
         // object before the first write.
-        if propose()?.id() != proposal.id() {
+        if propose()?.id(true) != proposal.id(true) {
             return Ok(not_applied("somebody else has changed the cluster meanwhile; run apply again"));
         }
     }
@@ -79,7 +80,9 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
     set_status_line("");
     let progress = progress(&journal);
     if let Err(error) = outcome {
-        let advice = advice(executor.block_on(store.refused_steps(&journal)), &declaration);
+        let is_passing = matches!(&error, JobError::Request(error) if matches!(error.status(), Some(429 | 503)));
+        let refused = if is_passing { None } else { executor.block_on(store.refused_steps(&journal)) };
+        let advice = advice(refused, &declaration);
         bail!("{}\n{progress}; {}", clean(&error.to_string()), clean(&advice));
     }
     let altered: Vec<String> = store.into_altered().iter().map(label).collect();
@@ -90,7 +93,14 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
     if !options.json {
         print(&format!("{} {progress}\n", Mark::Good.glyph()));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(applied(&declaration, &client))
+}
+
+fn applied(declaration: &Declaration, client: &Client) -> ExitCode {
+    if let Err(error) = declaration.record_applied(client.address()) {
+        crate::output::remark(&format!("the next export will take the applied files for edits: {}", one_line(error)));
+    }
+    ExitCode::SUCCESS
 }
 
 /// The next step after a failed apply.
@@ -115,8 +125,11 @@ fn path<'a>(options: &'a Options, verb: &str) -> Result<&'a Path> {
 }
 
 fn declaration(options: &Options, verb: &str) -> Result<Declaration> {
-    let selection = Scope::of_flags(&options.kinds, &options.folders).map_err(one_line)?;
-    Declaration::read(path(options, verb)?, selection).map_err(one_line)
+    Declaration::read(path(options, verb)?, selection(options)?, options.into.as_deref()).map_err(one_line)
+}
+
+fn selection(options: &Options) -> Result<Scope> {
+    Scope::of_flags(&options.kinds, &options.folders, &options.only, &options.exclude).map_err(one_line)
 }
 
 /// The first agent that answers.
@@ -181,19 +194,26 @@ fn set_status_line(text: &str) {
     }
 }
 
-fn print_plan(proposal: &Proposal, options: &Options) {
-    print(&if options.json { format!("{:#}\n", plan_json(proposal)) } else { plan_text(proposal) });
+/// Prints the plan. With `--strict`, fails if it has a warning.
+fn review(proposal: &Proposal, options: &Options) -> Result<()> {
+    let reveals = options.reveal;
+    print(&if options.json { format!("{:#}\n", plan_json(proposal, reveals)) } else { plan_text(proposal, reveals) });
+    let count = if options.strict { proposal.warning_count() } else { 0 };
+    if count > 0 {
+        bail!("the plan has {}; correct that, or leave out --strict", counted(count, "warning"));
+    }
+    Ok(())
 }
 
-fn plan_text(proposal: &Proposal) -> String {
+fn plan_text(proposal: &Proposal, reveals: bool) -> String {
     let summary = proposal.plan.summary();
     let mut text = String::new();
     for step in &summary.rows {
         let _ = writeln!(text, "{} {}", step.action().sign(), label(&step.name));
-        for line in Proposal::difference(step) {
+        for line in Proposal::difference(step, reveals) {
             let _ = writeln!(text, "    {line}");
         }
-        text.push_str(&marked_lines("    ", &proposal.effects(step)));
+        text.push_str(&marked_lines("    ", &proposal.effects(step, reveals)));
     }
     if !text.is_empty() {
         text.push('\n');
@@ -206,11 +226,11 @@ fn plan_text(proposal: &Proposal) -> String {
     let [created, changed, deleted] = [summary.created, summary.changed, summary.deleted].map(|it| count(it as u64));
     format!(
         "{text}plan {} for {datacenter}: {created} to create, {changed} to change, {deleted} to delete\n",
-        proposal.id()
+        proposal.id(reveals)
     )
 }
 
-fn plan_json(proposal: &Proposal) -> Value {
+fn plan_json(proposal: &Proposal, reveals: bool) -> Value {
     let row = |step: &Step| {
         let action = match step.action() {
             Action::Create => "create",
@@ -221,12 +241,12 @@ fn plan_json(proposal: &Proposal) -> Value {
             "action": action,
             "kind": noun(step.name.kind),
             "name": step.name.text,
-            "diff": Proposal::difference(step),
-            "effects": marked_json(&proposal.effects(step)),
+            "diff": Proposal::difference(step, reveals),
+            "effects": marked_json(&proposal.effects(step, reveals)),
         })
     };
     json!({
-        "id": proposal.id(),
+        "id": proposal.id(reveals),
         "datacenter": proposal.datacenter,
         "steps": proposal.plan.steps.iter().map(row).collect::<Vec<_>>(),
         "notes": marked_json(&proposal.notes),

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::{ByteString, binary, empty_as_none};
 
+/// Consul: the value of `Flags` that marks the keys of a semaphore.
+pub const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
+
 /// A key with its value. Consul also accepts key names that are not UTF-8, so `K` is [`ByteString`] for keys that come
 /// from Consul.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

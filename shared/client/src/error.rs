@@ -26,6 +26,8 @@ pub enum Error {
     /// An unusable address, token or certificate in the settings.
     #[error("{0}")]
     Settings(String),
+    #[error("{name} is {value:?}, but only the default namespace and partition are supported: unset it to use those")]
+    EnterpriseVariable { name: &'static str, value: String },
     /// The operator has neither given nor accepted this `ssh://` address.
     #[error("ssh is used for other hosts only with --ssh-servers")]
     LoginWithheld,

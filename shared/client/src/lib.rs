@@ -10,6 +10,7 @@ pub mod blocking;
 mod error;
 mod large_json;
 mod pacing;
+mod rate_limit;
 mod scope;
 mod settings;
 pub mod sse;
@@ -321,7 +322,7 @@ impl<'a> Request<'a> {
             let client = self.client;
             let is_for_node = client.scope.apply(&self.method, &mut self.path, &mut self.parameters)?;
             if !is_for_node {
-                return self.send_once().await;
+                return self.send_patiently().await;
             }
             // Through a balancer, the request is repeated until it reaches the wanted node. That is safe even for a
             // write: any other agent refuses it before doing any work.
@@ -332,7 +333,7 @@ impl<'a> Request<'a> {
                 if attempt > BALANCER_ATTEMPTS_MAX / 2 {
                     self.headers.remove(MAX_FORWARDS);
                 }
-                let answer = scope::relayed(self.send_once().await)?;
+                let answer = scope::relayed(self.send_patiently().await)?;
                 if answer.response.status() != StatusCode::MISDIRECTED_REQUEST {
                     return Ok(answer);
                 }
@@ -341,9 +342,24 @@ impl<'a> Request<'a> {
                     client.reconnect();
                 }
             }
-            scope::relayed(self.send_once().await)
+            scope::relayed(self.send_patiently().await)
         }
         .boxed()
+    }
+
+    /// Sends the request again while it is refused for its rate. The pauses take up to half of its time limit.
+    async fn send_patiently(&mut self) -> Result<Answer, Error> {
+        // A file is read while it is sent, so it can be sent only once.
+        let mut patience = self.limit.filter(|_| self.file.is_none()).unwrap_or_default() / 2;
+        let mut refusals = 0;
+        loop {
+            let mut answer = self.send_once().await?;
+            let pause = rate_limit::pause(&mut answer, refusals).await?;
+            let Some(pause) = pause.filter(|pause| *pause <= patience) else { return Ok(answer) };
+            tokio::time::sleep(pause).await;
+            patience -= pause;
+            refusals += 1;
+        }
     }
 
     async fn send_once(&mut self) -> Result<Answer, Error> {
@@ -373,7 +389,7 @@ impl<'a> Request<'a> {
             None => sending.await,
         };
         match result {
-            Ok(response) => Ok(Answer { response, verb: self.verb, url: shown }),
+            Ok(response) => Ok(Answer { response, peeked: None, verb: self.verb, url: shown }),
             Err(failure) => Err(Error::Request { method: self.verb, url: shown, failure }),
         }
     }
@@ -406,6 +422,8 @@ impl<'a> Request<'a> {
 #[derive(Debug)]
 pub struct Answer {
     response: reqwest::Response,
+    /// The first chunk of the body, if it has been read already.
+    peeked: Option<Bytes>,
     verb: &'static str,
     url: String,
 }
@@ -447,6 +465,9 @@ impl Answer {
 
     /// The next chunk of the body. None at its end. Cancel-safe.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        if let Some(chunk) = self.peeked.take() {
+            return Ok(Some(chunk));
+        }
         self.response.chunk().await.map_err(|error| {
             let failure = Failure::from_chain(&error, "", "");
             Error::Request { method: self.verb, url: self.url.clone(), failure }

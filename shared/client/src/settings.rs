@@ -69,17 +69,22 @@ impl Default for Settings {
 
 impl Settings {
     /// Reads the environment of the process.
-    pub fn from_environment() -> Self {
-        Self::from_lookup(|name| std::env::var(name).ok())
+    pub fn from_environment() -> Result<Self, Error> {
+        Self::from_lookup(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()))
     }
 
-    /// Reads the variables from `lookup`. Empty ones and invalid booleans are ignored.
-    pub fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Self {
+    /// Reads the variables from `lookup`. Empty ones are unset. Consul: an invalid boolean leaves the default.
+    fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let text = |name: &str| lookup(name).filter(|value| !value.is_empty());
+        for name in ["CONSUL_NAMESPACE", "CONSUL_PARTITION"] {
+            if let Some(value) = text(name).filter(|value| !value.eq_ignore_ascii_case("default")) {
+                return Err(Error::EnterpriseVariable { name, value });
+            }
+        }
         let switch = |name: &str| text(name).and_then(|value| to_bool(&value));
         let path = |name: &str| text(name).map(PathBuf::from);
         let default = Self::default();
-        Self {
+        Ok(Self {
             address: text("CONSUL_HTTP_ADDR").unwrap_or(default.address),
             is_tls: switch("CONSUL_HTTP_SSL").unwrap_or(default.is_tls),
             is_verified: switch("CONSUL_HTTP_SSL_VERIFY").unwrap_or(default.is_verified),
@@ -95,7 +100,7 @@ impl Settings {
             client_key: path("CONSUL_CLIENT_KEY"),
             tls_server_name: text("CONSUL_TLS_SERVER_NAME"),
             recipients: Recipients::default(),
-        }
+        })
     }
 
     pub(super) fn ssh(&self) -> Result<Option<ssh::Destination>, Error> {
@@ -202,7 +207,16 @@ mod tests {
     use super::*;
 
     fn with(pairs: &[(&str, &str)]) -> Settings {
-        Settings::from_lookup(|name| pairs.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned()))
+        Settings::from_lookup(|name| pairs.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned())).unwrap()
+    }
+
+    #[test]
+    fn only_the_default_namespace_and_partition_are_accepted() {
+        for name in ["CONSUL_NAMESPACE", "CONSUL_PARTITION"] {
+            assert_eq!(with(&[(name, "default")]), Settings::default());
+            let refusal = Settings::from_lookup(|asked| (asked == name).then(|| "shop".to_owned())).unwrap_err();
+            assert!(refusal.to_string().starts_with(name), "{refusal}");
+        }
     }
 
     #[track_caller]

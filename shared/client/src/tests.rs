@@ -48,6 +48,20 @@ fn a_request_carries_its_token_and_sorted_parameters() {
 }
 
 #[test]
+fn a_request_above_a_rate_limit_is_sent_again_and_another_429_is_an_answer() {
+    let (address, server) = serve(vec![
+        "HTTP/1.1 429 \r\nConnection: close\r\n\r\nRPC rate limit exceeded",
+        "HTTP/1.1 429 \r\nConnection: close\r\nRetry-After: 0\r\n\r\nslow down",
+        "HTTP/1.1 429 \r\nConnection: close\r\n\r\n",
+        "HTTP/1.1 429 \r\nConnection: close\r\n\r\nwarning",
+    ]);
+    let client = client(&address);
+    let text = run(async { client.get("/v1/kv/a").send_any().await?.text().await });
+    assert_eq!(text.expect("an answer"), "warning");
+    assert_eq!(server.join().expect("the server").len(), 4);
+}
+
+#[test]
 fn a_large_list_is_decoded_while_it_arrives_or_refused_with_its_fault() {
     let rows: Vec<String> = (0..200_000).map(|row| format!("row \"{row}\" é")).collect();
     let whole = serde_json::to_string(&rows).expect("JSON");

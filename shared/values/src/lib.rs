@@ -3,5 +3,6 @@
 
 pub mod diff;
 pub mod key_value;
+pub mod review;
 pub mod secret;
-pub mod syntax;
+mod syntax;

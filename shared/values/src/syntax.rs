@@ -1,6 +1,5 @@
 //! Notices when an edit turns valid JSON, HCL or YAML into text that is no longer valid.
 
-use shared_i18n::t;
 use yaml_rust2::parser::{Event, Parser};
 
 /// Checks a text against one language. Returns whether the text is a document of that language, or its syntax error. A
@@ -10,10 +9,17 @@ type Check = fn(&str) -> Result<bool, String>;
 /// The languages in the order in which they are tried. JSON comes first, since it is also valid HCL and YAML.
 const LANGUAGES: [(&str, Check); 3] = [("JSON", json), ("HCL", hcl), ("YAML", yaml)];
 
-/// The warning, if `before` is valid in a language and `after` is not.
-pub fn regression(before: &str, after: &str) -> Option<String> {
+/// The language and the error, if `before` is valid in a language and `after` is not.
+pub(crate) fn regression(before: &str, after: &str) -> Option<(&'static str, String)> {
     let (language, check) = LANGUAGES.into_iter().find(|(_, check)| check(before) == Ok(true))?;
-    check(after).err().map(|error| t!("it was valid {language}, and is no longer: {error}", language, error))
+    check(after).err().map(|error| (language, error))
+}
+
+/// The error in a value that is meant to be JSON, by its key or its beginning.
+pub(crate) fn broken_json(key: &str, text: &str) -> Option<String> {
+    let start: String = text.split_whitespace().flat_map(str::chars).take(2).collect();
+    let is_meant = key.ends_with(".json") || ["{\"", "[{", "[\""].contains(&start.as_str());
+    if is_meant { json(text).err() } else { None }
 }
 
 fn json(text: &str) -> Result<bool, String> {
@@ -45,7 +51,7 @@ mod tests {
     #[track_caller]
     fn check(before: &str, after: &str, expected: Option<&str>) {
         let warning = regression(before, after);
-        assert_eq!(warning.as_ref().and_then(|text| text.split([' ', ',']).nth(3)), expected, "{warning:?}");
+        assert_eq!(warning.as_ref().map(|(language, _)| *language), expected, "{warning:?}");
     }
 
     #[test]

@@ -78,8 +78,8 @@ pub fn is_connection_flag(word: &str) -> bool {
 }
 
 /// The settings of the environment, overridden by the flags.
-pub(super) fn settings(flags: &Parsed) -> Settings {
-    override_settings(Settings::from_environment(), flags)
+pub(super) fn settings(flags: &Parsed) -> Result<Settings, shared_client::Error> {
+    Ok(override_settings(Settings::from_environment()?, flags))
 }
 
 /// Overrides `settings` with the connection flags. As in Consul, an empty flag counts as unset.

@@ -241,7 +241,8 @@ impl Call {
     }
 
     fn client_or(&self, context: &str) -> Result<Client, Output> {
-        Client::new(&connection::settings(&self.flags)).map_err(|error| Output::failure(format!("{context}: {error}")))
+        let client = connection::settings(&self.flags).and_then(|settings| Client::new(&settings));
+        client.map_err(|error| Output::failure(format!("{context}: {error}")))
     }
 
     /// Adds the parameters of `-datacenter` and `-stale` to a read request.

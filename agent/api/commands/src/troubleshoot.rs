@@ -37,7 +37,8 @@ const CONNECTIONS_MAX: usize = 16;
 
 async fn ports(call: &Call) -> Result<Output, Output> {
     let given = |flag| call.flags.given_text(flag).filter(|text| !text.is_empty());
-    let address = shared_client::Settings::from_environment().address;
+    let address =
+        shared_client::Settings::from_environment().map_err(|error| Output::failure(error.to_string()))?.address;
     let address = shared_go::url::with_brackets(&address);
     let host = host_of(given("host").unwrap_or(&address));
     if host.is_empty() {

@@ -45,7 +45,9 @@ struct TxnResponse {
 
 impl Store for Keys<'_> {
     fn read<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, JobError>> {
-        let names: Vec<&str> = steps.iter().map(|step| step.name.text.as_str()).collect();
+        let relied_on = steps.iter().flat_map(|step| &step.conditions).map(|(name, _)| name);
+        let names = steps.iter().map(|step| &step.name).chain(relied_on);
+        let names: Vec<&str> = names.map(|name| name.text.as_str()).collect();
         async move { named(self.0, &names).await }.boxed()
     }
 
@@ -54,7 +56,7 @@ impl Store for Keys<'_> {
             // A single write may have to go without a transaction, because the largest values exceed its size limit
             // once they are in Base64.
             let alone = match steps {
-                [step] if step.after.is_some() && has_plain_path(&step.name.text) => step,
+                [step] if step.after.is_some() && step.conditions.is_empty() && has_plain_path(&step.name.text) => step,
                 _ => return transact(self.0, steps).await,
             };
             if Size::of(steps).bytes > TRANSACTION_MAX.bytes {
@@ -161,6 +163,10 @@ async fn transact(client: &Client, steps: &[Step]) -> Result<State, WriteError> 
     let mut operations = Vec::new();
     let mut owners = Vec::new();
     for step in steps {
+        for (name, index) in &step.conditions {
+            operations.push(condition("check-index", name, *index));
+            owners.push(name);
+        }
         operations.extend(operations_of(step)?);
         owners.resize(operations.len(), &step.name);
     }
@@ -220,7 +226,7 @@ async fn put(client: &Client, step: &Step) -> Result<State, WriteError> {
     let (bytes, flags) = value(step)?;
     let request = client.put(&format!("/v1/kv/{}", step.name.text)).query("flags", flags).body(bytes.to_vec());
     let is_applied: bool = request.query("cas", step.expected_index()).json().await.map_err(|error| match error {
-        Error::Status { code: 400..500, .. } => {
+        Error::Status { code: code @ 400..500, .. } if code != 429 => {
             WriteError::Refused(JobError::Refused(format!("{}: {}", step.name.text, JobError::from(error))))
         }
         error => error.into(),

@@ -5,15 +5,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use shared_api::kv::KvPair;
+use shared_api::kv::SEMAPHORE_FLAGS;
 use shared_client::Error;
 use tokio::sync::Notify;
 
 use super::CleanUp;
 use super::error::LockError;
 use crate::requests::{Requests, Scope, is_done, is_temporary, join};
-
-/// Consul: the value of `Flags` that marks the keys of a semaphore.
-const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 pub(super) struct Semaphore<'a> {
     requests: &'a Requests<'a>,
@@ -38,7 +36,7 @@ impl Slots {
         let Some(entry) = entries.iter().find(|entry| entry.key == key) else {
             return Ok((Self { limit, holders: BTreeMap::new() }, 0));
         };
-        if entry.flags != FLAGS {
+        if entry.flags != SEMAPHORE_FLAGS {
             return Err(LockError::NotSemaphore);
         }
         let mut slots: Self = serde_json::from_slice(&entry.value).map_err(LockError::InvalidSemaphore)?;
@@ -73,7 +71,7 @@ impl<'a> Semaphore<'a> {
 
     pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), LockError> {
         let own_key = self.requests.put(&format!("/v1/kv/{}{session}", self.prefix));
-        let made = is_done(own_key.query("acquire", session).query("flags", FLAGS)).await;
+        let made = is_done(own_key.query("acquire", session).query("flags", SEMAPHORE_FLAGS)).await;
         if !made.map_err(LockError::request("make contender entry"))? {
             return Err(LockError::ContenderLocked);
         }
@@ -100,7 +98,8 @@ impl<'a> Semaphore<'a> {
     }
 
     async fn write(&self, slots: &Slots, index: u64) -> Result<bool, Error> {
-        let request = self.requests.put(&format!("/v1/kv/{}", self.key())).query("cas", index).query("flags", FLAGS);
+        let request =
+            self.requests.put(&format!("/v1/kv/{}", self.key())).query("cas", index).query("flags", SEMAPHORE_FLAGS);
         is_done(request.body(serde_json::to_vec(slots).expect("plain data"))).await
     }
 
@@ -155,7 +154,7 @@ mod tests {
     #[test]
     fn holders_without_a_session_are_gone() {
         let lock = r#"{"Limit":2,"Holders":{"a":true,"dead":true}}"#;
-        let entries = [entry("p/.lock", None, FLAGS, lock), entry("p/a", Some("a"), FLAGS, "")];
+        let entries = [entry("p/.lock", None, SEMAPHORE_FLAGS, lock), entry("p/a", Some("a"), SEMAPHORE_FLAGS, "")];
         let (slots, index) = Slots::read(&entries, "p/.lock", 2).expect("a semaphore");
         assert_eq!((slots.has("a"), slots.has("dead"), slots.is_full(), index), (true, false, false, 7));
         let (free, index) = Slots::read(&[], "p/.lock", 1).expect("no semaphore yet");
@@ -169,7 +168,7 @@ mod tests {
             assert_eq!(error.to_string(), expected);
         };
         check(5, "", "Existing key does not match semaphore use");
-        check(FLAGS, r#"{"Limit":2,"Holders":{}}"#, "semaphore limit conflict (lock: 2, local: 3)");
-        check(FLAGS, "", "lock decoding failed: EOF while parsing a value at line 1 column 0");
+        check(SEMAPHORE_FLAGS, r#"{"Limit":2,"Holders":{}}"#, "semaphore limit conflict (lock: 2, local: 3)");
+        check(SEMAPHORE_FLAGS, "", "lock decoding failed: EOF while parsing a value at line 1 column 0");
     }
 }

@@ -15,7 +15,8 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_text::format;
 use shared_values::key_value::{self, ValueFormat};
-use shared_values::syntax;
+use shared_values::review::Change;
+use shared_values::secret::Hidden;
 
 use super::history;
 use super::lock::{self, Lock};
@@ -184,11 +185,14 @@ fn editable(entry: &KvEntry) -> Option<Draft> {
 }
 
 fn review(before: &[u8], after: &str) -> Markup {
-    let warning = str::from_utf8(before).ok().and_then(|before| syntax::regression(before, after));
+    let before_if_any = Some(before).filter(|before| !before.is_empty());
+    let remarks = Change { key: "", before: before_if_any, after: after.as_bytes() }.remarks();
     html! {
         div .dialog {
             h2 { (t!("Your change, not written yet")) }
-            @if let Some(warning) = warning { p { (marked(Mark::Warning, &warning)) } }
+            @for warning in remarks.iter().filter(|remark| remark.is_warning) {
+                p { (marked(Mark::Warning, &warning.shown(Hidden::Nothing))) }
+            }
             (diff::draw(before, after.as_bytes()))
         }
     }

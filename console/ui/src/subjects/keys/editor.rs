@@ -3,7 +3,6 @@
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_time::WallTime;
-use shared_values::syntax;
 
 use super::actions::write::WriteKey;
 use super::secret;
@@ -24,8 +23,9 @@ pub(super) fn set_text(draft: &mut Draft, mut text: String) {
     if !draft.original.ends_with('\n') && text.ends_with('\n') {
         text.pop();
     }
-    draft.warning = syntax::regression(&draft.original, &text);
     draft.text = text;
+    draft.warnings = draft.change().remarks();
+    draft.warnings.retain(|remark| remark.is_warning);
 }
 
 pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {

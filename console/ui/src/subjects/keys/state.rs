@@ -12,6 +12,7 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 use shared_values::key_value::ValueFormat;
+use shared_values::review::{Change, Remark};
 use shared_values::secret::Hidden;
 
 use super::backup::state::BackupBrowser;
@@ -73,8 +74,15 @@ pub struct Draft {
     /// Index at which the value was read; 0 for a new key.
     pub index: u64,
     pub flags: u64,
-    /// The warning that the original had a valid syntax, which the edited text has lost.
-    pub warning: Option<String>,
+    /// The warnings of the review of the edited text.
+    pub warnings: Vec<Remark>,
+}
+
+impl Draft {
+    pub(crate) fn change(&self) -> Change<'_> {
+        let before = (self.index != 0).then_some(self.original.as_bytes());
+        Change { key: &self.key, before, after: self.text.as_bytes() }
+    }
 }
 
 /// The last query for a history or a backup.

@@ -1,51 +1,40 @@
 //! The lines that an edit removes and adds.
 
 use shared_cluster::mark::Mark;
-use shared_i18n::t;
-use shared_text::format;
-use shared_values::diff::hunks;
+use shared_values::review::{self, Change, Layout};
 use shared_values::secret::Hidden;
 
 use super::{DialogView, Line};
-use crate::subjects::keys::{secret, value_text};
-use crate::theme::Part;
 use crate::widget::piece;
 
 /// The most changed lines that are shown. A larger change is summed up.
 const LINES_MAX: usize = 200;
+/// The columns beside a changed line: its indentation in a plan, its sign, and two ellipses.
+const MARGIN: usize = 8;
 
 impl DialogView<'_> {
     pub(crate) fn difference(&self, before: &str, after: &str) -> Vec<Line> {
-        self.difference_of_values(before, after, Hidden::Nothing)
+        self.styled(review::changed_lines(before, after, self.layout(Hidden::Nothing)))
     }
 
-    pub(crate) fn difference_of_values(&self, before: &str, after: &str, hidden: Hidden) -> Vec<Line> {
-        if hidden == Hidden::Whole {
-            return vec![vec![self.faint(secret::cover())], Vec::new()];
-        }
-        let hunks = hunks(before, after);
-        let theme = self.theme();
-        let mut lines = Vec::new();
-        let mut sides = [("-", Mark::Failed, 0), ("+", Mark::Good, 0)];
-        for hunk in &hunks {
-            let mut separator = hunk.separator();
-            for ((sign, mark, count), changed) in sides.iter_mut().zip([&hunk.removed, &hunk.added]) {
-                for text in changed.iter().take(LINES_MAX.saturating_sub(*count)) {
-                    lines.extend(separator.take().map(|text| vec![self.faint(text)]));
-                    let text = format::clean(value_text::shown(text, hidden)).into_owned();
-                    lines.push(vec![piece(format!("{sign} "), theme.mark(*mark)), piece(text, theme.part(Part::Text))]);
-                }
-                *count += changed.len();
-            }
-        }
-        for (sign, _, count) in sides.into_iter().filter(|(.., count)| *count > LINES_MAX) {
-            let count = format::count((count - LINES_MAX) as u64);
-            lines.push(vec![self.faint(t!("{sign} and {count} more", sign, count))]);
-        }
-        if hunks.is_empty() && before != after {
-            lines.push(vec![self.faint(t!("only the end of the last line differs"))]);
-        }
-        lines.push(Vec::new());
-        lines
+    /// `cover` is shown in place of what is hidden.
+    pub(crate) fn difference_of_values(&self, change: Change<'_>, hidden: Hidden, cover: &str) -> Vec<Line> {
+        self.styled(change.lines(Layout { cover, ..self.layout(hidden) }))
+    }
+
+    fn layout(&self, hidden: Hidden) -> Layout<'static> {
+        Layout { hidden, cover: "", width: self.columns.saturating_sub(MARGIN), lines_max: LINES_MAX }
+    }
+
+    fn styled(&self, lines: Vec<review::Line>) -> Vec<Line> {
+        let signed =
+            |sign: &str, mark, text: String| vec![piece(sign.to_owned(), self.theme().mark(mark)), self.text(text)];
+        let styled = lines.into_iter().filter_map(|line| match line {
+            review::Line::Note(text) | review::Line::Gap(text) => Some(vec![self.faint(text)]),
+            review::Line::Removed(text) => Some(signed("- ", Mark::Failed, text)),
+            review::Line::Added(text) => Some(signed("+ ", Mark::Good, text)),
+            review::Line::Context(_) => None,
+        });
+        styled.chain([Vec::new()]).collect()
     }
 }

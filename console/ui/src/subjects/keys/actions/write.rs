@@ -5,7 +5,6 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_text::format;
-use shared_values::secret::Hidden;
 
 use super::{end_when_accepted, index_note};
 use crate::actions::document::{self, Document};
@@ -27,13 +26,13 @@ pub(crate) const DEFINITION: Definition = Definition {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteKey {
     key: String,
-    has_invalid_syntax: bool,
+    has_warnings: bool,
 }
 
 impl WriteKey {
     pub(crate) fn of(draft: &Draft) -> Self {
-        let has_invalid_syntax = draft.warning.is_some() && text_error(&draft.text).is_none();
-        Self { key: draft.key.clone(), has_invalid_syntax }
+        let has_warnings = !draft.warnings.is_empty() && text_error(&draft.text).is_none();
+        Self { key: draft.key.clone(), has_warnings }
     }
 }
 
@@ -46,7 +45,7 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
         original: text,
         index: value.modify_index,
         flags: value.flags,
-        warning: None,
+        warnings: Vec::new(),
     };
     // Reuse the text of a previous attempt to write this key, if that has failed.
     if let Some(unwritten) = model.cluster.private.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
@@ -73,7 +72,7 @@ impl DialogAction for WriteKey {
     }
 
     fn first_focus(&self) -> Field {
-        if self.has_invalid_syntax { Field::Edit } else { Field::Do }
+        if self.has_warnings { Field::Edit } else { Field::Do }
     }
 
     fn document(&self, model: &Model) -> Option<Document> {
@@ -94,13 +93,9 @@ impl DialogAction for WriteKey {
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let Some(draft) = &view.model().cluster.private.keys.draft else { return Vec::new() };
         let hidden = secret::hidden(view.model());
-        let mut lines = match &draft.warning {
-            None => Vec::new(),
-            Some(warning) if hidden == Hidden::Nothing => view.marked(Mark::Warning, warning),
-            // While the value is hidden, the parser's error is not shown either, because it may quote the value.
-            Some(_) => view.marked(Mark::Warning, t!("its syntax was valid, and is no longer: u shows the error")),
-        };
-        lines.extend(view.difference_of_values(&draft.original, &draft.text, hidden));
+        let warnings = draft.warnings.iter().flat_map(|warning| view.marked(Mark::Warning, &warning.shown(hidden)));
+        let mut lines: Vec<Line> = warnings.collect();
+        lines.extend(view.difference_of_values(draft.change(), hidden, secret::cover()));
         lines.extend(index_note(view));
         lines
     }

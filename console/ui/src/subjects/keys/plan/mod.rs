@@ -12,6 +12,7 @@ use console_plan::journal::Journal;
 use console_plan::object::{Content, Name, Stored};
 use console_plan::{Action, Plan, Step};
 use shared_cluster::mark::Mark;
+use shared_i18n::t;
 
 use super::restore::query::{Origin, Selection};
 use super::state::Draft;
@@ -22,6 +23,7 @@ use crate::msg::Effect;
 /// lower, because keys that lose a value need more attention.
 const LOST_ROWS_MAX: usize = 200;
 const CREATED_ROWS_MAX: usize = 10;
+const WARNINGS_MAX: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
@@ -110,7 +112,8 @@ pub struct HistoryRestore {
 }
 
 impl Proposal {
-    pub fn new(journal: Journal, notes: Vec<(Mark, String)>) -> Self {
+    pub fn new(journal: Journal, mut notes: Vec<(Mark, String)>) -> Self {
+        notes.extend(warnings(&journal.plan().steps));
         let mut summary = journal.plan().summary();
         summary.rows.sort_by_key(|step| &step.name);
         let listed = |action, most| summary.rows.iter().filter(move |step| step.action() == action).take(most);
@@ -140,6 +143,19 @@ impl Proposal {
     }
 }
 
+/// The first warnings of the review of these steps.
+fn warnings(steps: &[Step]) -> Vec<(Mark, String)> {
+    let of_step = |step: &Step| {
+        let warnings = step.remarks(false).into_iter().filter(|(is_warning, _)| *is_warning);
+        Vec::from_iter(warnings.map(|(_, text)| format!("{}: {text}", step.name.text)))
+    };
+    let mut warnings = steps.iter().flat_map(of_step);
+    let mut first: Vec<String> = warnings.by_ref().take(WARNINGS_MAX).collect();
+    let count = warnings.count();
+    first.extend((count > 0).then(|| t!("further warnings: {count}", count)));
+    first.into_iter().map(|text| (Mark::Warning, text)).collect()
+}
+
 /// The last change of keys that was made here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
@@ -155,7 +171,13 @@ impl Record {
     pub(super) fn of_write(draft: &Draft) -> Self {
         let value = |text: &String| Content::Value { bytes: text.clone().into(), flags: draft.flags };
         let before = (draft.index != 0).then(|| Stored::new(value(&draft.original), draft.index));
-        let step = Step { name: Name::key(&draft.key), before, after: Some(value(&draft.text)), group: 0 };
+        let step = Step {
+            name: Name::key(&draft.key),
+            before,
+            after: Some(value(&draft.text)),
+            group: 0,
+            conditions: Vec::new(),
+        };
         let mut journal = Journal::new(Arc::new(Plan { steps: vec![step] }));
         journal.doubt(1);
         Self { subject: draft.key.clone(), journal, interrupted: None }

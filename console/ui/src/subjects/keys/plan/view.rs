@@ -6,7 +6,6 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording::names;
 use shared_i18n::t;
 use shared_text::format;
-use shared_values::secret::Hidden;
 
 use super::{Application, Counts, Exit, Proposal};
 use crate::view::dialog::{DialogView, Line};
@@ -98,23 +97,17 @@ fn difference(view: &DialogView<'_>, step: &Step) -> Vec<Line> {
     if before != after {
         lines.push(vec![view.faint(t!("flags: {before}, then {after}", before, after))]);
     }
-    if old == new {
-        return lines;
-    }
-    let is_hidden = |value: &[u8]| Hidden::of(&step.name.text, value) != Hidden::Nothing;
-    match (short_text(old), short_text(new)) {
-        (Some(_), Some(_)) if is_hidden(old) || is_hidden(new) => {
-            lines.push(vec![view.faint(t!("(hidden: may be a secret)"))]);
-        }
-        (Some(old), Some(new)) => lines.extend(view.difference(old, new).into_iter().filter(|line| !line.is_empty())),
-        _ => {
-            let text = t!("bytes: {before}, then {after}", before = count(old.len()), after = count(new.len()));
-            lines.push(vec![view.faint(text)]);
-        }
+    if old.len().max(new.len()) > DIFF_BYTES_MAX {
+        lines.push(vec![view.faint(t!(
+            "bytes: {before}, then {after}",
+            before = count(old.len()),
+            after = count(new.len())
+        ))]);
+    } else if let Some(change) = step.change() {
+        let cover = t!("(hidden: may be a secret)");
+        lines.extend(
+            view.difference_of_values(change, change.hidden(), cover).into_iter().filter(|line| !line.is_empty()),
+        );
     }
     lines
-}
-
-fn short_text(value: &[u8]) -> Option<&str> {
-    if value.len() > DIFF_BYTES_MAX { None } else { std::str::from_utf8(value).ok() }
 }

@@ -1,0 +1,64 @@
+//! What git does with the files of a directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
+
+/// Those of these paths below `root` that the rules of git ignore. The files need not exist, and neither must git: the
+/// image of a pipeline may lack it. The result is empty if the whole directory is ignored, since then no clone has it.
+pub(crate) fn ignored<'a>(root: &Path, paths: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
+    let Ok(root) = root.canonicalize() else { return BTreeSet::new() };
+    let top = root.ancestors().find(|folder| folder.join(".git").exists());
+    let mut rules = Rules { top, by_folder: BTreeMap::new(), global: Gitignore::global().0 };
+    if rules.ignore(&root, true) {
+        return BTreeSet::new();
+    }
+    paths.filter(|path| rules.ignore(&root.join(path.trim_start_matches("./")), false)).collect()
+}
+
+struct Rules<'a> {
+    /// The top of the work tree. A copy of a checkout has none.
+    top: Option<&'a Path>,
+    by_folder: BTreeMap<PathBuf, Gitignore>,
+    global: Gitignore,
+}
+
+impl Rules<'_> {
+    fn ignore(&mut self, path: &Path, is_folder: bool) -> bool {
+        let top = self.top;
+        for folder in path.ancestors().skip(1).take_while(|folder| top.is_none_or(|top| folder.starts_with(top))) {
+            let rules = self.by_folder.entry(folder.to_owned()).or_insert_with(|| rules_of(folder));
+            let found = rules.matched_path_or_any_parents(path, is_folder);
+            if !found.is_none() {
+                return found.is_ignore();
+            }
+        }
+        let relative = top.and_then(|top| path.strip_prefix(top).ok()).filter(|path| !path.as_os_str().is_empty());
+        relative.is_some_and(|path| self.global.matched_path_or_any_parents(path, is_folder).is_ignore())
+    }
+}
+
+/// Like git, skips a missing file and an invalid line.
+fn rules_of(folder: &Path) -> Gitignore {
+    let mut builder = GitignoreBuilder::new(folder);
+    for file in [".git/info/exclude", ".gitignore"].map(|name| folder.join(name)).iter().filter(|it| it.is_file()) {
+        builder.add(file);
+    }
+    builder.build().unwrap_or_else(|_| Gitignore::empty())
+}
+
+/// The paths below `root` of the files that are as in the last commit. Empty without git, or outside a repository.
+pub(crate) fn committed(root: &Path) -> BTreeSet<String> {
+    let tracked = paths(root, &["ls-files", "-z"]);
+    let changed = paths(root, &["diff", "HEAD", "--name-only", "--no-renames", "--relative", "-z"]);
+    tracked.zip(changed).map(|(tracked, changed)| &tracked - &changed).unwrap_or_default()
+}
+
+fn paths(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
+    let mut git = Command::new("git");
+    git.args(["-c", "core.fsmonitor=false", "--no-optional-locks", "-C"]).arg(root).args(arguments);
+    let output = git.stdin(Stdio::null()).output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).split_terminator('\0').map(str::to_owned).collect())
+}
