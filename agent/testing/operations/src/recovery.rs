@@ -73,12 +73,19 @@ fn restore_node_id(run: &mut Run, host: &str, line: &str) {
     run.start(host);
 }
 
-/// Returns the servers that have the oldest writes, or all if none has data.
+/// Returns the servers that have the oldest writes, or all if none has data. Of these it leaves out those that have
+/// joined the cluster of former servers, if others have not.
 fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
     let oldest = |server: &String| keys_on_disk(&data_dir(server)).first().copied();
     let mut servers = run.site.servers(datacenter);
     let oldest_of_all = servers.iter().filter_map(oldest).min();
     servers.retain(|server| oldest(server) == oldest_of_all);
+    let cluster_of = |server: &String| std::fs::read(data_dir(server).join("cluster-id")).ok();
+    let former: Vec<_> = run.site.with_role(Role::Outsider).iter().filter_map(cluster_of).collect();
+    let has_returned = |server: &String| cluster_of(server).is_some_and(|id| former.contains(&id));
+    if !servers.iter().all(has_returned) {
+        servers.retain(|server| !has_returned(server));
+    }
     servers
 }
 
