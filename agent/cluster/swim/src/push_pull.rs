@@ -292,11 +292,17 @@ impl Swim {
         for (member, state) in &theirs.members {
             let incarnation = member.incarnation;
             let node = member.node;
+            let is_running_here =
+                self.members.get(node).is_some_and(|it| (it.state, it.status) == (State::Alive, MemberStatus::Alive));
             match state {
                 State::Alive => self.on_alive(now, member, out),
-                State::Left => self.on_dead(now, &Accusation { incarnation, node, from: node }, out),
-                // The peer may be wrong, so give the member time to refute.
-                State::Dead | State::Suspect => self.on_suspect(now, &Accusation { incarnation, node, from: &me }, out),
+                State::Left if !is_running_here => {
+                    self.on_dead(now, &Accusation { incarnation, node, from: node }, out)
+                }
+                // The peer may be wrong, or know only the leave of an earlier run, so give the member time to refute.
+                State::Dead | State::Suspect | State::Left => {
+                    self.on_suspect(now, &Accusation { incarnation, node, from: &me }, out)
+                }
             }
         }
         match SerfState::read(theirs.user) {
@@ -318,7 +324,7 @@ impl Swim {
         for &name in &left {
             // A leave in the peer's list is ignored for a member that is alive here. That list may be days old, and a
             // member that has returned since would never learn that it has to refute it. If the peer knows of a later
-            // leave, merging its SWIM state has already marked the member as left here.
+            // leave, the member is suspect by now, and a push/pull after its failure marks it as left.
             if !self.members.get(name).is_some_and(|member| member.is_dead_or_left() || member.name == self.me) {
                 continue;
             }

@@ -394,6 +394,10 @@ fn node_listed_at_another_address_for_a_minute_starts_a_vote() {
 
 #[test]
 fn member_that_is_dead_to_a_peer_becomes_suspect() {
+    [State::Dead, State::Left].into_iter().for_each(check_merge_of_running_member);
+}
+
+fn check_merge_of_running_member(reported: State) {
     let mut subject = Subject::among(&["a", "b"]);
     let dial = subject
         .handle(Input::Operation(Operation::Join { id: 1, to: address(3), cause: crate::JoinCause::Routine }))
@@ -402,7 +406,7 @@ fn member_that_is_dead_to_a_peer_becomes_suspect() {
     let entry = |node, last, incarnation, state| {
         (Alive { incarnation, node, address: address(last), meta: b"\xff\x80", versions: VERSIONS }, state)
     };
-    let members = vec![entry("a", 2, 1, State::Dead), entry("b", 3, 2, State::Alive), entry("c", 4, 3, State::Left)];
+    let members = vec![entry("a", 2, 1, reported), entry("b", 3, 2, State::Alive), entry("c", 4, 3, State::Left)];
     let user = SerfState { ltime: 40, ..SerfState::default() }.to_bytes();
     let bytes =
         stream::decompress_message(stream::push_pull(false, members.into_iter(), &user)).expect("our own bytes");
