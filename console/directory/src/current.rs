@@ -130,9 +130,8 @@ impl Current {
 
     /// Whether the file of an object lacks a field other than a query's token.
     pub(crate) fn has_unknown_fields(&self, name: &Name) -> bool {
-        let (Some(stored), Some(mut response)) = (self.state.get(name), self.responses.get(name).cloned()) else {
-            return false;
-        };
+        let Some(stored) = self.state.get(name) else { return false };
+        let Some(mut response) = self.responses.get(name).cloned() else { return false };
         response["Token"].take();
         let document = document_of(&stored.content);
         document::with_unknown_fields(name.kind, document, &response).as_ref() != Ok(document)

@@ -1,4 +1,4 @@
-//! What git does with the files of a directory.
+//! Finds the files of a directory that git ignores, and those that it has committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
-/// Those of these paths below `root` that the rules of git ignore. The files need not exist, and neither must git: the
-/// image of a pipeline may lack it. The result is empty if the whole directory is ignored, since then no clone has it.
+/// Returns the given paths below `root` that git ignores. Neither the files nor git need exist: the image of a pipeline
+/// may lack git. The result is empty if the whole directory is ignored, since then no clone has it.
 pub(crate) fn ignored<'a>(root: &Path, paths: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     let Ok(root) = root.canonicalize() else { return BTreeSet::new() };
     let top = root.ancestors().find(|folder| folder.join(".git").exists());

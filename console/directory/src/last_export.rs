@@ -57,7 +57,7 @@ pub(crate) fn edits<'a>(root: &Path, tree: &'a Tree, wanted: &Files, record: Opt
     let committed = if edits.is_empty() { BTreeSet::new() } else { git::committed(root) };
     edits.retain(|logical, _| !committed.contains(tree.relative_path(logical)));
     if record.is_none() {
-        // Of a file that git does not follow, only its age tells whether the last export has written it.
+        // The age of an untracked file is the only evidence of whether the last export has written it.
         let ignored = git::ignored(root, edits.keys().map(|logical| tree.relative_path(logical)));
         let is_followed = |logical| !committed.is_empty() && !ignored.contains(tree.relative_path(logical));
         let written_at = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();

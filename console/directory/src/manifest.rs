@@ -85,7 +85,8 @@ impl Manifest {
         if kinds.contains(&Kind::Key) == folders.is_empty() {
             return Err(FileError::KeysWithoutFolders);
         }
-        let (only, exclude) = (Pattern::parse_all(&only)?, Pattern::parse_all(&exclude)?);
+        let only = Pattern::parse_all(&only)?;
+        let exclude = Pattern::parse_all(&exclude)?;
         let claim = Scope { only, exclude, ..Scope::new(kinds, &folders) };
         Ok(Self { claim, partial: known(partial)?, flags, long_names })
     }

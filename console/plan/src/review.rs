@@ -14,7 +14,7 @@ impl Step {
         Some(Change { key: &self.name.text, before, after: bytes(self.after.as_ref()?)? })
     }
 
-    /// What the changed lines do not show, each with whether it is a warning. With `reveals`, a text may quote a secret.
+    /// Returns the remarks on the value, each with whether it is a warning. With `reveals`, a text may quote a secret.
     pub fn remarks(&self, reveals: bool) -> Vec<(bool, String)> {
         let Some(change) = self.change() else { return Vec::new() };
         let remarks = change.remarks();

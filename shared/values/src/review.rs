@@ -154,7 +154,8 @@ pub fn changed_lines(before: &str, after: &str, layout: Layout<'_>) -> Vec<Line>
         format::clean(&around_change(line, others, layout.width)).into_owned()
     };
     let mut lines = Vec::new();
-    let (mut removed, mut added) = (0, 0);
+    let mut removed = 0;
+    let mut added = 0;
     for hunk in hunks(before, after) {
         let room = |used: usize| layout.lines_max.saturating_sub(used);
         let old = hunk.removed.iter().take(room(removed)).map(|line| Line::Removed(shown(line, &hunk.added)));
