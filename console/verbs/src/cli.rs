@@ -74,7 +74,7 @@ pub fn verbs() -> impl Iterator<Item = Verb> {
 }
 
 /// The verbs that the help lists before the questions and the lists. To add a verb, add a row here or to
-/// [`AFTER_LISTS`]. Its flags are rows of `options::FLAGS`.
+/// [`AFTER_LISTS`]. Its flags are rows of `flags::FLAGS`.
 const BEFORE_LISTS: &[Verb] = &[
     Verb {
         name: "",
@@ -486,7 +486,7 @@ fn host_and_port(address: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use console_config::options::FLAGS;
+    use console_config::flags::FLAGS;
 
     #[test]
     fn every_verb_and_flag_is_completed_in_every_shell() {

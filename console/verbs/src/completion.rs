@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use color_eyre::eyre::{Result, bail};
-use console_config::options::{FLAGS, Flag};
+use console_config::flags::{FLAGS, Flag};
 
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 const COLORS: &str = "auto always never 16 256";

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use console_config::options::{FLAGS, Flag};
+use console_config::flags::{FLAGS, Flag};
 
 use crate::cli::{Verb, verbs};
 

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use console_config::options::{FLAGS, Flag};
+use console_config::flags::{FLAGS, Flag};
 use console_ui::keymap::{Binding, Group, KeySet, TABLE, Valid};
 
 use crate::cli::{Verb, verbs};
