@@ -48,8 +48,7 @@ pub(crate) fn compare(declaration: &Declaration, current: &Current, prunes: bool
         let Some(Content::Document(new)) = &step.after else { continue };
         validate(step, new, current).map_err(|cause| cause.of(&step.name))?;
         let stored = current.responses.get(&step.name).unwrap_or(&Value::Null);
-        let whole = document::with_unknown_fields(step.name.kind, new, stored);
-        let whole = whole.map_err(|field| ObjectError::UnknownField(field).of(&step.name))?;
+        let whole = document::with_unknown_fields(step.name.kind, new, stored).map_err(|cause| cause.of(&step.name))?;
         bodies.insert(step.name.clone(), document::to_body(&whole));
     }
     Ok(Comparison { plan, extra, bodies })

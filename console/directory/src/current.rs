@@ -134,7 +134,7 @@ impl Current {
         let Some(mut response) = self.responses.get(name).cloned() else { return false };
         response["Token"].take();
         let document = document_of(&stored.content);
-        document::with_unknown_fields(name.kind, document, &response).as_ref() != Ok(document)
+        !document::with_unknown_fields(name.kind, document, &response).is_ok_and(|whole| whole == *document)
     }
 
     /// Whether an object was not read although it may exist.

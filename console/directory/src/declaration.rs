@@ -168,7 +168,7 @@ impl Declaration {
             return Err(FileError::FlagsWithoutKey(key.text).at(&root.join(MANIFEST)));
         }
         declaration.refuse_twins(tree)?;
-        let unread = Unread::new(root, tree, &manifest.claim);
+        let unread = Unread::new(root, tree, &manifest.claim)?;
         declaration.notes.extend(unread.notes(declaration.files.iter().map(|(_, path)| path.as_str())));
         Ok(Self { unread: Some(unread), ..declaration })
     }

@@ -8,6 +8,7 @@ use console_plan::object::Kind;
 use serde_json::{Map, Value, json};
 
 use self::Shape::{Assigned, Bool, Link, List, Number, Record, Rules, Set, Text, TextMap};
+use crate::error::ObjectError;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidField {
@@ -101,8 +102,8 @@ pub(crate) fn normalize(kind: Kind, value: &Value, source: Source) -> Result<Val
 }
 
 /// Adds to a document the fields of the `stored` object that the normal form lacks, such as those of later versions
-/// and the token of a query. The error is the path of one that has no certain place in the document.
-pub(crate) fn with_unknown_fields(kind: Kind, document: &Value, stored: &Value) -> Result<Value, String> {
+/// and the token of a query. Fails if one has no certain place in the document.
+pub(crate) fn with_unknown_fields(kind: Kind, document: &Value, stored: &Value) -> Result<Value, ObjectError> {
     shape_of(kind).with_unknown_fields(document, stored, "")
 }
 
@@ -174,7 +175,7 @@ impl Shape {
         }
     }
 
-    fn with_unknown_fields(self, new: &Value, stored: &Value, path: &str) -> Result<Value, String> {
+    fn with_unknown_fields(self, new: &Value, stored: &Value, path: &str) -> Result<Value, ObjectError> {
         match (self, stored) {
             (Record(fields), Value::Object(stored)) => {
                 let mut whole = new.as_object().cloned().unwrap_or_default();
@@ -213,7 +214,7 @@ impl Shape {
                     let whole = shape.with_unknown_fields(&normal, stored, path)?;
                     let mut fields = whole.as_object().into_iter().flatten();
                     if let Some((name, _)) = fields.find(|(name, value)| normal[name.as_str()] != **value) {
-                        return Err(format!("{path}[].{name}"));
+                        return Err(ObjectError::UnknownField(format!("{path}[].{name}")));
                     }
                 }
                 Ok(whole.into())

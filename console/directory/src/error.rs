@@ -113,6 +113,8 @@ pub enum FileError {
     IgnoredButPruned(Name),
     #[error("it is not read, and may be the file of {}, which --prune would delete; move it back, or remove it", label(.0))]
     MovedButPruned(Name),
+    #[error("{0}; it may have the files that --prune misses, so make it readable, or move it out of the directory")]
+    UnreadableButPruned(io::Error),
     #[error(
         "it has more than {0} unread files, which may include those that --prune misses; give the export a folder of its own"
     )]

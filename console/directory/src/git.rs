@@ -1,10 +1,16 @@
 //! Finds the files of a directory that git ignores, and those that it has committed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+
+/// Git may hang in a filter or on a network file system. No file counts as committed then.
+const GIT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Returns the given paths below `root` that git ignores. Neither the files nor git need exist: the image of a pipeline
 /// may lack git. The result is empty if the whole directory is ignored, since then no clone has it.
@@ -59,6 +65,40 @@ pub(crate) fn committed(root: &Path) -> BTreeSet<String> {
 fn paths(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
     let mut git = Command::new("git");
     git.args(["-c", "core.fsmonitor=false", "--no-optional-locks", "-C"]).arg(root).args(arguments);
-    let output = git.stdin(Stdio::null()).output().ok().filter(|output| output.status.success())?;
-    Some(String::from_utf8_lossy(&output.stdout).split_terminator('\0').map(str::to_owned).collect())
+    let output = output_within(git, GIT_TIME_MAX)?;
+    Some(String::from_utf8_lossy(&output).split_terminator('\0').map(str::to_owned).collect())
+}
+
+/// The output of a command that succeeds within `limit`. A slower one is killed.
+fn output_within(mut command: Command, limit: Duration) -> Option<Vec<u8>> {
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
+    let mut stdout = child.stdout.take()?;
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut output = Vec::new();
+        sender.send(stdout.read_to_end(&mut output).map(|_| output))
+    });
+    let output = receiver.recv_timeout(limit);
+    if output.is_err() {
+        child.kill().ok()?;
+    }
+    let has_succeeded = child.wait().ok()?.success();
+    output.ok()?.ok().filter(|_| has_succeeded)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_that_fails_or_hangs_has_no_output() {
+        let run = |script: &str, limit| {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", script]);
+            output_within(shell, limit)
+        };
+        assert_eq!(run("printf a", GIT_TIME_MAX), Some(b"a".to_vec()));
+        assert_eq!(run("printf a; exit 1", GIT_TIME_MAX), None);
+        assert_eq!(run("printf a; exec sleep 600", Duration::from_millis(50)), None);
+    }
 }

@@ -1,6 +1,6 @@
 //! Exports and plans without a cluster: its objects are given as the API lists them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ use crate::current::Current;
 use crate::declaration::Declaration;
 use crate::export::{Destination, Exported};
 use crate::manifest::Manifest;
-use crate::scope::{KINDS, Scope, label};
+use crate::scope::{KINDS, Scope, folder_name, label};
 use crate::{Error, difference, file_name};
 
 /// Pieces of names, each with a meaning to a file system, to git or to the escapes.
@@ -368,6 +368,71 @@ fn an_edit_keeps_each_unknown_field_or_is_refused() {
             }
         }
     }
+}
+
+/// An object with a name, whose one other field tells its version.
+fn versioned(name: &Name, version: u32) -> Value {
+    match name.kind {
+        Kind::Policy => json!({"Name": name.text, "Rules": format!("key \"{version}\" {{ policy = \"read\" }}\n")}),
+        Kind::Role => json!({"Name": name.text, "Description": version.to_string()}),
+        _ => json!({"Name": name.text, "Service": {"Service": format!("web-{version}")}}),
+    }
+}
+
+/// Exports a random claim, edits and removes its files, and compares the plan with those changes. Returns their number.
+fn check_random_claim(rng: &mut SmallRng) -> usize {
+    let kinds = [Kind::Policy, Kind::Role, Kind::PreparedQuery];
+    let teams = BTreeMap::from(kinds.map(|kind| (kind, *["", "shop-", "pay-"].choose(rng).unwrap())));
+    let excluded = *kinds.choose(rng).unwrap();
+    let only = kinds.map(|kind| format!("{}/{}*", folder_name(kind), teams[&kind]));
+    let claim = Scope::of_flags(&[], &[], &only, &[format!("{}/*-db", folder_name(excluded))]).unwrap();
+    let is_claimed = |name: &Name| name.text.starts_with(teams[&name.kind]);
+    let is_excluded = |name: &Name| name.kind == excluded && name.text.ends_with("-db");
+
+    let names = kinds.map(|kind| ["shop-web", "shop-db", "pay-web", "pay-db"].map(|it| Name { kind, text: it.into() }));
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let mut exported = Current::default();
+    for name in names.as_flattened() {
+        add(&mut exported, name.kind, &json!([versioned(name, 1)]));
+    }
+    export(root.path(), &exported, claim).unwrap();
+
+    let mut current = Current::default();
+    let mut expected = BTreeMap::new();
+    for name in names.as_flattened() {
+        // Another writer adds a field of a later version after the export.
+        let unknown = rng.random::<bool>().then(|| ("Later".to_owned(), json!(rng.random_range(1..99))));
+        let whole = |version| {
+            let mut object = versioned(name, version);
+            object.as_object_mut().unwrap().extend(unknown.clone());
+            object
+        };
+        add(&mut current, name.kind, &json!([whole(1)]));
+        if !is_claimed(name) || is_excluded(name) || rng.random() {
+            continue;
+        }
+        let edited = versioned(name, 2);
+        let rules = edited["Rules"].as_str();
+        let path = format!("{}/{}.{}", folder_name(name.kind), name.text, if rules.is_some() { "hcl" } else { "json" });
+        if rng.random() {
+            put(root.path(), &path, rules.map_or_else(|| edited.to_string(), str::to_owned));
+            expected.insert(name, Some(whole(2)));
+        } else {
+            fs::remove_file(root.path().join(path)).unwrap();
+            expected.insert(name, None);
+        }
+    }
+    let declaration = Declaration::read(root.path(), Scope::default(), None).unwrap();
+    let comparison = compare(&declaration, &current, true).unwrap();
+    let body = |name: &Name| comparison.bodies.get(name).map(|body| json!(body));
+    assert_eq!(BTreeMap::from_iter(comparison.plan.steps.iter().map(|it| (&it.name, body(&it.name)))), expected);
+    expected.len()
+}
+
+#[test]
+fn a_plan_has_exactly_the_edits_of_its_claim_and_keeps_unknown_fields() {
+    let changes: usize = (0..50).map(|seed| check_random_claim(&mut SmallRng::seed_from_u64(seed))).sum();
+    assert!(changes > 50, "only {changes} files were changed");
 }
 
 #[test]
