@@ -19,6 +19,8 @@ fn select_leader(console: &Console) {
     console.press(":goto leader");
     console.wait_for_text("▸ goto leader");
     console.press("\r");
+    // The leader may have been selected before, and further keys would then arrive in a burst with this one.
+    console.wait_until_gone("▸ goto leader");
     console.wait_for_text("▸★ srv-");
 }
 
@@ -66,6 +68,7 @@ fn a_demo_of_two_datacenters_switches_between_them_and_keeps_their_faults_apart(
     console.wait_for_text("6 of 6");
     select_leader(&console);
     console.press("K");
+    console.wait_for_text("was killed");
     console.wait_for_text("2 of 3 voters up");
     open("dc1");
     console.wait_for_text("3 of 3 voters up");
