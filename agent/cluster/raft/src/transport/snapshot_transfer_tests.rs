@@ -238,7 +238,8 @@ fn hold() -> (Hold, OnApplied) {
         }
         if let Some(leaves) = leaves.lock().take() {
             entered.send_replace(true);
-            let _ = leaves.recv();
+            // A worker that simply blocks also holds up the task that it has woken last, which no other one can steal.
+            let _ = tokio::task::block_in_place(|| leaves.recv());
         }
     });
     (Hold { is_armed, is_entered, leave }, slow)
