@@ -225,6 +225,7 @@ impl Run {
             remove_directory(&data_dir(host).join("serf"));
             self.site.machine(host).settings["retry_join"] = json!([]);
             if !data_dir(host).join("raft/peers.json").exists() {
+                self.site.machine(host).is_isolated = true;
                 self.split(&[host]);
             }
         }
@@ -270,6 +271,15 @@ impl Run {
         }
     }
 
+    /// Returns whether the link from a host to a server of its datacenter is cut.
+    fn is_cut_off(&mut self, host: &str) -> bool {
+        let mut is_cut = false;
+        for server in self.site.servers(datacenter_of(host)) {
+            self.change_link(host, &server, |link| is_cut |= link.is_cut);
+        }
+        is_cut
+    }
+
     fn lose(&mut self, host: &str, probability: f64) {
         self.change_links(host, |link| *link = Link { loss: probability, duplication: probability, ..*link });
     }
@@ -291,11 +301,11 @@ impl Run {
         });
     }
 
-    /// Ends all faults, except that a server which is being replaced stays as unreachable as it is.
+    /// Ends all faults, except those of an isolated copy, and of a server that is being replaced.
     pub(crate) fn heal(&mut self) {
         let ignores_syncs = self.site.form.has("lying-disks");
-        let replaced = self.site.with_role(Role::Replaced);
-        let hosts = Vec::from_iter(self.site.machines.keys().filter(|host| !replaced.contains(host)).cloned());
+        let healed = self.site.machines.iter().filter(|(_, it)| it.role != Role::Replaced && !it.is_isolated);
+        let hosts = Vec::from_iter(healed.map(|(host, _)| host.clone()));
         for host in &hosts {
             hosts.iter().for_each(|other| self.change_link(host, other, |link| *link = Link::default()));
             self.change_disk(host, |disk| *disk = Disk { ignores_syncs, ..Disk::default() });
@@ -308,6 +318,8 @@ impl Run {
         if self.site.has_stopped(host) {
             self.before_destroying(host);
             remove_directory(&data_dir(host));
+            // Nobody contacts a server that has left, and it may have no join address.
+            self.needs_joins |= self.site.form.has("no-join") && self.site.has_begun_leave(host);
         }
     }
 
@@ -362,6 +374,11 @@ impl Run {
     }
 
     fn clone_client(&mut self, original: &str, clone: &str, step: &Step) {
+        // Servers that have lost touch with the original take the clone for its replacement, as identity.md says.
+        let is_in_touch = !self.is_cut_off(original) && self.site.is_known_to_others(original);
+        if self.site.is_running(original) && !is_in_touch {
+            return;
+        }
         let node_id = self.site.node_id(original);
         let node_name = self.site.machine(original).settings["node_name"].clone();
         let settings = &mut self.site.install(clone, Role::Outsider).settings;
@@ -400,11 +417,10 @@ impl Run {
     }
 
     fn leave(&mut self, host: &str) {
-        let is_leaving = |site: &Site| site.log(host).contains("starting leave");
-        let was_leaving = is_leaving(&self.site);
+        let was_leaving = self.site.has_begun_leave(host);
         // A leave can take longer than the request waits.
         self.site.value(host, "PUT /v1/agent/leave", "");
-        if !was_leaving && is_leaving(&self.site) {
+        if !was_leaving && self.site.has_begun_leave(host) {
             self.site.machine(host).is_stopping = true;
             self.site.has_stopped(host);
             self.retire(host);

@@ -135,8 +135,9 @@ fn bootstrap_again(run: &mut Run, host: &str, line: &str) {
     let servers = run.site.servers(datacenter_of(host));
     if servers.iter().all(|server| keys_on_disk(&data_dir(server)).is_empty()) {
         replace_cluster(run, host, line);
-        let snapshot = run.site.machine(host).settings["bootstrap_snapshot"].clone();
-        run.replace_servers(&Vec::from_iter(servers.iter().map(String::as_str)), snapshot.as_str());
+        let snapshot_of = |server: &String| run.site.machines[server].settings["bootstrap_snapshot"].as_str();
+        let snapshot = servers.iter().find_map(snapshot_of).map(str::to_owned);
+        run.replace_servers(&Vec::from_iter(servers.iter().map(String::as_str)), snapshot.as_deref());
     }
 }
 
