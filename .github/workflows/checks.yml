@@ -29,7 +29,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: .ci/run lints docs
+      - run: .ci/run lints docs demo-lints
 
   tests:
     runs-on: ubuntu-latest
@@ -37,14 +37,14 @@ jobs:
     container: &privileged
       image: rust:bookworm
       options: --privileged --init
-    timeout-minutes: 100
+    timeout-minutes: 140
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@v2
         with:
           cache-on-failure: true
-      - run: .ci/run tests
+      - run: .ci/run tests slow-tests
 
   release:
     runs-on: ubuntu-latest
