@@ -225,7 +225,6 @@ impl Run {
             remove_directory(&data_dir(host).join("serf"));
             self.site.machine(host).settings["retry_join"] = json!([]);
             if !data_dir(host).join("raft/peers.json").exists() {
-                self.site.machine(host).is_isolated = true;
                 self.split(&[host]);
             }
         }
@@ -271,15 +270,6 @@ impl Run {
         }
     }
 
-    /// Returns whether the link from a host to a server of its datacenter is cut.
-    fn is_cut_off(&mut self, host: &str) -> bool {
-        let mut is_cut = false;
-        for server in self.site.servers(datacenter_of(host)) {
-            self.change_link(host, &server, |link| is_cut |= link.is_cut);
-        }
-        is_cut
-    }
-
     fn lose(&mut self, host: &str, probability: f64) {
         self.change_links(host, |link| *link = Link { loss: probability, duplication: probability, ..*link });
     }
@@ -301,11 +291,11 @@ impl Run {
         });
     }
 
-    /// Ends all faults, except those of an isolated copy, and of a server that is being replaced.
+    /// Ends all faults, except that a server which is being replaced stays as unreachable as it is.
     pub(crate) fn heal(&mut self) {
         let ignores_syncs = self.site.form.has("lying-disks");
-        let healed = self.site.machines.iter().filter(|(_, it)| it.role != Role::Replaced && !it.is_isolated);
-        let hosts = Vec::from_iter(healed.map(|(host, _)| host.clone()));
+        let replaced = self.site.with_role(Role::Replaced);
+        let hosts = Vec::from_iter(self.site.machines.keys().filter(|host| !replaced.contains(host)).cloned());
         for host in &hosts {
             hosts.iter().for_each(|other| self.change_link(host, other, |link| *link = Link::default()));
             self.change_disk(host, |disk| *disk = Disk { ignores_syncs, ..Disk::default() });
@@ -374,11 +364,6 @@ impl Run {
     }
 
     fn clone_client(&mut self, original: &str, clone: &str, step: &Step) {
-        // Servers that have lost touch with the original take the clone for its replacement, as identity.md says.
-        let is_in_touch = !self.is_cut_off(original) && self.site.is_known_to_others(original);
-        if self.site.is_running(original) && !is_in_touch {
-            return;
-        }
         let node_id = self.site.node_id(original);
         let node_name = self.site.machine(original).settings["node_name"].clone();
         let settings = &mut self.site.install(clone, Role::Outsider).settings;

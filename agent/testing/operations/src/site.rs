@@ -46,8 +46,6 @@ pub(crate) struct Machine {
     pub is_dev: bool,
     /// The data directory is the image of another host.
     pub is_copy: bool,
-    /// The operator keeps this copy away from all other hosts.
-    pub is_isolated: bool,
     /// The host is gone for good.
     pub is_retired: bool,
     pub process: Option<Process>,
@@ -127,7 +125,6 @@ impl Site {
             settings,
             is_dev: false,
             is_copy: false,
-            is_isolated: false,
             is_retired: false,
             process: None,
             is_stopping: false,
@@ -250,15 +247,6 @@ impl Site {
     /// Returns whether the agent has begun to leave since its last start.
     pub(crate) fn has_begun_leave(&self, name: &str) -> bool {
         self.log(name).contains("starting leave")
-    }
-
-    /// Returns whether another member of the cluster lists this host, in any state.
-    pub(crate) fn is_known_to_others(&self, name: &str) -> bool {
-        let lists_it = |other: &String| {
-            let members = self.value(other, "GET /v1/agent/members", "").unwrap_or_default();
-            members.as_array().into_iter().flatten().any(|member| member["Addr"] == address(name))
-        };
-        self.with_role(Role::Member).iter().filter(|other| *other != name).any(lists_it)
     }
 
     /// Returns the node ID, unless the agent has none yet.
