@@ -45,9 +45,10 @@ use super::storage::log::{LogStore, NoSpace};
 use super::storage::snapshot::Snapshots;
 use super::storage::state_machine::{PublishedStore, StateMachine};
 use super::transport::client::ClientFactory;
+use super::transport::copy_probe::CopyProbe;
+use super::transport::forward;
 use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::transport::server::Server;
-use super::transport::{copy_probe, forward};
 use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
 use super::{
     GossipServer, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults, recovery,
@@ -164,12 +165,13 @@ impl Raft {
         let context =
             observer::Context { maintenance, observed: observed.clone(), is_disk_slow, notices: notices.clone() };
         let state = observer::start(ObservedServer { id, peer: own }, context, &membership, term, tasks);
-        copy_probe::start(id, pool.clone(), observed.clone(), tasks);
+        let copy_probe = CopyProbe { id, pool: pool.clone(), observed: observed.clone() };
+        tasks.spawn_until_end("raft-copy-probe", copy_probe.clone().run());
         PeerMonitor { log: log.clone(), id, pool: pool.clone(), observed: observed.clone() }
             .start(state.clone(), tasks);
         let voter = Voter::new(id, core.clone(), observed.clone());
         let campaigns = tasks.token().child_token();
-        campaign::start(voter.clone(), clients, is_recovered, campaigns.clone(), tasks);
+        campaign::start(voter.clone(), clients, copy_probe, is_recovered, campaigns.clone(), tasks);
         start_storage_tasks(&options, &core, &log, Arc::clone(&snapshots), retention.subscribe(), &state, tasks);
         let peers = observed.peers.clone();
         let lost_voters = observed.lost_voters.clone();

@@ -92,7 +92,7 @@ impl Swim {
 
     fn on_message(&mut self, now: Moment, from: SocketAddr, message: &Message<'_>, out: &mut Output) {
         match message {
-            Message::Ping(ping) => self.on_ping(from, ping, out),
+            Message::Ping(ping) => self.on_ping(now, from, ping, out),
             Message::IndirectPing(ping) => self.on_indirect_ping(now, from, ping, out),
             Message::Ack { seq, payload } => self.on_ack(now, *seq, payload, out),
             Message::Nack { seq } => self.on_nack(*seq),

@@ -11,10 +11,9 @@ use shared_time::Moment;
 use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State};
 use super::identity::{self, Event};
-use super::liveness_check::{Deferred, Liveness};
 use super::member::{to_meta, to_tags};
 use super::push_pull::DialPurpose;
-use super::stream::{self, PushPull, StreamMessage};
+use super::stream::{self, PushPull};
 use super::{Notice, OperationId, Output, PushPullError, Swim, VERSIONS};
 
 /// Marks the preflight of an operator's join. No member has this tag.
@@ -75,38 +74,6 @@ impl Swim {
         }
     }
 
-    /// Handles the response to our preflight. `liveness` is set if the response has waited for a liveness check.
-    pub(super) fn on_preflight_response(
-        &mut self,
-        now: Moment,
-        join: Join,
-        bytes: &[u8],
-        liveness: Option<&Liveness>,
-        out: &mut Output,
-    ) {
-        let outcome = match StreamMessage::read(bytes) {
-            Ok(StreamMessage::PushPull(theirs)) => {
-                let exchange = Exchange::OwnPreflight { to: join.to, cause: join.cause };
-                let disputed = self.disputed_servers(&theirs.members, exchange);
-                if liveness.is_some() || disputed.is_empty() {
-                    self.check_merge(now, &theirs.members, exchange, liveness, out).map_err(PushPullError::from)
-                } else if self.may_check_liveness(&disputed) {
-                    let deferred = Deferred::PreflightResponse { join, bytes: bytes.to_vec() };
-                    return self.check_liveness(now, disputed, deferred, out);
-                } else {
-                    Err(PushPullError::Busy)
-                }
-            }
-            Ok(StreamMessage::Error(text)) => Err(PushPullError::Preflight(text.to_owned())),
-            // Any other response is not treated as an error here: the actual join that follows reports it.
-            _ => Ok(()),
-        };
-        match outcome {
-            Ok(()) => self.send_join(join, out),
-            Err(_) => self.finish_dial(DialPurpose::Preflight(join), outcome, out),
-        }
-    }
-
     /// Returns the response to a peer's preflight, whose check had this `outcome`.
     pub(super) fn answer_preflight(
         &self,
@@ -126,7 +93,7 @@ impl Swim {
         self.local_state(false)
     }
 
-    fn send_join(&mut self, join: Join, out: &mut Output) {
+    pub(super) fn send_join(&mut self, join: Join, out: &mut Output) {
         let purpose = DialPurpose::Join { id: join.id };
         if !self.dial_push_pull(join.to, true, purpose, out) {
             self.finish_dial(purpose, Err(PushPullError::Busy), out);

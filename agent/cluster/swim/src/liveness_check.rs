@@ -1,7 +1,7 @@
-//! Asks servers whether they run now. Gossip lists a server as alive for up to half a minute after its end, which is no
-//! reason to refuse its successor.
+//! Asks agents whether they run now. Gossip lists a server as alive for up to half a minute after its end, which is no
+//! reason to refuse its successor; and it lists a client that is cut off as failed, which is no reason to take its node.
 //!
-//! Each server gets a ping over TCP. A Quorate agent puts its tags into the ack, so a successor with the same name and
+//! Each agent gets a ping over TCP. A Quorate agent puts its tags into the ack, so a successor with the same name and
 //! address does not answer for its predecessor.
 //!
 //! A server that this agent lists is also pinged over UDP, for firewalls that pass only UDP. An unlisted server would
@@ -17,8 +17,8 @@ use shared_time::Moment;
 
 use super::codec::{Message, Ping, PingSource};
 use super::deadlines::Timer;
-use super::join::Join;
 use super::member::to_tags;
+use super::name::Name;
 use super::packet::pack;
 use super::push_pull::DialPurpose;
 use super::strangers::Server;
@@ -31,8 +31,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
 const UDP_GRACE: Duration = Duration::from_millis(100);
 /// The most liveness checks that run at the same time. Beyond that, a join that needs such a check fails.
 const CHECKS_MAX: usize = 16;
-/// The most servers in one check: far more than two clusters have.
-const SERVERS_MAX: usize = 64;
+/// The most agents in one check: far more than two clusters have servers.
+const AGENTS_MAX: usize = 64;
+
+/// An agent that a check asks.
+#[derive(Debug)]
+pub(super) enum Asked {
+    Server(Server),
+    /// A failed member with this client's name or node ID.
+    Claimant(Name, SocketAddr),
+}
 
 /// The input that is handled when a check ends.
 #[derive(Debug)]
@@ -42,8 +50,8 @@ pub(super) enum Deferred {
         from: SocketAddr,
         bytes: Vec<u8>,
     },
-    PreflightResponse {
-        join: Join,
+    DialResponse {
+        purpose: DialPurpose,
         bytes: Vec<u8>,
     },
     /// No input is deferred: the check was started because the listed servers have changed.
@@ -57,6 +65,7 @@ pub(super) struct Liveness {
     pub(super) gone: Vec<Server>,
     /// The servers in `gone` that have given no sign at all. They may only be out of reach.
     pub(super) silent: Vec<Server>,
+    pub(super) running_claimants: Vec<SocketAddr>,
 }
 
 /// The end of a ping over TCP.
@@ -76,13 +85,13 @@ pub(super) struct LivenessChecks(BTreeMap<u32, Check>);
 
 #[derive(Debug)]
 struct Check {
-    pings: Vec<ServerPing>,
+    pings: Vec<AgentPing>,
     deferred: Deferred,
 }
 
 #[derive(Debug)]
-struct ServerPing {
-    server: Server,
+struct AgentPing {
+    asked: Asked,
     seq: u32,
     udp: UdpPing,
     tcp: TcpPing,
@@ -105,7 +114,7 @@ enum TcpPing {
     Replaced,
 }
 
-impl ServerPing {
+impl AgentPing {
     fn is_answered(&self) -> bool {
         match self.tcp {
             TcpPing::Acked => true,
@@ -131,47 +140,53 @@ impl LivenessChecks {
     }
 
     /// The ping with this sequence number, and the number of its check.
-    fn ping(&mut self, seq: u32) -> Option<(u32, &mut ServerPing)> {
+    fn ping(&mut self, seq: u32) -> Option<(u32, &mut AgentPing)> {
         self.0.iter_mut().find_map(|(id, check)| Some((*id, check.pings.iter_mut().find(|ping| ping.seq == seq)?)))
     }
 }
 
 impl Swim {
-    /// Whether a check of these servers has something to ask, and is within the limits.
-    pub(super) fn may_check_liveness(&mut self, servers: &[Server]) -> bool {
-        if servers.is_empty() {
+    /// Whether a check of these agents has something to ask, and is within the limits.
+    pub(super) fn may_check_liveness(&mut self, agents: &[Asked]) -> bool {
+        if agents.is_empty() {
             return false;
         }
-        let is_within_limits = self.liveness_checks.0.len() < CHECKS_MAX && servers.len() <= SERVERS_MAX;
+        let is_within_limits = self.liveness_checks.0.len() < CHECKS_MAX && agents.len() <= AGENTS_MAX;
         self.counters.refused += u64::from(!is_within_limits);
         is_within_limits
     }
 
-    pub(super) fn check_liveness(&mut self, now: Moment, servers: Vec<Server>, deferred: Deferred, out: &mut Output) {
+    pub(super) fn check_liveness(&mut self, now: Moment, agents: Vec<Asked>, deferred: Deferred, out: &mut Output) {
         let id = self.next_seq();
-        let pings = servers.into_iter().map(|server| self.ping_server(server, out)).collect();
+        let pings = agents.into_iter().map(|asked| self.ping_agent(asked, out)).collect();
         self.liveness_checks.0.insert(id, Check { pings, deferred });
         self.deadlines.arm(Timer::LivenessCheck(id), now + ANSWER_TIMEOUT);
     }
 
-    fn ping_server(&mut self, server: Server, out: &mut Output) -> ServerPing {
+    fn ping_agent(&mut self, asked: Asked, out: &mut Output) -> AgentPing {
+        let (node, to, udp) = match &asked {
+            Asked::Server(it) if self.is_listed_in_its_cluster(it) => (&it.name, it.address, UdpPing::Pending),
+            Asked::Server(Server { name, address, .. }) | Asked::Claimant(name, address) => {
+                (name, *address, UdpPing::NotSent)
+            }
+        };
         let seq = self.next_seq();
         let source = Some(PingSource { address: self.config.address, node: &self.me });
-        let ping = Message::Ping(Ping { seq, node: &server.name, source }).to_bytes();
-        let udp = if self.is_listed_in_its_cluster(&server) { UdpPing::Pending } else { UdpPing::NotSent };
+        let ping = Message::Ping(Ping { seq, node, source }).to_bytes();
         if udp == UdpPing::Pending {
-            out.packets.push(Packet { to: server.address, bytes: pack(std::slice::from_ref(&ping), false) });
+            out.packets.push(Packet { to, bytes: pack(std::slice::from_ref(&ping), false) });
         }
-        let is_dialed = self.dial(server.address, ping, ANSWER_TIMEOUT, DialPurpose::LivenessCheck { seq }, out);
-        ServerPing { server, seq, udp, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
+        let is_dialed = self.dial(to, ping, ANSWER_TIMEOUT, DialPurpose::LivenessCheck { seq }, out);
+        AgentPing { asked, seq, udp, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
     }
 
     pub(super) fn on_liveness_response(&mut self, now: Moment, seq: u32, response: PingResponse<'_>, out: &mut Output) {
         let announced = if let PingResponse::Ack(meta) = response { self.cluster_of(&to_tags(meta)) } else { None };
         let Some((id, ping)) = self.liveness_checks.ping(seq) else { return };
+        let is_in_other_cluster = matches!(&ping.asked, Asked::Server(it) if announced.as_ref() != Some(&it.cluster));
         ping.tcp = match response {
             PingResponse::Ack([]) => TcpPing::Acked,
-            PingResponse::Ack(_) if announced.as_ref() == Some(&ping.server.cluster) => TcpPing::Acked,
+            PingResponse::Ack(_) if !is_in_other_cluster => TcpPing::Acked,
             PingResponse::Ack(_) | PingResponse::OtherAgent => TcpPing::Replaced,
             PingResponse::Refused => TcpPing::Refused,
             PingResponse::None => TcpPing::Failed,
@@ -195,22 +210,24 @@ impl Swim {
         let Some(Check { pings, deferred }) = self.liveness_checks.0.remove(&id) else { return };
         let mut liveness = Liveness::default();
         for ping in pings {
-            if ping.is_answered() {
-                liveness.running.push(ping.server);
-                continue;
+            let is_answered = ping.is_answered();
+            match ping.asked {
+                Asked::Claimant(_, address) => liveness.running_claimants.extend(is_answered.then_some(address)),
+                Asked::Server(server) if is_answered => liveness.running.push(server),
+                Asked::Server(server) => {
+                    let is_silent = matches!(ping.tcp, TcpPing::Pending | TcpPing::Failed);
+                    liveness.silent.extend(is_silent.then(|| server.clone()));
+                    liveness.gone.push(server);
+                }
             }
-            if matches!(ping.tcp, TcpPing::Pending | TcpPing::Failed) {
-                liveness.silent.push(ping.server.clone());
-            }
-            liveness.gone.push(ping.server);
         }
         self.source = Source::PushPull;
         match deferred {
             Deferred::StreamRequest { stream, from, bytes } => {
                 self.on_stream_request(now, stream, from, &bytes, Some(&liveness), out);
             }
-            Deferred::PreflightResponse { join, bytes } => {
-                self.on_preflight_response(now, join, &bytes, Some(&liveness), out);
+            Deferred::DialResponse { purpose, bytes } => {
+                self.on_push_pull_response(now, purpose, &bytes, Some(&liveness), out);
             }
             Deferred::Review => self.finish_review(now, &liveness, out),
         }

@@ -14,7 +14,7 @@ use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State, ip_bytes, to_ip};
 use super::deadlines::Timer;
 use super::identity::{self, Event};
-use super::liveness_check::Liveness;
+use super::liveness_check::{Asked, Liveness};
 use super::member::{Member, to_tags};
 use super::msgpack::{DecodeError, Reader, Writer};
 use super::name::Name;
@@ -132,19 +132,17 @@ impl Swim {
         }
         let is_passive = self.cluster_choice.state == identity::State::Passive;
         let is_newcomer = is_passive || !self.has_live_peers() || matches!(exchange, Exchange::OwnPreflight { .. });
-        let Some(us) = self.members.get(&self.me).filter(|_| is_newcomer && self.admission.policy.is_some()) else {
+        if !is_newcomer || self.admission.policy.is_none() {
             return Ok(());
-        };
+        }
         let is_other = |(alive, state): &&(Alive<'_>, State)| {
             let is_gone = liveness.is_some_and(|it| it.gone.iter().any(|server| server.address == alive.address));
-            matches!(state, State::Alive | State::Suspect) && alive.address != self.config.address && !is_gone
+            let has_answered = liveness.is_some_and(|it| it.running_claimants.contains(&alive.address));
+            let is_listed = matches!(state, State::Alive | State::Suspect) && alive.address != self.config.address;
+            has_answered || (is_listed && !is_gone)
         };
         let others = members.iter().filter(is_other).count();
-        let has_node = |alive: &Alive<'_>| {
-            (alive.node == &*self.me || is_same_node(us, alive))
-                && to_tags(alive.meta).get("dc") == self.config.tags.get("dc")
-        };
-        let of_node: Vec<_> = members.iter().filter(|(alive, _)| has_node(alive)).collect();
+        let of_node: Vec<_> = members.iter().filter(|(alive, _)| self.claims_own_node(alive)).collect();
         let holder = of_node.iter().copied().find(is_other).map(|(alive, _)| alive);
         if is_passive {
             self.hasten_push_pull(now);
@@ -165,6 +163,21 @@ impl Swim {
             (Some(policy), Exchange::OwnPreflight { .. }) => policy.check(holder.node, &to_tags(holder.meta)),
             _ => Ok(()),
         }
+    }
+
+    fn claims_own_node(&self, alive: &Alive<'_>) -> bool {
+        let has_own_id = || self.members.get(&self.me).is_some_and(|us| is_same_node(us, alive));
+        (alive.node == &*self.me || has_own_id()) && to_tags(alive.meta).get("dc") == self.config.tags.get("dc")
+    }
+
+    /// The failed members of a peer's state that a client asks before it takes their node.
+    pub(super) fn failed_claimants(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
+        let is_passive = self.cluster_choice.state == identity::State::Passive;
+        let is_newcomer = is_passive || matches!(exchange, Exchange::OwnPreflight { .. });
+        let must_ask = is_newcomer && !self.is_server();
+        let failed = members.iter().filter(|(_, state)| must_ask && *state == State::Dead).map(|(alive, _)| alive);
+        let claimants = failed.filter(|alive| alive.address != self.config.address && self.claims_own_node(alive));
+        claimants.map(|alive| Asked::Claimant(alive.node.into(), alive.address)).collect()
     }
 
     /// Reports a joiner that has the node ID of another running member. The joiner finds that out too, and stays away.

@@ -21,8 +21,10 @@ use super::codec::{Accusation, IndirectPing, Message, Ping, PingSource, State};
 use super::deadlines::Timer;
 use super::member::{Member, to_tags};
 use super::name::Name;
+use super::packet::pack;
 use super::push_pull::DialPurpose;
-use super::{LogEvent, Notice, Output, Swim};
+use super::transitions::UNKNOWN_INCARNATION;
+use super::{LogEvent, Notice, Output, Packet, Swim};
 
 /// Members of these protocol versions or later answer pings over TCP, and send nacks.
 const STREAM_PING_PROTOCOL: u8 = 3;
@@ -363,7 +365,7 @@ impl Swim {
         }
     }
 
-    pub(super) fn on_ping(&mut self, from: SocketAddr, ping: &Ping<'_>, out: &mut Output) {
+    pub(super) fn on_ping(&mut self, now: Moment, from: SocketAddr, ping: &Ping<'_>, out: &mut Output) {
         if !ping.node.is_empty() && ping.node != &*self.me {
             let meant_for = ping.node.to_owned();
             out.notices.push(Notice::Log(LogEvent::MisdirectedPing { meant_for, from }));
@@ -379,5 +381,13 @@ impl Swim {
         }
         let payload = self.ack_payload();
         self.send(to, &[Message::Ack { seq: ping.seq, payload: &payload }], out);
+        // Only the member that pings may be able to open a stream, as behind a firewall. Until the server lists it, the
+        // server would admit a second agent with its name.
+        let is_young = |us: &Member| now.since(us.state_changed) < self.config.timing.push_pull_interval;
+        let has_just_started = self.is_server() && self.members.get(&self.me).is_some_and(is_young);
+        if let Some(source) = ping.source.filter(|it| has_just_started && !self.members.contains_key(it.node)) {
+            let unknown = Accusation { incarnation: UNKNOWN_INCARNATION, node: source.node, from: &self.me };
+            out.packets.push(Packet { to, bytes: pack(&[Message::Suspect(unknown).to_bytes()], false) });
+        }
     }
 }

@@ -11,10 +11,10 @@ use shared_events::MemberStatus;
 use shared_time::Moment;
 
 use super::admission::{Exchange, Rejection};
-use super::codec::{Accusation, Message, State};
+use super::codec::{Accusation, Alive, Message, State};
 use super::deadlines::Timer;
 use super::join::{self, Join};
-use super::liveness_check::{Deferred, Liveness, PingResponse};
+use super::liveness_check::{Asked, Deferred, Liveness, PingResponse};
 use super::member::to_meta;
 use super::name::Name;
 use super::serf_codec::{Intent, SerfState};
@@ -71,8 +71,12 @@ impl Swim {
         // The review runs again although nothing has changed, since a ping may have been lost.
         self.last_review.clear();
         let Some(name) = self.random_members(1, |member| member.state == State::Alive).pop() else { return };
-        let Some(member) = self.members.get(&name) else { return };
-        let with = member.address;
+        self.push_pull_with(&name, out);
+    }
+
+    pub(super) fn push_pull_with(&mut self, name: &str, out: &mut Output) {
+        let is_idle = |with: &SocketAddr| !self.dials.values().any(|it| *it == DialPurpose::PushPull { with: *with });
+        let Some(with) = self.members.get(name).map(|member| member.address).filter(is_idle) else { return };
         out.notices.push(Notice::Log(LogEvent::PushPullStarted { with }));
         self.dial_push_pull(with, false, DialPurpose::PushPull { with }, out);
     }
@@ -148,7 +152,7 @@ impl Swim {
         let reply = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let exchange = join::classify_request(&theirs);
-                let disputed = self.disputed_servers(&theirs.members, exchange);
+                let disputed = self.disputed_agents(&theirs.members, exchange);
                 if liveness.is_none() && self.may_check_liveness(&disputed) {
                     let deferred = Deferred::StreamRequest { stream, from, bytes: bytes.to_vec() };
                     return self.check_liveness(now, disputed, deferred, out);
@@ -160,7 +164,9 @@ impl Swim {
                 }
             }
             Ok(StreamMessage::Bare(Message::Ping(ping))) => {
-                if ping.node.is_empty() || ping.node == &*self.me {
+                // On a host with several addresses, an agent may ping itself when it asks for its predecessor.
+                let is_from_us = ping.source.is_some_and(|source| source.address == self.config.address);
+                if !is_from_us && (ping.node.is_empty() || ping.node == &*self.me) {
                     // memberlist ignores the payload of this ack. A liveness check reads it.
                     Message::Ack { seq: ping.seq, payload: &to_meta(&self.config.tags) }.to_bytes()
                 } else {
@@ -220,26 +226,59 @@ impl Swim {
                 let response = ack_payload(bytes, seq).map_or(PingResponse::OtherAgent, PingResponse::Ack);
                 self.on_liveness_response(now, seq, response, out);
             }
-            DialPurpose::Preflight(join) => self.on_preflight_response(now, join, bytes, None, out),
-            _ => self.on_push_pull_response(now, purpose, bytes, out),
+            _ => self.on_push_pull_response(now, purpose, bytes, None, out),
         }
     }
 
-    fn on_push_pull_response(&mut self, now: Moment, purpose: DialPurpose, bytes: &[u8], out: &mut Output) {
+    /// `liveness` is set if the response has waited for a liveness check.
+    pub(super) fn on_push_pull_response(
+        &mut self,
+        now: Moment,
+        purpose: DialPurpose,
+        bytes: &[u8],
+        liveness: Option<&Liveness>,
+        out: &mut Output,
+    ) {
+        let exchange = match purpose {
+            DialPurpose::Preflight(Join { to, cause, .. }) => Exchange::OwnPreflight { to, cause },
+            DialPurpose::Join { .. } => Exchange::OwnJoin,
+            _ => Exchange::AntiEntropy,
+        };
+        let is_preflight = matches!(purpose, DialPurpose::Preflight(_));
         let outcome = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
-                let is_join = matches!(purpose, DialPurpose::Join { .. });
-                let exchange = if is_join { Exchange::OwnJoin } else { Exchange::AntiEntropy };
-                let outcome = self.check_merge(now, &theirs.members, exchange, None, out);
-                outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, &theirs, is_join, out))
+                let disputed = self.disputed_agents(&theirs.members, exchange);
+                if liveness.is_some() || disputed.is_empty() {
+                    match self.check_merge(now, &theirs.members, exchange, liveness, out) {
+                        Ok(()) if !is_preflight => self.merge(now, &theirs, exchange == Exchange::OwnJoin, out),
+                        checked => checked.map_err(PushPullError::from),
+                    }
+                } else if self.may_check_liveness(&disputed) {
+                    let deferred = Deferred::DialResponse { purpose, bytes: bytes.to_vec() };
+                    return self.check_liveness(now, disputed, deferred, out);
+                } else {
+                    Err(PushPullError::Busy)
+                }
             }
-            Ok(StreamMessage::Error(text)) => Err(PushPullError::Remote(text.to_string())),
+            Ok(StreamMessage::Error(text)) if is_preflight => Err(PushPullError::Preflight(text.to_owned())),
+            Ok(StreamMessage::Error(text)) => Err(PushPullError::Remote(text.to_owned())),
+            // The join that follows reports any other response.
+            _ if is_preflight => Ok(()),
             Ok(_) | Err(_) => {
                 self.counters.malformed += 1;
                 Err(PushPullError::Malformed)
             }
         };
-        self.finish_dial(purpose, outcome, out);
+        match (purpose, outcome) {
+            (DialPurpose::Preflight(join), Ok(())) => self.send_join(join, out),
+            (_, outcome) => self.finish_dial(purpose, outcome, out),
+        }
+    }
+
+    /// The agents whose liveness decides about this state of a peer.
+    fn disputed_agents(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
+        let servers = self.disputed_servers(members, exchange).into_iter().map(Asked::Server);
+        servers.chain(self.failed_claimants(members, exchange)).collect()
     }
 
     pub(super) fn on_dial_failure(

@@ -12,7 +12,7 @@ use shared_time::Moment;
 use super::admission::Rejection;
 use super::codec::State;
 use super::join::JoinCause;
-use super::liveness_check::{Deferred, Liveness};
+use super::liveness_check::{Asked, Deferred, Liveness};
 use super::member::Member;
 use super::name::Name;
 use super::strangers::{Cluster, Server};
@@ -45,6 +45,7 @@ impl Swim {
             return;
         }
         self.last_review = current;
+        let disputed: Vec<_> = disputed.into_iter().map(Asked::Server).collect();
         if self.may_check_liveness(&disputed) {
             self.check_liveness(now, disputed, Deferred::Review, out);
         }

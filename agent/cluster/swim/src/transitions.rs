@@ -21,6 +21,9 @@ use super::{LogEvent, Notice, Output, Packet, Swim, protocol_versions};
 
 /// Limit on listed members.
 const MEMBERS_MAX: usize = 1 << 17;
+/// No member has this incarnation, so Consul ignores a suspicion with it. It tells a member that the sender does not
+/// list it, and asks for a push/pull.
+pub(super) const UNKNOWN_INCARNATION: u32 = 0;
 
 /// How to handle an alive message about a listed member.
 enum AliveOutcome {
@@ -204,6 +207,9 @@ impl Swim {
     }
 
     pub(super) fn on_suspect(&mut self, now: Moment, accusation: &Accusation<'_>, out: &mut Output) {
+        if accusation.incarnation == UNKNOWN_INCARNATION && accusation.node == &*self.me {
+            return self.push_pull_with(accusation.from, out);
+        }
         let live_count = self.live_count();
         let mut provenance = self.provenance(Some(accusation.from));
         self.clear_refuted_suspicion(now, accusation, out);

@@ -21,6 +21,7 @@ use super::role_changes::RoleChanges;
 use super::timing::Timeouts;
 use super::voting::{Voter, VoterState};
 use crate::transport::client::ClientFactory;
+use crate::transport::copy_probe::CopyProbe;
 use crate::types::{Config, ServerId, Vote};
 
 /// The delay between the campaigns of servers that have noticed the leader's death. They campaign in the order of their
@@ -68,6 +69,7 @@ enum PreVote {
 struct Candidate {
     voter: Voter,
     clients: ClientFactory,
+    copy_probe: CopyProbe,
     /// Whether this server gave up its last campaign in favour of another candidate. It does not yield twice in a row,
     /// since that candidate may be unable to win.
     has_yielded: bool,
@@ -77,10 +79,18 @@ struct Candidate {
 }
 
 /// Runs until `end` is cancelled or Raft stops, which `observer` reports.
-pub(crate) fn start(voter: Voter, clients: ClientFactory, is_recovered: bool, end: CancellationToken, tasks: &Tasks) {
+pub(crate) fn start(
+    voter: Voter,
+    clients: ClientFactory,
+    copy_probe: CopyProbe,
+    is_recovered: bool,
+    end: CancellationToken,
+    tasks: &Tasks,
+) {
     let deferrals_left = if is_recovered { DEFERRALS_MAX } else { 0 };
     tasks.spawn("raft-campaign", async move {
-        end.run_until_cancelled(Candidate { voter, clients, has_yielded: false, deferrals_left }.run()).await;
+        end.run_until_cancelled(Candidate { voter, clients, copy_probe, has_yielded: false, deferrals_left }.run())
+            .await;
     });
 }
 
@@ -147,6 +157,10 @@ impl Candidate {
         let Some(state) = self.still_leaderless(vote).await? else { return Ok(()) };
         let began_at = clock::now();
         let result = self.pre_vote(&state).await;
+        // The voters may have become reachable only now, and the original of a copy with them.
+        if matches!(result, PreVote::Won) && self.copy_probe.is_copy().await {
+            return Ok(());
+        }
         let may_yield = !std::mem::take(&mut self.has_yielded);
         let Some(state) = self.still_leaderless(vote).await? else { return Ok(()) };
         // Two servers that ask at once grant each other their pre-votes. The one with the higher ID yields, since a

@@ -1,11 +1,12 @@
 //! Finds out whether a server that starts at a new address has moved or was copied: the original of a copy still
-//! answers at the address in the configuration. `node` starts it.
+//! answers at the address in the configuration. `node` starts it, and `campaign` asks before each election.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_rpc::{Pool, Priority};
-use agent_runtime::tasks::Tasks;
+use agent_rpc::{Pool, Service, payload};
+use agent_runtime::clock;
+use tokio::time::{sleep, timeout};
 
 use super::message::{Message, Response};
 use super::request;
@@ -15,28 +16,46 @@ use crate::types::ServerId;
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts a task that asks whether another server with this ID still answers at this server's former address, for as
-/// long as the configuration has that address. A sole voter does not ask, since a copy of it could not falsify any
-/// vote.
-pub(crate) fn start(id: ServerId, pool: Pool, observed: Observations, tasks: &Tasks) {
-    let own_address = observed.elections.own_address();
-    let end = tasks.token();
-    let probe = async move {
-        let former_address = || {
-            let configured = observed.peers.configured_address_of(id).filter(|address| *address != own_address)?;
-            if observed.peers.voter_count() > 1 { configured.parse::<SocketAddr>().ok() } else { None }
-        };
-        while let Some(address) = former_address() {
-            let response = request::send(&pool, Priority::Urgent, (id, address), Message::Address, TIMEOUT).await;
-            // An answer with this server's own address proves nothing: on a host with both addresses, this server
-            // itself answers.
-            if matches!(response, Ok(Response::Address(address)) if address != own_address) {
-                return observed.elections.mark_as_copy();
-            }
-            tokio::time::sleep(INTERVAL).await;
+#[derive(Clone)]
+pub(crate) struct CopyProbe {
+    pub(crate) id: ServerId,
+    pub(crate) pool: Pool,
+    pub(crate) observed: Observations,
+}
+
+impl CopyProbe {
+    /// Asks for as long as the configuration has this server's former address.
+    pub(crate) async fn run(self) {
+        while self.former_address().is_some() && !self.is_copy().await {
+            sleep(INTERVAL).await;
         }
-    };
-    tasks.spawn("raft-copy-probe", async move {
-        end.run_until_cancelled(probe).await;
-    });
+    }
+
+    /// Asks now whether another server with this ID answers at the former address, and takes this one out of Raft if so.
+    pub(crate) async fn is_copy(&self) -> bool {
+        let elections = &self.observed.elections;
+        // An answer with this server's own address proves nothing: on a host with both addresses, this server itself
+        // answers.
+        if let Some(former) = self.former_address()
+            && let Ok(Some(Response::Address(address))) = timeout(TIMEOUT, self.ask(former)).await
+            && address != elections.own_address()
+        {
+            elections.mark_as_copy();
+        }
+        elections.is_copy()
+    }
+
+    /// `None` for a sole voter, since a copy of it could not falsify any vote.
+    fn former_address(&self) -> Option<SocketAddr> {
+        let Observations { peers, elections, .. } = &self.observed;
+        let configured = peers.configured_address_of(self.id).filter(|address| *address != elections.own_address())?;
+        if peers.voter_count() > 1 { configured.parse().ok() } else { None }
+    }
+
+    /// Uses a new connection, because a dial that began during a partition can stay pending for seconds after it.
+    async fn ask(&self, address: SocketAddr) -> Option<Response> {
+        let connection = self.pool.open_unpooled(address).await.ok()?;
+        let request = request::encode(&self.pool, self.id, Message::Address);
+        payload::decode(&connection.call(Service::Raft, request, clock::now() + TIMEOUT).await.ok()?).ok()
+    }
 }

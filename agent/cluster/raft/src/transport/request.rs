@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_rpc::{Error, Pool, Priority, RefusalCode, Service, payload};
+use bytes::Bytes;
 
 use super::message::{Message, Request, Response, id_bytes};
 use crate::types::ServerId;
@@ -31,7 +32,10 @@ pub(crate) async fn send(
     message: Message,
     timeout: Duration,
 ) -> Result<Response, RequestError> {
-    let request = payload::encode(&Request { to: id_bytes(id), cluster: pool.cluster_id(), message });
-    let response = pool.call(address, priority, Service::Raft, request, timeout).await?;
+    let response = pool.call(address, priority, Service::Raft, encode(pool, id, message), timeout).await?;
     Ok(payload::decode(&response)?)
+}
+
+pub(super) fn encode(pool: &Pool, to: ServerId, message: Message) -> Bytes {
+    payload::encode(&Request { to: id_bytes(to), cluster: pool.cluster_id(), message })
 }
