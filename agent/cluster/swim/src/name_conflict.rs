@@ -99,6 +99,8 @@ pub(super) struct NameConflicts {
     disputed_since: Option<Moment>,
     /// The other claimant has our node ID too, so one data directory is a copy of the other.
     is_copy: bool,
+    /// The agent because of which this one is passive.
+    claimant: Option<(Name, SocketAddr)>,
 }
 
 impl NameConflicts {
@@ -143,24 +145,30 @@ impl Swim {
         };
         let others = members.iter().filter(is_other).count();
         let of_node: Vec<_> = members.iter().filter(|(alive, _)| self.claims_own_node(alive)).collect();
-        let holder = of_node.iter().copied().find(is_other).map(|(alive, _)| alive);
+        let listed = of_node.iter().copied().find(is_other).map(|(alive, _)| (Name::from(alive.node), alive.address));
+        let is_running = |(_, address): &_| liveness.is_some_and(|it| it.running_claimants.contains(address));
+        let known = self.name_conflicts.claimant.clone().filter(is_running);
         if is_passive {
             self.hasten_push_pull(now);
         }
-        let Some(holder) = holder else {
+        let Some((name, address)) = listed.or(known) else {
             // A peer without any record of the node may just have started.
             if !of_node.is_empty() {
+                self.name_conflicts.claimant = None;
                 self.fire(now, Event::NodeIsFree, "", out);
             }
             return Ok(());
         };
         // A claim counts only if a pool backs it. Otherwise a newcomer could make an only server passive.
         if others > 1 {
-            self.fire(now, Event::NodeIsClaimed, &format!("{}@{}", holder.node, holder.address.ip()), out);
+            self.name_conflicts.claimant = Some((Name::clone(&name), address));
+            self.fire(now, Event::NodeIsClaimed, &format!("{name}@{}", address.ip()), out);
             self.hasten_push_pull(now);
         }
         match (&self.admission.policy, exchange) {
-            (Some(policy), Exchange::OwnPreflight { .. }) => policy.check(holder.node, &to_tags(holder.meta)),
+            (Some(policy), Exchange::OwnPreflight { .. }) if name != self.me && policy.pool == Pool::Lan => {
+                Err(Rejection::OwnNodeId { name: name.to_string(), id: policy.node_id.clone() })
+            }
             _ => Ok(()),
         }
     }
@@ -170,14 +178,17 @@ impl Swim {
         (alive.node == &*self.me || has_own_id()) && to_tags(alive.meta).get("dc") == self.config.tags.get("dc")
     }
 
-    /// The failed members of a peer's state that a client asks before it takes their node.
-    pub(super) fn failed_claimants(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
+    /// The claimants that a client asks before it takes their node, since a peer lists them as failed or not at all.
+    pub(super) fn doubtful_claimants(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
         let is_passive = self.cluster_choice.state == identity::State::Passive;
         let is_newcomer = is_passive || matches!(exchange, Exchange::OwnPreflight { .. });
         let must_ask = is_newcomer && !self.is_server();
         let failed = members.iter().filter(|(_, state)| must_ask && *state == State::Dead).map(|(alive, _)| alive);
         let claimants = failed.filter(|alive| alive.address != self.config.address && self.claims_own_node(alive));
-        claimants.map(|alive| Asked::Claimant(alive.node.into(), alive.address)).collect()
+        let is_unlisted = |(_, address): &_| must_ask && members.iter().all(|(alive, _)| alive.address != *address);
+        let known = self.name_conflicts.claimant.clone().filter(is_unlisted);
+        let all = claimants.map(|alive| (alive.node.into(), alive.address)).chain(known);
+        all.map(|(name, address)| Asked::Claimant(name, address)).collect()
     }
 
     /// Reports a joiner that has the node ID of another running member. The joiner finds that out too, and stays away.

@@ -278,7 +278,7 @@ impl Swim {
     /// The agents whose liveness decides about this state of a peer.
     fn disputed_agents(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
         let servers = self.disputed_servers(members, exchange).into_iter().map(Asked::Server);
-        servers.chain(self.failed_claimants(members, exchange)).collect()
+        servers.chain(self.doubtful_claimants(members, exchange)).collect()
     }
 
     pub(super) fn on_dial_failure(

@@ -50,13 +50,17 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
     for member in members.iter().filter(|member| is_node(context, member)) {
         present.entry(fold_name(&member.name)).or_default().push(member);
     }
-    // The ID of a node whose agent runs is not given to another name, which would remove that node.
-    let runs = |name: &String, node: &NodeHealth| {
-        present.get(name).into_iter().flatten().any(|it| is_running(it) && node_id(it) == node.node.fields.id)
+    let is_gone = |name: &String| {
+        !present.contains_key(name) && (context.knows_all_members || context.seen_members.contains(name))
+    };
+    // The ID of a node whose agent may run is not given to another name, which would remove that node.
+    let may_run = |name: &String, node: &NodeHealth| match present.get(name) {
+        Some(members) => members.iter().any(|it| is_running(it) && node_id(it) == node.node.fields.id),
+        None => !is_gone(name) && serf_health(node).is_some_and(|check| check.status == CheckStatus::Passing),
     };
     let holders: BTreeMap<&str, &String> = nodes
         .iter()
-        .filter(|(name, node)| runs(name, node))
+        .filter(|(name, node)| may_run(name, node))
         .map(|(name, node)| (&*node.node.fields.id, name))
         .collect();
     let mut steps = Vec::new();
@@ -79,9 +83,6 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
     }
     // Only nodes with a `serfHealth` check are reaped. Nodes that were registered through the catalog API have none,
     // and stay.
-    let is_gone = |name: &String| {
-        !present.contains_key(name) && (context.knows_all_members || context.seen_members.contains(name))
-    };
     let reaped = nodes.iter().filter(|(name, node)| is_gone(name) && serf_health(node).is_some());
     steps.extend(reaped.filter_map(|(_, node)| {
         let member = node.node.fields.name.clone();
@@ -352,6 +353,7 @@ mod tests {
         let mut world = check_story(&[(original(MemberStatus::Alive), Some(Reason::Joined))]);
         let clone = client("renamed", ID, MemberStatus::Alive);
         assert_eq!(world.settle(&[original(MemberStatus::Alive), clone.clone()]), []);
+        assert_eq!(plan(&context(false), std::slice::from_ref(&clone), &world.catalog()), [], "not met yet");
         assert!(
             world.settle(&[original(MemberStatus::Failed), clone]).contains(&("renamed".to_owned(), Reason::Joined))
         );

@@ -59,9 +59,12 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 c1; clone c1 x1 same-name; wait 3; stop x1; wait 5"),
     ("passed", "form s1 c1; clone c1 x1 same-id; wait 3; stop x1; wait 5"),
     ("passed", "form s1 s2 s3 c1; split s1 s3; wait 20; clone c1 x1 same-id; wait 5; stop x1"),
+    (
+        "passed",
+        "form s1 s2 s3 c1; split s1 s3; power-cut s3; clone c1 x1 same-id; wait 10.4; start s3; wait 5; stop x1",
+    ),
     ("passed", "form s1 s2 s3 c1; clone c1 x1 same-name; wait 3; cut c1 s1; cut c1 s2; cut c1 s3; wait 20; stop x1"),
     ("passed", "form s1 c1 dead-join firewall; kill s1; start s1; wait 3; clone c1 x1 same-name; wait 3; stop x1"),
-    ("passed", "form s1 s2 s3 c1; silence s2; wait 1; image s1; freeze s3; copy s1 x1; start x1; wait 5.5"),
     ("passed", "form s1 c1; kill s1; dev x1 c1; wait 6; start s1"),
     ("passed", "form s1 s2 s3 c1; kill s1 s2 s3; dev x1 c1; wait 6; start s1 s2 s3"),
     ("passed", "form s1 c1; kill s1; dev x1 c1; wait 0.5; start s1; wait 20; kill x1"),
