@@ -6,6 +6,7 @@ use agent_commands::{COMMANDS, Entry, Target};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::dns::{lines, questions};
 use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, scratch, simulate};
@@ -357,4 +358,18 @@ fn a_query_fails_over_to_its_targets() {
     eventually("the query, once the primary has resolved the token", create, |answer| answer.0 == 200);
     let execute = || ask(&secondary.http(), ROOT, "GET /v1/query/q/execute", NONE).1;
     eventually("the instance", execute, |found| found["Nodes"][0]["Node"]["Node"] == "n" && found["Failovers"] == 1);
+}
+
+#[test]
+fn the_names_above_those_of_another_datacenter_exist() {
+    simulate!();
+    let dir = scratch();
+    let primary = ours(dir.path(), "dc1", None);
+    let _secondary = ours(dir.path(), "dc2", Some(&primary.address));
+    let dns = format!("{}:8600", primary.address).parse().unwrap();
+    let answer = |name: &str| lines(&questions(&format!("{name} A"))[0].of(dns)).remove(0);
+    for name in ["dc2.consul", "service.dc2.consul", "_tcp.service.dc2.dc.consul"] {
+        eventually(name, || answer(name), |line| line.starts_with("NoError"));
+        assert!(answer(&name.replace("dc2", "dc3")).starts_with("NXDomain"), "{name}");
+    }
 }

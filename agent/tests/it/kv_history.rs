@@ -1,11 +1,14 @@
 //! `kv history` and `kv restore`, through a client and with ACLs.
 
+use std::thread::sleep;
+use std::time::Duration;
+
 use rustix::process::Signal;
 use shared_api::kv_history::{RestorePlan, Version};
 
 use crate::support::real_consul::{self, RealConsul};
 use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured, command};
-use crate::support::{eventually, scratch, simulate};
+use crate::support::{Agent, Lan, eventually, scratch, simulate};
 
 impl Secured {
     #[track_caller]
@@ -60,6 +63,29 @@ fn a_deleted_folder_has_an_author_and_comes_back_after_a_restart_and_a_backup() 
     let restored = &cluster.versions("app/db/url")[0];
     assert_eq!((&*restored.value, restored.flags), (&b"one"[..], 7));
     assert_eq!(restored.author, versions[0].author);
+}
+
+#[test]
+fn a_write_with_a_wrong_time_is_never_taken_for_an_older_one() {
+    simulate!();
+    let dir = scratch();
+    let host = &Lan::new(1).hosts[0];
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    host.machine().set_clock_error(-3_600_000);
+    let mut server = Agent::launch_at(host.address.clone(), Some(host), dir.path(), &["-server", "-bootstrap", &data]);
+    server.wait_for_http();
+    server.wait_for_leader();
+    let run = |line: &str| host.within(|| command(&format!("{}:8500", host.address), "", line));
+    run("kv history -enable app/").expect("enabled");
+    run("kv put app/url good").expect("written");
+    host.machine().set_clock_error(0);
+    sleep(Duration::from_millis(100));
+    let before = agent_runtime::clock::wall();
+    run("kv put app/url spoiled").expect("written");
+    server.stop(Signal::KILL);
+    server.restart();
+    let refusal = run(&format!("kv restore -at {before} app/url")).expect_err("no time is known");
+    assert!(refusal.contains("clock was set"), "{refusal}");
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn with_progress(done: &str, error: Output) -> Output {
     Output { stdout: done.into(), ..error }
 }
 
-/// Returns the services that files define, and a line for each skipped file.
+/// Returns the services that files define, and a line for each skipped file and dropped setting.
 fn read(files: &[String]) -> Result<(Vec<ServiceDefinition>, String), Output> {
     let (services, skipped) =
         agent_config::load_services(files).map_err(|errors| Output::failure(format!("Error: {}", errors.plain())))?;
@@ -246,6 +246,9 @@ mod tests {
         let expected =
             json!([{"CheckID": "service:web", "Name": "Service 'web' check", "TCP": "a:1", "Interval": "1m30s"}]);
         assert_eq!(body["Checks"], expected);
+        std::fs::write(&path, "service { name = \"web\" connect { sidecar_service {} } }").expect("written");
+        let (services, warning) = read(&[path.to_string_lossy().into_owned()]).expect("a definition");
+        assert!(services.len() == 1 && warning.contains("connect has no effect"), "{warning}");
         let missing = read(&["/no/such/file.json".to_owned()]).expect_err("no file");
         assert_eq!(
             missing.stderr,

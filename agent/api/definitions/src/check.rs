@@ -3,17 +3,18 @@
 
 use serde_json::{Map, Value};
 use shared_api::normal_form;
-use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, field};
+use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, aliased, field};
 
 pub(super) static DEFINITION: Struct = Struct {
     name: "HealthCheckDefinition",
     go_type: "struct { Interval interface {}; Timeout interface {}; DeregisterCriticalServiceAfter interface {}; TTL interface {}; *structs.Alias }",
     decoding: Decoding::Lenient,
     fields: &[
-        field("Interval", GoType::Duration),
+        // The names with `Duration` are those of a check in a transaction.
+        aliased("Interval", &["IntervalDuration"], GoType::Duration),
         field("OutputMaxSize", GoType::Integer("uint", 0, u64::MAX as i128)),
-        field("Timeout", GoType::Duration),
-        field("DeregisterCriticalServiceAfter", GoType::Duration),
+        aliased("Timeout", &["TimeoutDuration"], GoType::Duration),
+        aliased("DeregisterCriticalServiceAfter", &["DeregisterCriticalServiceAfterDuration"], GoType::Duration),
         field("HTTP", TEXT),
         field("TLSSkipVerify", GoType::Bool),
         field("Header", TEXT_LIST_MAP),
@@ -107,6 +108,11 @@ mod tests {
             json!({"Header": {"b": ["1"], "a": ["x"]}, "HTTP": "http://x", "Interval": 90_000_000_000_i64, "Timeout": 1.5}),
             "http",
             r#"{"Interval":"1m30s","Timeout":"1ns","HTTP":"http://x","Header":{"a":["x"],"b":["1"]}}"#,
+        );
+        check(
+            json!({"TCP": "a:1", "IntervalDuration": "5s", "TimeoutDuration": 1_000_000_000, "DeregisterCriticalServiceAfterDuration": "1m"}),
+            "tcp",
+            r#"{"Interval":"5s","Timeout":"1s","DeregisterCriticalServiceAfter":"1m0s","TCP":"a:1"}"#,
         );
         check(json!({"TTL": "10s"}), "ttl", r#"{"TTL":10000000000}"#);
         check(json!({"GRPC": "x:1"}), "", r#"{"GRPC":"x:1"}"#);

@@ -8,10 +8,14 @@ use agent_backend::calls::Call;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::{Backend, ETag, Error, LazyAnswer, ReadOptions, Reply, Reuse};
 use agent_cache::{AgentCache, Cached};
+use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::log_throttle::LogThrottle;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use shared_api::conditions::Kind;
+use shared_time::Moment;
+use tokio::time::timeout;
 
 use super::cache::{ServiceCache, ServiceInstances};
 use super::settings::LiveSettings;
@@ -19,16 +23,34 @@ use super::settings::LiveSettings;
 /// How long the condition `DnsDenied` stays set after the last query that ACLs denied. A successful query or a new
 /// token clears it earlier.
 pub(super) const DENIAL_TIME: Duration = Duration::from_secs(120);
+/// How long the list of datacenters is reused, so that a flood of invalid names does not reach the servers.
+const DATACENTERS_AGE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Catalog {
     cache: ServiceCache,
     pub(super) agent_cache: AgentCache,
     denial_log: LogThrottle,
+    /// The last list of datacenters, and the time until which it is reused.
+    datacenters: Mutex<(Vec<String>, Moment)>,
 }
 
 impl Catalog {
     pub(super) fn new(is_server: bool) -> Self {
-        Self { cache: ServiceCache::new(is_server), agent_cache: AgentCache::default(), denial_log: LogThrottle::new() }
+        Self {
+            cache: ServiceCache::new(is_server),
+            agent_cache: AgentCache::default(),
+            denial_log: LogThrottle::new(),
+            datacenters: Mutex::default(),
+        }
+    }
+
+    /// While the servers do not answer, their last list counts.
+    pub(super) async fn has_datacenter(&self, backend: &Backend, datacenter: &str) -> bool {
+        let is_outdated = self.datacenters.lock().1 <= clock::now();
+        if is_outdated && let Ok(Ok(all)) = timeout(DATACENTERS_AGE_MAX, backend.datacenters()).await {
+            *self.datacenters.lock() = (all, clock::now() + DATACENTERS_AGE_MAX);
+        }
+        self.datacenters.lock().0.iter().any(|known| known == datacenter)
     }
 
     /// Returns the instances of a service that have the tag and that the token of DNS may read.

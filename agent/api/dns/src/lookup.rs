@@ -117,13 +117,13 @@ impl Zone {
 
     /// Whether other names may end in this one. It then exists even without records (RFC 8020): resolvers that
     /// minimise their queries ask for it first, and stop at NXDOMAIN.
-    pub(super) fn has_names_below(&self, name: &Name) -> bool {
+    pub(super) fn has_names_below(&self, name: &Name, datacenter: &str) -> bool {
         let name = name.to_lowercase();
         let labels = name.labels_as_text();
         let Some(rest) = self.strip_domain(&labels) else { return is_reverse_network(&labels) };
         let rest: Vec<&str> = rest.iter().map(|label| &**label).collect();
-        let mut rest = rest.strip_suffix(&[&*self.datacenter]).unwrap_or(&rest);
-        for pair in [[&*self.datacenter, "dc"], ["default", "ap"], ["default", "ns"]] {
+        let mut rest = rest.strip_suffix(&[datacenter]).unwrap_or(&rest);
+        for pair in [[datacenter, "dc"], ["default", "ap"], ["default", "ns"]] {
             rest = rest.strip_suffix(&pair).unwrap_or(rest);
         }
         match *rest {
@@ -135,6 +135,17 @@ impl Zone {
             [service, tag] => service.starts_with('_') && tag.starts_with('_'),
             _ => false,
         }
+    }
+
+    /// The label that has the place of a datacenter in this name, if the name would have names below it there.
+    pub(super) fn enclosing_datacenter(&self, name: &Name) -> Option<String> {
+        let lower = name.to_lowercase();
+        let labels = lower.labels_as_text();
+        let datacenter = match self.strip_domain(&labels)? {
+            [.., datacenter, keyword] if keyword == "dc" => datacenter,
+            labels => labels.last()?,
+        };
+        self.has_names_below(name, datacenter).then(|| datacenter.to_string())
     }
 
     /// Returns the labels of a name that precede the DNS domain. If both `domain` and `alt_domain` match, the longer

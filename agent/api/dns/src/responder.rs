@@ -248,11 +248,19 @@ impl Responder {
                 error.log(live);
                 Some(authoritative(ResponseCode::ServerFailure))
             })?;
-            if response.code == ResponseCode::NameError && self.zone.has_names_below(&request.name) {
+            if response.code == ResponseCode::NameError && self.has_names_below(&request.name).await {
                 response.code = ResponseCode::NoError;
             }
             Some(response)
         })
+    }
+
+    async fn has_names_below(&self, name: &Name) -> bool {
+        if self.zone.has_names_below(name, &self.datacenter) {
+            return true;
+        }
+        let Some(datacenter) = self.zone.enclosing_datacenter(name) else { return false };
+        self.catalog.has_datacenter(&self.backend, &datacenter).await
     }
 
     async fn look_up(
@@ -358,7 +366,7 @@ impl Responder {
 
     fn invalid(&self, live: &LiveSettings, builder: &AnswerBuilder<'_>) -> Response {
         let name = &builder.request.name;
-        if live.is_for_client && !self.zone.has_names_below(name) {
+        if live.is_for_client && !self.zone.has_names_below(name, &self.datacenter) {
             tracing::warn!(name: EXPLAINED, target: "agent.dns", qname = self.zone.subdomain(name), "QName invalid");
         }
         builder.no_such_name()

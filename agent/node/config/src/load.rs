@@ -98,19 +98,17 @@ pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors
     }
 }
 
-/// Loads the services that files and directories define, and a message for each skipped file.
+/// Loads the services that files and directories define, and a message for each skipped file and dropped setting.
 /// Script checks are allowed: the agent that gets the registration decides.
 pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<String>), Errors> {
-    let (settings, skipped) = load_settings(paths)?;
+    let (settings, mut skipped) = load_settings(paths)?;
     let mut refusal = Refusal::default();
     let host = Host::default();
     let mut values = Values::new(&settings, &host, false);
     let checks = Checks { enable_local_script: true, ..builder::checks(&mut values) };
     let (services, _) = definition_parser::parse(&mut values, &checks);
     refusal.problems.append(&mut values.problems);
-    // Treat each notice about a dropped setting as an error: the agent that gets the registration may support the
-    // setting, so it must not be dropped silently.
-    values.notices.iter().for_each(|notice| refusal.add(&notice.text));
+    skipped.extend(values.notices.into_iter().map(|notice| notice.text));
     if refusal.is_empty() { Ok((services, skipped)) } else { Err(Errors::Refused(refusal)) }
 }
 

@@ -79,6 +79,12 @@ fn service_mesh_settings_are_ignored_with_a_warning() {
 }
 
 #[test]
+fn an_empty_provider_is_the_built_in_ca() {
+    let config = loads(&format!("{BIND} server = true connect {{ enabled = true ca_provider = \"\" }}"), &[]);
+    assert_eq!(config.authority.expect("a CA").provider, "consul");
+}
+
+#[test]
 fn keys_of_consul_2_without_effect_are_accepted() {
     loads(&format!("{BIND} federation_state_anti_entropy_sync_interval = \"5s\" token_dirs = \"/run/secrets\""), &[]);
 }

@@ -125,7 +125,7 @@ pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &mut Config) {
 /// unless `auto_encrypt.allow_tls` is set, which enables the CA in Consul too.
 pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
     let key = "connect.ca_config";
-    let provider = v.text("connect.ca_provider");
+    let provider = v.text_if_filled("connect.ca_provider").unwrap_or_else(|| BUILT_IN.to_owned());
     // HCL: a block is a list with one object.
     let given = v.settings.get(key).map(|setting| setting.value.get(0).unwrap_or(&setting.value).clone());
     let mut config =

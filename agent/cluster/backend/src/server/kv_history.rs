@@ -47,7 +47,7 @@ impl LocalServer {
 
     /// Compares the log's time with the wall clock, and returns whether a jump has yet to be reported to the history of
     /// keys.
-    fn watch_clock(&self) -> bool {
+    pub(super) fn watch_clock(&self) -> bool {
         let store = self.store();
         let mut watch = self.clock_watch.lock();
         if store.history_prefixes().next().is_none() {

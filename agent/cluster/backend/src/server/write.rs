@@ -60,6 +60,9 @@ impl LocalServer {
         drop(view);
         if is_recorded && restores_by_time(command) {
             self.check_log_time().boxed().await?;
+        } else if is_recorded && self.watch_clock() {
+            // The history must know that this write has a wrong time, also if this server stops before its next tick.
+            self.tick_history(Duration::ZERO).boxed().await?;
         }
         let mut proposed = adapted.unwrap_or_else(|| command.clone());
         if let Command::Acl(acl) = &mut proposed

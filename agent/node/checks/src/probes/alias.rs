@@ -29,8 +29,10 @@ pub(crate) fn status(alias_id: &str, node: &str, service: &str, checks: &NodeChe
     }
     let is_aliased = |check: &&CheckFields| {
         let is_of_service_or_node = check.service_id.is_empty() || check.service_id == service;
-        // An alias that is a check of this node must not depend on itself.
-        is_of_service_or_node && !(node.is_empty() && check.id == alias_id)
+        // Aliases that depend on each other would never recover. One that is a check of this node fails all of its
+        // services anyway.
+        let may_depend_on_this = check.id == alias_id || (check.service_id.is_empty() && check.kind == "alias");
+        is_of_service_or_node && !(node.is_empty() && may_depend_on_this)
     };
     match checks.checks.iter().filter(is_aliased).max_by_key(|check| check.status) {
         None => (CheckStatus::Passing, "No checks found.".to_owned()),
@@ -80,6 +82,15 @@ mod tests {
         check(&[("a", "other", Critical), ("own", "", Critical)], (Passing, "No checks found."));
         let (status, output) = status("own", "two", "w", &NodeChecks::default());
         assert_eq!((status, output.as_str()), (Critical, "Service w could not be found on node two"));
+    }
+
+    #[test]
+    fn two_aliases_of_a_node_do_not_keep_each_other_critical() {
+        let other =
+            CheckFields { id: "cache".to_owned(), kind: "alias".to_owned(), status: Critical, ..Default::default() };
+        let checks = NodeChecks { services: vec!["db".to_owned()], checks: vec![other] };
+        assert_eq!(status("own", "", "db", &checks).0, Passing);
+        assert_eq!(status("own", "two", "db", &checks).0, Critical);
     }
 
     #[test]
