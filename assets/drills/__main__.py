@@ -17,6 +17,7 @@ from lab.cluster import until
 
 from . import (
     actions,
+    bulkheads,
     by_hand,
     dependents,
     healthy,
@@ -41,6 +42,7 @@ from .supervisor import Supervisor
 from .testbed import ROUTES, Maker, Testbed
 
 DRILLS = (
+    "bulkheads",
     "console",
     "faults",
     "healthy",
@@ -253,6 +255,11 @@ def main() -> bool:
     makers = {kind: maker(kind) for kind in agents if args.kind in (None, kind)}
     if args.drill == "up":
         return by_hand.keep_up(makers[args.kind or "Quorate"]("up", False), args.minutes, args.federated)
+    if args.drill == "bulkheads":
+        if unknown := set(args.names) - set(bulkheads.HANGS):
+            sys.exit(f"no such hang: {', '.join(unknown)}; there are: {', '.join(bulkheads.HANGS)}")
+        with maker(args.kind or "Quorate")("bulkheads", False) as cluster:
+            return bulkheads.run(cluster, args.names or list(bulkheads.HANGS))
     if args.drill == "console":
         return console_drills(makers, args)
     if args.drill == "manual":

@@ -33,13 +33,13 @@ WATCHED_SERVICES = 10
 KEYS_PER_HOST = 100
 LOCKS = ("invoicing", "reindex")
 RULES = {
-    "deployer": "".join(f'service "{it}" {{ policy = "write" }}\n' for it in DEPLOYED) + grant("read", "node"),
+    "deployer": "".join(f'service_prefix "{it}" {{ policy = "write" }}\n' for it in DEPLOYED) + grant("read", "node"),
     "balancer": 'key_prefix "config/" { policy = "read" }\n' + grant("read", "node", "service"),
     "cron": 'key_prefix "locks/" { policy = "write" }\n' + grant("write", "session"),
     "job-runner": 'key_prefix "jobs/" { policy = "write" }',
 }
-WORK = ("replaced instances", "blocking reads", "DNS answers", "held locks", "key writes")
-REPLACEMENT, READ, LOOKUP, LOCK, WRITE = WORK
+WORK = ("replaced instances", "new services", "blocking reads", "DNS answers", "held locks", "key writes")
+REPLACEMENT, PREVIEW, READ, LOOKUP, LOCK, WRITE = WORK
 
 
 def report(work: str, is_done: bool = True) -> None:
@@ -142,8 +142,25 @@ def deploy(token: str, service: str, address: str) -> None:
         time.sleep(TRANSITION_S)
         agent.insist(f"agent/service/deregister/{old.id}")
         old.stop()
+        # Both the instance and its scheduler deregister it.
+        with contextlib.suppress(*HTTP_ERRORS):
+            agent.client.request("PUT", f"/v1/agent/service/deregister/{old.id}", token=token)
         report(REPLACEMENT)
         time.sleep(random.uniform(0, 30))
+
+
+def preview(token: str, address: str) -> None:
+    """Runs one new service after the other, each with one instance."""
+    agent = Agent(PREVIEW, token)
+    while True:
+        instance = Instance("storefront", address, 0)
+        agent.insist("agent/service/register", instance.definition | {"Name": instance.id})
+        time.sleep(2 * TRANSITION_S)
+        instance.start()
+        time.sleep(30)
+        agent.insist(f"agent/service/deregister/{instance.id}")
+        instance.stop()
+        report(PREVIEW)
 
 
 def watch(token: str, path: str) -> None:
@@ -201,6 +218,7 @@ def main(address: str, services: list[str], tokens: dict[str, str]) -> None:
         *(partial(deploy, tokens["deployer"], it, address) for it in DEPLOYED),
         *(partial(watch, tokens["balancer"], it) for it in (*paths, "kv/config/search-api/?recurse")),
         *(partial(contend, tokens["cron"], it) for it in LOCKS),
+        partial(preview, tokens["deployer"], address),
         partial(write, tokens["job-runner"]),
         partial(resolve, services),
     ]

@@ -307,18 +307,28 @@ reported("script-checks-open", CLIENT)(let_anybody_register)
 reported("access-without-token", "service:write")(let_anybody_register)
 
 
-@reported("certificate-expiring", "built-in CA: it has expired")
-def ca_root_expired(cluster: Testbed) -> str:
-    """Plants a CA root that was made almost a day ago, and is valid for one day."""
+def form_with_root(cluster: Testbed, age_s: int) -> None:
+    """Gives the servers a CA root of this age, which is valid for one day."""
     key = cluster.directory / "root.key"
     cluster.run("n1", "openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", str(key))
-    past = ["env", f"LD_PRELOAD={glob.glob('/usr/lib/*/faketime/libfaketime.so.1')[0]}", "FAKETIME=-86370"]
+    past = ["env", f"LD_PRELOAD={glob.glob('/usr/lib/*/faketime/libfaketime.so.1')[0]}", f"FAKETIME=-{age_s}"]
     root = cluster.run("n1", *past, "openssl", "req", "-x509", "-days", "1", "-subj", "/CN=root", "-key", str(key))
     ca_config = {"private_key": key.read_text(), "root_cert": root.stdout}
     connect = {"connect": {"enabled": True, "ca_config": ca_config}}
     cluster.form(QUICK, **dict.fromkeys(SERVERS, connect))
+
+
+@reported("certificate-expiring", "built-in CA: it has expired")
+def ca_root_expired(cluster: Testbed) -> str:
+    form_with_root(cluster, 86_370)
     # Quorate servers create their CA when it is first needed.
     until("the CA exists", lambda: cluster.ask("connect/ca/roots"))
+    return "client"
+
+
+@reported("certificate-expiring", "built-in CA): it has expired", only_ours="they create their CA at once")
+def unused_ca_root_expired(cluster: Testbed) -> str:
+    form_with_root(cluster, 90_000)
     return "client"
 
 

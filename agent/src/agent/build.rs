@@ -142,7 +142,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     local.start(backend.clone(), lan.members(), identity::is_passive(&lan), &workers);
     send_first_events(start, &lan, &agent_events);
     certificates::report(&start.certificates, &backend, start.config.server, &agent_events);
-    certificates::watch(start.certificates.clone(), backend.clone(), agent_events.clone(), &workers);
+    certificates::watch(&start.config, start.certificates.clone(), backend.clone(), agent_events.clone(), &workers);
     Ok(Running {
         watches: watch_api::watches(Arc::clone(&api), start.descriptors, &watchers),
         api,

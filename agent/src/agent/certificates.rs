@@ -22,14 +22,21 @@ const WARNING_DAYS: i64 = 30;
 
 /// Starts the task that keeps the certificates' expiry metrics and conditions current. It repeats the expiry event and
 /// the warnings periodically, and whenever a certificate changes.
-pub(super) fn watch(certificates: Certificates, backend: Backend, events: mpsc::Sender<AgentEvent>, tasks: &Tasks) {
+pub(super) fn watch(
+    config: &Config,
+    certificates: Certificates,
+    backend: Backend,
+    events: mpsc::Sender<AgentEvent>,
+    tasks: &Tasks,
+) {
+    let given_root = config.authority.as_ref().filter(|_| config.server).and_then(agent_tls::ca::given_root_expiry);
     let end = tasks.token();
     let mut reported = without_files(&certificates, &backend);
     tasks.spawn("certificates", async move {
         let mut reported_at = clock::now();
         while end.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
             measure(&certificates, &backend);
-            set_conditions(&certificates, &backend);
+            set_conditions(&certificates, &backend, given_root);
             let current = without_files(&certificates, &backend);
             if current != reported || clock::now().since(reported_at) >= WARNING_INTERVAL {
                 announce(&certificates, &backend, &events);
@@ -81,13 +88,17 @@ fn announce(certificates: &Certificates, backend: &Backend, events: &mpsc::Sende
     let _ = events.try_send(AgentEvent::Certificates { certificates: expiries(certificates, backend) });
 }
 
-fn set_conditions(certificates: &Certificates, backend: &Backend) {
+/// `given_root` is the expiry of the root in the configuration. It counts until the CA is created, which an expired root
+/// prevents.
+fn set_conditions(certificates: &Certificates, backend: &Backend, given_root: Option<WallTime>) {
     let now = clock::wall().micros();
     let own = certificates.check_own(backend.is_server());
     let refused = own.map(|OwnCertificateError { file, cause }| (file, format!("other agents refuse it: it {cause}")));
     let mut invalid = Vec::from_iter(refused);
     let mut expiring = Vec::new();
-    for CertificateExpiry { file, until } in expiries(certificates, backend) {
+    let unused_root = given_root.filter(|_| agent_ca::root_expiry(backend).is_none());
+    let unused_root = unused_root.map(|until| CertificateExpiry { file: CertificateExpiry::CA_ROOT.to_owned(), until });
+    for CertificateExpiry { file, until } in expiries(certificates, backend).into_iter().chain(unused_root) {
         let left = until.micros() - now;
         let renewal = if file == CertificateExpiry::AUTOMATIC { ", and its renewal is overdue" } else { "" };
         if left < 0 {

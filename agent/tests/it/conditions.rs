@@ -12,7 +12,7 @@ use shared_api::self_test::CONSOLE_USER_AGENT;
 use crate::dns::questions;
 use crate::strangers::wait_for_id;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
-use crate::support::{Agent, SmallDisk, eventually, http_request_with, scratch, simulate, throughout};
+use crate::support::{Agent, Lan, SmallDisk, eventually, http_request_with, scratch, simulate, throughout};
 
 /// A kind, its subject, and a part of its evidence.
 type Expected<'a> = (Kind, &'a str, &'a str);
@@ -71,11 +71,12 @@ fn refused_tokens_are_conditions_until_they_are_replaced() {
     let client = client(dirs[1].path(), &server, &[ACL]);
     let web = json!({ "Name": "web", "Port": 80, "Check": { "TTL": "1h", "Status": "passing" } });
     put(&client, &format!("/v1/agent/service/register?token={SECRET}"), &web);
+    let caller = format!("127.0.0.1 {ACCESSOR} key:read");
     let of_tokens = [
         (Kind::AgentToken, "", "lacks permission 'node:write'"),
         (Kind::DnsDenied, "web", "NXDOMAIN: anonymous token lacks permission 'service:read'"),
-        (Kind::CallerRefused, "127.0.0.1", "GET /v1/kv/app?token=<hidden> from 127.0.0.1: "),
-        (Kind::CallerRefused, "127.0.0.1", &format!("'{ACCESSOR}' lacks permission 'key:read' on \"app\"")),
+        (Kind::CallerRefused, &caller, "GET /v1/kv/app?token=<hidden> from 127.0.0.1: "),
+        (Kind::CallerRefused, &caller, &format!("'{ACCESSOR}' lacks permission 'key:read' on \"app\"")),
     ];
     let found = expect(&server, &of_tokens, || {
         resolve(&client, "web.service.consul A");
@@ -87,7 +88,8 @@ fn refused_tokens_are_conditions_until_they_are_replaced() {
     run(&client, "acl set-agent-token dns root");
     expect_end(&server, &of_tokens[..2]);
 
-    let hidden = [(Kind::CallerRefused, "127.0.0.1", "GET /v1/health/service/web from 127.0.0.1: ACLs leave the")];
+    let hidden =
+        [(Kind::CallerRefused, "127.0.0.1 service:read", "GET /v1/health/service/web from 127.0.0.1: ACLs leave the")];
     expect(&server, &hidden, || drop(client.get("/v1/health/service/web")));
 
     run(&server, &format!("acl token delete -id {ACCESSOR}"));
@@ -96,6 +98,28 @@ fn refused_tokens_are_conditions_until_they_are_replaced() {
     expect(&server, &deleted, || {});
     put(&client, &format!("/v1/agent/service/register?{ROOT}"), &web);
     expect_end(&server, &deleted);
+}
+
+#[test]
+fn a_client_without_servers_tells_its_own_host_the_types_of_its_conditions() {
+    simulate!();
+    let dir = scratch();
+    let lan = Lan::new(2);
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let flags = [ACL, &data, "-client=0.0.0.0", "-retry-join=172.20.20.11"];
+    let client = Agent::launch_at(lan.hosts[0].address.clone(), Some(&lan.hosts[0]), dir.path(), &flags);
+    client.wait_for_http();
+    let line = format!("GET {PATH}?{ROOT}");
+    let ask = |from: usize, to: &str| {
+        lan.hosts[from]
+            .within(|| http_request_with(to, &line, "", "", Duration::from_secs(30)))
+            .expect("an answer")
+            .body
+    };
+    let listed = eventually("the failed join", || ask(0, "127.0.0.1:8500"), |body| body.contains("join-failed"));
+    let all: Conditions = serde_json::from_str(&listed).expect("conditions");
+    assert!(all.conditions.iter().all(|it| it.subject.is_empty() && it.evidence.is_empty()), "{listed}");
+    assert_eq!(ask(1, &client.http()), "no server resolves the token, since none answers this agent: ACL not found");
 }
 
 #[test]

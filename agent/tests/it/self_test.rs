@@ -226,6 +226,8 @@ fn a_service_that_is_removed_behind_the_agent_returns_with_a_warning() {
         "{conditions}"
     );
     eventually("the service", || server.get("/v1/catalog/service/web").json(), |rows| rows[0]["ServiceID"] == "web");
+    put(&server, "/v1/agent/service/deregister/web", &json!({}));
+    assert!(!server.get("/v1/operator/conditions?token=root").body.contains("registration-undone"));
 }
 
 #[test]

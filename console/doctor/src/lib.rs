@@ -83,6 +83,7 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     if findings.iter().any(|finding| finding.id.is_transient()) {
         let mut second = second_pass(target, observer.as_mut(), second_pass_at)?;
         second.survey.services.clone_from(&first.survey.services);
+        second.survey.recent.clone_from(&first.survey.recent);
         second.survey.conditions = second.survey.conditions.take().or_else(|| first.survey.conditions.clone());
         let model = observer.as_ref().map_or(&unobserved, |observer| &observer.model);
         findings = confirmed(findings, findings_of(model, &mut second));

@@ -39,7 +39,7 @@ fn a_registration_that_acls_block_is_a_warning() {
 }
 
 #[test]
-fn a_service_without_a_passing_instance_is_one_warning() {
+fn a_service_that_has_lost_its_last_passing_instance_is_one_warning() {
     let agent = DevAgent::start("");
     let register = |instance: Value| agent.put("agent/service/register", &instance.to_string());
     for id in ["web-1", "web-2"] {
@@ -53,6 +53,8 @@ fn a_service_without_a_passing_instance_is_one_warning() {
             .map(|it| json!([it["id"], it["severity"]]))
             .collect::<Vec<_>>()
     };
+    register(json!({"Name": "web", "ID": "former"}));
+    agent.put("agent/service/deregister/former", "");
     assert_eq!(about_web(), [json!(["service-down", "warning"])]);
     register(json!({"Name": "web", "ID": "without-checks"}));
     assert_eq!(about_web(), ["check-failing", "check-failing", "instances-differ"].map(|id| json!([id, "advice"])));

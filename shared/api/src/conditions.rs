@@ -133,6 +133,8 @@ kinds! {
     NodeNameConflict = "node-name-conflict", Warning;
     /// The subject is a server of another cluster, which the agent keeps out.
     Stranger = "stranger", Warning;
+    /// The name servers of the agent's host are silent, or fail.
+    NameServer = "name-server", Warning;
     /// `retry_join` has not succeeded yet. The subject is the pool: `LAN` or `WAN`.
     JoinFailed = "join-failed", Warning;
     /// Probes of the member that is the subject are answered over TCP and not over UDP.
@@ -159,7 +161,8 @@ kinds! {
     ConnectionLimit = "connection-limit", Warning;
     /// Requests are refused at a rate limit. The subject is the configuration key of the limit.
     RateLimit = "rate-limit", Warning;
-    /// ACLs refuse the requests of a program again and again. The subject is its address.
+    /// ACLs refuse the requests of a program again and again. The subject is its address, followed by the accessor ID
+    /// of its token and the missing permission if those are known.
     CallerRefused = "caller-refused", Warning;
     /// The requests of a program fail again and again. The subject is their method and endpoint.
     RequestsFailing = "requests-failing", Warning;
@@ -191,7 +194,10 @@ impl Condition {
     /// Clears subject and evidence, which may name services, checks, callers and files, and so must not travel by
     /// gossip. Conditions that explain a broken path to the servers keep both, since only gossip can deliver them then.
     pub fn withhold_names(&mut self) {
-        let is_about_path = matches!(self.kind, Kind::ServerUnreachable | Kind::Tls | Kind::Descriptors | Kind::Silent);
+        let is_about_path = matches!(
+            self.kind,
+            Kind::ServerUnreachable | Kind::Tls | Kind::CertificateInvalid | Kind::Descriptors | Kind::Silent
+        );
         if !is_about_path {
             self.subject.clear();
             self.evidence.clear();

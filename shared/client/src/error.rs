@@ -154,6 +154,10 @@ impl Failure {
                 return found;
             }
             if let Some(io) = inner.downcast_ref::<std::io::Error>() {
+                // The agent's resolver gives this kind to the failures of name servers.
+                if is_lookup && io.kind() == std::io::ErrorKind::NetworkDown {
+                    return Self::Broken(format!("dial tcp: lookup {host}: {io}"));
+                }
                 if let Some(found) = Self::from_io(io, error.is_connect() && !is_lookup, address) {
                     return found;
                 }

@@ -23,7 +23,7 @@ fn sync_obstacle(facts: &Facts<'_>, agent: &AgentFacts) -> (&'static str, String
         (t!("the agent does not reach the leader"), t!("restore its contact with the servers, at port 8300").to_owned())
     } else if agent.config.has_acls() {
         let fix = t!(
-            "register with a token that has service:write (`token` in the definition), and give the agent one with node:write: `{program} acl set-agent-token agent TOKEN`",
+            "register with a token that has service:write (`token` in the definition), and set `acl.tokens.agent` to one with node:write, then `{program} reload`",
             program
         );
         (t!("ACLs block the registration"), fix)
@@ -71,7 +71,7 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
         t!("they report no refused token; if a program overwrites their nodes by `/v1/catalog/register`, let it use `/v1/agent/service` there").to_owned()
     } else if has_acls {
         t!(
-            "ACLs probably block them and their services; on each: `{program} acl set-agent-token agent TOKEN`, with node:write",
+            "ACLs probably block them and their services; on each, set `acl.tokens.agent` to a token with node:write, then `{program} reload`",
             program
         )
     } else {

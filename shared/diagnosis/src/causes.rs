@@ -10,7 +10,7 @@ use shared_i18n::t;
 
 #[cfg_attr(not(test), expect(clippy::enum_glob_use, reason = "the table names half of the rules"))]
 use super::Rule::*;
-use super::{Facts, Finding, Rule, SECOND_US, Severity, joined, names, sort};
+use super::{Facts, Finding, Rule, SECOND_US, Severity, checks, joined, names, sort};
 
 /// A restart explains other findings only within this time of it.
 const RESTART_US: u64 = 60 * SECOND_US;
@@ -26,6 +26,10 @@ enum Link {
     Condition,
     /// Like `Subject`, but the cause must be a critical check.
     Failure,
+    /// The effect is about the check of the cause, or explains a finding that is.
+    Check,
+    /// The cause is about the service of the effect, however mild it is.
+    Service,
     /// The effect is about a server.
     Server,
     /// The cause is about a server.
@@ -67,7 +71,8 @@ const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
     (&[DnsDenied, ServiceAddressUnusable], &[DnsMismatch], Link::Subject),
     (&[RequestFindsNothing], &[RequestFindsNothing], Link::Mention),
     (&[ServiceDown, DnsMismatch, CheckFailing], &[RequestFindsNothing], Link::Mention),
-    (&[ServiceDown], &[CheckFailing], Link::Subject),
+    (&[ServiceDown], &[CheckFailing], Link::Service),
+    (&[RequestsFailing], &[ServiceDown, CheckFailing], Link::Check),
     (&[MemberFailed], &[ServiceDown, CheckFailing, MembershipMismatch, WrongSuspicions], Link::Subject),
     (&[CheckFailing], &[ServiceDown], Link::Failure),
     (&[ServerUnreachable], &[MemberFailed, DeadRaftPeer, MembershipMismatch], Link::Subject),
@@ -119,6 +124,9 @@ pub fn merge_effects(facts: &Facts<'_>, mut findings: Vec<Finding>) -> Vec<Findi
         add_consequences(finding);
     }
     let mut findings = join_alike(findings);
+    for finding in findings.iter_mut().filter(|it| matches!(it.id, ServiceDown | CheckFailing)) {
+        finding.fix = joined([Some(finding.fix.clone()), checks::retirement(facts, finding)]);
+    }
     sort(&mut findings);
     findings
 }
@@ -133,7 +141,11 @@ impl Link {
         let shares_subject = cause.subject == effect.subject || effect.member.as_ref() == Some(&cause.subject);
         match self {
             Self::Restart => is_trace_of_restart(cause, effect),
+            Self::Service => shares_subject,
             _ if !cause.is_present_harm() => false,
+            Self::Check => {
+                cause.check.is_some() && [effect].into_iter().chain(&effect.effects).any(|it| it.check == cause.check)
+            }
             Self::NodeId => id(cause).is_some() && id(cause) == id(effect),
             Self::Subject => shares_subject,
             Self::Condition => {
@@ -193,7 +205,7 @@ fn join_alike(findings: Vec<Finding>) -> Vec<Finding> {
     for finding in findings {
         let subject = match finding.condition {
             Some(Kind::RepeatedError | Kind::DnsEmpty | Kind::Other) => None,
-            Some(_) => Some(String::new()),
+            Some(_) => Some(finding.object.clone().unwrap_or_default()),
             None => finding.check.is_some().then(|| finding.subject.clone()),
         };
         match subject {

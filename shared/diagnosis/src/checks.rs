@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shared_api::changes::{self, Action};
 use shared_api::conditions::Kind;
 use shared_cluster::change_request::quoted;
 use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
@@ -17,6 +18,7 @@ use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Instances, Rule, SECOND_U
 const LONG_CRITICAL_US: u64 = 60 * SECOND_US;
 /// The failures of this many services on one node are one finding.
 const SERVICES_OF_NODE_MIN: usize = 3;
+const INSTANCES_NAMED_MAX: usize = 16;
 /// The most checks that are grouped into findings. The worst ones are taken.
 const CHECKS_MAX: usize = 10 * FINDINGS_MAX;
 
@@ -24,6 +26,22 @@ impl CheckReport<'_> {
     /// Whether the check has not run yet: a new check is critical and has no output.
     fn awaits_result(&self) -> bool {
         self.health == Health::Critical && self.output.is_empty() && !is_maintenance(self.id)
+    }
+
+    /// Whether this is the check of an instance that has not been healthy yet, of a service that is new and that no
+    /// program asks for.
+    fn is_of_new_service(&self, facts: &Facts<'_>) -> bool {
+        let recent = facts.survey.recent.iter().flat_map(|recent| &recent.changes);
+        let mut of_service =
+            recent.filter(|it| it.object.kind == changes::Kind::Service && it.object.name == self.service);
+        let has_predecessor = of_service.clone().any(|change| change.action == Action::Deleted);
+        let is_starting = of_service.any(|change| {
+            let is_own = change.object.node == self.node && change.object.id == self.service_id;
+            let is_young = facts.now.micros_since(change.time) < LONG_CRITICAL_US;
+            let has_changed = self.since.is_some_and(|since| since.micros_since(change.time) > SECOND_US);
+            is_own && change.action == Action::Created && is_young && !has_changed
+        });
+        is_starting && !has_predecessor && !super::conditions::is_looked_for(facts, self.service)
     }
 
     fn concerns(&self, service: &str, instances: &Instances) -> bool {
@@ -64,7 +82,10 @@ impl CheckReport<'_> {
             mark => finding.marked(mark, "check"),
         };
         let check = Some((self.node.to_owned(), self.id.to_owned()));
-        Finding { id, check, ..finding.about(if self.member.is_some() { self.node } else { "" }) }
+        let is_retirable = self.member.is_some() && !self.service_id.is_empty() && !is_maintenance(self.id);
+        let object =
+            (is_retirable && id == Rule::CheckFailing && !self.awaits_result()).then(|| self.service_id.to_owned());
+        Finding { id, check, object, ..finding.about(if self.member.is_some() { self.node } else { "" }) }
     }
 }
 
@@ -84,7 +105,8 @@ pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
             node = check.node,
             count = instances.nodes.len()
         );
-        let finding = Finding::new(Warning, service, evidence, check.fix()).marked(Mark::Failed, "service");
+        let severity = if failures.iter().all(|check| check.is_of_new_service(facts)) { Advice } else { Warning };
+        let finding = Finding::new(severity, service, evidence, check.fix()).marked(Mark::Failed, "service");
         let is_still_down = instances.nodes.iter().all(|node| nodes.contains(node.as_str()));
         is_still_down.then(|| finding.since(check.since).about(if nodes.len() == 1 { check.node } else { "" }))
     };
@@ -145,7 +167,11 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
         let reason = wording::first_names(reasons.iter().map(String::as_str), 1);
         let is_down = facts.services().any(|(name, instances)| instances.is_down && services.contains(name.as_str()));
         let count = checks.len();
-        (is_down, t!("{reason}; {count} checks do not pass, of {services}", reason, count, services = names(services)))
+        let is_harmful = is_down && !checks.iter().all(|check| check.is_of_new_service(facts));
+        (
+            is_harmful,
+            t!("{reason}; {count} checks do not pass, of {services}", reason, count, services = names(services)),
+        )
     } else {
         return effects;
     };
@@ -156,6 +182,20 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
         effects,
         ..finding.marked(mark, "check").about(if check.member.is_some() { check.node } else { "" })
     }]
+}
+
+/// The command that removes the failing instances of a finding and of its effects.
+pub(super) fn retirement(facts: &Facts<'_>, finding: &Finding) -> Option<String> {
+    let failing = [finding].into_iter().chain(&finding.effects).filter(|it| it.id == Rule::CheckFailing);
+    let instances: BTreeSet<_> = failing.filter_map(|it| Some((&it.check.as_ref()?.0, it.object.as_ref()?))).collect();
+    let (node, id) = instances.first()?;
+    let program = facts.program();
+    if instances.len() == 1 {
+        return Some(t!("on {node}: `{program} services deregister -id={id}`", node, program, id = quoted(id)));
+    }
+    let listed: Vec<_> = instances.iter().map(|(node, id)| format!("{id} ({node})")).collect();
+    let instances = wording::first_names(listed.iter().map(String::as_str), INSTANCES_NAMED_MAX);
+    Some(t!("on its node, `{program} services deregister -id=ID` for each of {instances}", program, instances))
 }
 
 fn of_maintenance(facts: &Facts<'_>, check: &CheckReport<'_>) -> Finding {

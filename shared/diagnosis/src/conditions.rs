@@ -9,7 +9,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::remedies::{cause, fix};
-use super::{FINDINGS_MAX, Facts, Finding, Rule, Severity, joined, log, names};
+use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Rule, Severity, joined, log, names};
 
 /// The kinds that concern the network path between two agents. Both ends report them, with the other end as the
 /// subject.
@@ -39,7 +39,12 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let pool = Pool::of(facts);
     let of_kind = |(kind, all): (&Kind, &Vec<&Condition>)| {
         let culprits = by_culprit(&pool, *kind, all).into_iter().take(FINDINGS_MAX);
-        culprits.filter_map(|(culprit, all)| finding(facts, &pool, culprit, &all)).collect::<Vec<_>>()
+        // The refused programs of one agent have nothing to do with each other.
+        let of_culprit = |(culprit, all): (&str, Vec<&Condition>)| {
+            let groups = all.chunks(if *kind == Kind::CallerRefused { 1 } else { all.len() });
+            groups.filter_map(|group| finding(facts, &pool, culprit, group)).collect::<Vec<_>>()
+        };
+        culprits.flat_map(of_culprit).collect::<Vec<_>>()
     };
     by_kind.iter().flat_map(of_kind).collect()
 }
@@ -124,7 +129,7 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
 }
 
 /// Makes one finding about `culprit` from conditions that are all of one kind.
-fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Condition]) -> Option<Finding> {
+fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]) -> Option<Finding> {
     let sample = all.iter().min_by_key(|it| (severity(facts, it), it.evidence.is_empty()))?;
     let kind = sample.kind;
     let is_withheld = sample.evidence.is_empty() && sample.subject.is_empty();
@@ -147,8 +152,10 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
     let reporters: BTreeSet<&str> = all.iter().map(|it| it.node.as_str()).filter(|node| *node != culprit).collect();
     let only_reporter =
         if kind == Kind::RepeatedError && reporters.len() == 1 { reporters.first().copied() } else { None };
+    let meant = meant_check(facts, sample);
     let evidence = joined([
         Some(reason),
+        meant.map(|check| t!("the agent {node} has it: send these requests there", node = check.node)),
         if LOOKUPS.contains(&kind) { similar_service(facts, &sample.subject) } else { None },
         (!reporters.is_empty()).then(|| t!("seen by {agents}", agents = names(reporters))),
         is_withheld.then(|| t!("see its log: your token lacks agent:read, or its calls to servers fail").to_owned()),
@@ -156,12 +163,33 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
     let since = all.iter().map(|it| it.since).filter(|since| *since != WallTime::default()).min();
     let member = pool.find(only_reporter.unwrap_or(culprit)).map_or("", |state| &state.name);
     let finding = Finding::new(severity(facts, sample), culprit, evidence, fix(facts, kind)).since(since).about(member);
-    Some(Finding { id: Rule::of(kind), condition: Some(kind), ..finding.listed("agent") })
+    let check = meant.map(|check| (check.node.to_owned(), check.id.to_owned()));
+    let object = (kind == Kind::CallerRefused).then(|| sample.subject.clone());
+    Some(Finding { id: Rule::of(kind), condition: Some(kind), check, object, ..finding.listed("agent") })
+}
+
+/// The ID of a check or an instance that failing requests name, and that their agent does not have. It ends in `…` if
+/// the agent has shortened it.
+fn unknown_id(condition: &Condition) -> Option<&str> {
+    let after = |error| Some(condition.evidence.split_once(error)?.1);
+    let rest = after("Unknown check ID \"").or_else(|| after("Unknown service ID \""))?;
+    rest.split('"').next().filter(|_| condition.kind == Kind::RequestsFailing)
+}
+
+/// The failing check on another node that requests such as heartbeats are meant for.
+fn meant_check<'a>(facts: &'a Facts<'_>, condition: &Condition) -> Option<&'a CheckReport<'a>> {
+    let wanted = unknown_id(condition).filter(|id| !id.is_empty())?;
+    let is_wanted = |id: &str| wanted.split_once('…').map_or(id == wanted, |(start, _)| id.starts_with(start));
+    facts.checks.iter().find(|it| it.node != condition.node && (is_wanted(it.id) || is_wanted(it.service_id)))
 }
 
 /// The severity of a condition. An agent reports mere advice where it cannot see any harm; this raises it to a warning
-/// if the catalog or another condition shows the harm.
+/// if the catalog or another condition shows the harm. A deregistration of something that is already gone does none.
 fn severity(facts: &Facts<'_>, condition: &Condition) -> Severity {
+    let is_deregistration = condition.subject.contains("/deregister") && unknown_id(condition).is_some();
+    if is_deregistration && meant_check(facts, condition).is_none() {
+        return Severity::Advice;
+    }
     let name = &condition.subject;
     let is_harmful = match condition.kind {
         Kind::InstanceRemoved => is_looked_for(facts, name),

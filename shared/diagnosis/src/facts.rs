@@ -63,7 +63,8 @@ impl Facts<'_> {
 
     /// The program that has Consul's commands on these hosts.
     pub(super) fn program(&self) -> &'static str {
-        if self.member(self.here).is_some_and(|member| is_quorate(&member.tags)) { "agent" } else { "consul" }
+        let is_quorate = self.member(self.here).map_or(self.survey.conditions.is_some(), |it| is_quorate(&it.tags));
+        if is_quorate { "agent" } else { "consul" }
     }
 
     /// Whether members and catalog are current, because they come from an agent that has contact with the leader.
@@ -97,6 +98,8 @@ pub struct CheckReport<'a> {
     pub id: &'a str,
     /// Service name; empty for a node check.
     pub service: &'a str,
+    /// Service ID; empty for a node check.
+    pub service_id: &'a str,
     pub health: Health,
     /// For a maintenance check: the reason, which Consul keeps in the notes.
     pub output: &'a str,

@@ -82,7 +82,7 @@ pub(super) fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
         let Some(Acls::Stalled { primary, cause }) = &it.acls else { return None };
         let evidence = t!("tokens that {primary} has revoked may stay valid there: {cause}", primary, cause);
         let fix = t!(
-            "its servers need a path to the primary, and a token with acl:write: `{program} acl set-agent-token replication TOKEN`",
+            "its servers need a path to the primary, and a token with acl:write as `acl.tokens.replication`, then `{program} reload`",
             program = facts.program()
         );
         Some(Finding::new(Critical, &it.name, evidence, fix))

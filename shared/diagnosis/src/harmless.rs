@@ -23,6 +23,9 @@ const HARMLESS: &[(&str, &str)] = &[
     // Nomad waits for a new token to reach a server, and may report a check of a task that it has just stopped.
     ("Request error: method=GET url=/v1/acl/token/self?stale", "ACL not found"),
     ("Request error: method=PUT url=/v1/agent/check/update/_nomad-check-", "Unknown check"),
+    // A deployment may deregister an instance twice.
+    ("Request error: method=PUT url=/v1/agent/service/deregister/", "Unknown service"),
+    ("Request error: method=PUT url=/v1/agent/check/deregister/", "Unknown check"),
     // Consul 1.19 logs these for queries that it answers correctly.
     ("Failed to parse TTL for prepared query ,", ""),
     ("error serializing DNS results", "no data"),
@@ -38,6 +41,23 @@ const HARMLESS: &[(&str, &str)] = &[
     ("BootstrapExpect is set to 1", ""),
     ("bootstrap = true", ""),
 ];
+
+/// The starts of the lines about agents that come and go. They repeat with each restart, which other rules report.
+const OF_MEMBERSHIP: [&str; 9] = [
+    "serf: EventMember",
+    "member joined",
+    "member failed",
+    "deregistering member",
+    "adding server",
+    "removing server",
+    "Adding LAN server",
+    "Removing LAN server",
+    "Handled event for server",
+];
+
+pub(super) fn is_of_membership(message: &str) -> bool {
+    OF_MEMBERSHIP.iter().any(|start| message.starts_with(start))
+}
 
 pub(super) fn is_harmless(message: &str) -> bool {
     // A console on another host asks without a token whether the HTTP API is open.

@@ -89,6 +89,9 @@ pub struct Finding {
     /// The node and the ID of its check, if it is about a single one.
     #[serde(skip)]
     pub check: Option<(String, String)>,
+    /// The ID of the check's instance, if an agent has it; or the refused caller.
+    #[serde(skip)]
+    pub object: Option<String>,
     /// The kind of the conditions that the finding reports.
     #[serde(skip)]
     pub condition: Option<Kind>,

@@ -10,7 +10,7 @@ use shared_text::format;
 use shared_time::{Moment, Recurrence, WallTime};
 
 use super::Severity::{Advice, Warning};
-use super::harmless::is_harmless;
+use super::harmless::{is_harmless, is_of_membership};
 use super::remedies::fix;
 use super::shape::{line_shape, masked_line};
 use super::symptoms::{self, without_logger};
@@ -78,6 +78,9 @@ impl Log {
         }
         if *level >= Level::Warn {
             self.dropped += usize::from(!add(&mut self.errors, line_shape(message), *at, text, *times));
+            return;
+        }
+        if is_of_membership(message) {
             return;
         }
         if self.notices.len() >= GROUPS_MAX {

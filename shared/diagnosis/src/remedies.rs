@@ -19,6 +19,7 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         Kind::NodeIdConflict => t!("two agents have one node ID"),
         Kind::NodeNameConflict => t!("two agents have this name"),
         Kind::Stranger => t!("it is a server of another cluster, and is shut out"),
+        Kind::NameServer => t!("the name servers of its host fail, so checks, joins and watches by host name do too"),
         Kind::JoinFailed => t!("it cannot join"),
         Kind::UdpBlocked => t!("gossip with it works over TCP and not over UDP"),
         Kind::WrongAddress => t!("probes do not reach it at the address that it advertises"),
@@ -76,6 +77,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         Kind::Stranger => t!(
             "stop it, or correct its `retry_join`; to make it a server of this cluster, move its data directory aside and start this version without `-dev` and `bootstrap`"
         ),
+        Kind::NameServer => t!("check the name servers in its /etc/resolv.conf, and the path to them"),
         Kind::JoinFailed => {
             t!(
                 "take the step that it names, or check the addresses in its `retry_join` and open port 8301 for TCP and UDP (`retry_join_wan`: 8302)"
@@ -97,7 +99,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         ),
         Kind::Silent => t!("see whether its process hangs, and whether UDP port 8301 is open to it and from it"),
         Kind::AgentToken => {
-            t!("give it a token with node:write for its name: `{program} acl set-agent-token agent TOKEN`")
+            t!("set its `acl.tokens.agent` to a token with node:write for its name, then `{program} reload`")
         }
         Kind::RegistrationToken => {
             t!("register it again with a token that exists and has service:write for it (`token` in the definition)")
@@ -109,7 +111,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             "register and deregister by `/v1/agent/service` on that host, or use a node without an agent; after a restore of a snapshot, do nothing"
         ),
         Kind::ConnectionLimit => t!(
-            "find the program that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`)"
+            "find the program that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`) and send the agent SIGHUP, since `{program} reload` needs a connection too"
         ),
         Kind::RateLimit => {
             t!("find the program that sends them, or raise `limits.rpc_rate` or `limits.request_limits`")
@@ -123,7 +125,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             t!("correct the name, tag or datacenter that they ask for, or create that service, node or prepared query")
         }
         Kind::DnsDenied => t!(
-            "give it a token with node:read and service:read: `{program} acl set-agent-token dns TOKEN`; before Consul 1.17, `default` for `dns`"
+            "set its `acl.tokens.dns` to a token with node:read and service:read, then `{program} reload`; before Consul 1.17, `default` for `dns`"
         ),
         Kind::Recursor => t!("check the addresses in `recursors`; none may forward back to this agent"),
         Kind::CheckFlapping => {

@@ -67,6 +67,7 @@ rules! {
     TwoLeaders = "two-leaders", quorum::two_leaders;
     StateDiffers = "state-differs", replicas::state_differs;
     ServerOfAnotherCluster = "server-of-another-cluster" => Stranger;
+    DnsRecursorFailing = "dns-recursor-failing" => NameServer | Recursor;
     JoinFailed = "join-failed" => JoinFailed;
     LoopbackAdvertised = "loopback-advertised", gossip::loopback_advertised;
     AdvertisedAddressUnreachable = "advertised-address-unreachable", gossip::wrong_address => WrongAddress;
@@ -84,7 +85,6 @@ rules! {
     MembershipMismatch = "membership-mismatch", gossip::mismatch;
     PathFailed = "path-failed", paths::failed => ServerUnreachable;
     AgentSilent = "agent-silent" => Silent;
-    RegistrationUndone = "registration-undone" => RegistrationUndone;
     ServiceNotSynced = "service-not-synced", catalog::service_not_synced => RegistrationToken | CatalogSync;
     NodeNotSynced = "node-not-synced", catalog::node_not_synced;
     CheckFlapping = "check-flapping", checks::flapping => CheckFlapping;
@@ -93,7 +93,6 @@ rules! {
     DnsMismatch = "dns-mismatch", paths::dns_mismatch;
     ServiceAddressUnusable = "service-address-unusable", paths::bad_addresses;
     QueryEmpty = "query-empty", paths::empty_queries;
-    DnsRecursorFailing = "dns-recursor-failing" => Recursor;
     MeshRequested = "mesh-requested", settings::mesh_requested => MeshRequested;
     CheckFailing = "check-failing", checks::failing;
     ConfigurationNotApplied = "configuration-not-applied" => ConfigurationNotApplied;
@@ -106,6 +105,7 @@ rules! {
     CallerRefused = "caller-refused" => CallerRefused;
     RequestsFailing = "requests-failing" => RequestsFailing;
     WatchFailed = "watch-failed" => WatchFailed;
+    RegistrationUndone = "registration-undone" => RegistrationUndone;
     SilentRemoval = "silent-removal" => InstanceRemoved;
     RequestFindsNothing = "request-finds-nothing", requests::empty => DnsEmpty | EmptyLookup;
     TooManyRecords = "too-many-records", proportions::too_many;

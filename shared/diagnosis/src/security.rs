@@ -45,12 +45,12 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
     let (roots, own): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.file == CertificateExpiry::CA_ROOT);
     let kinds = [Kind::CertificateInvalid, Kind::CertificateExpiring];
     let own = own.iter().filter(|(agent, _)| !facts.reports(&agent.node, &kinds));
-    own.chain(roots.first()).filter_map(|(agent, expiry)| certificate(facts, &agent.node, expiry)).collect()
+    own.chain(roots.first()).filter_map(|(agent, expiry)| certificate(facts, agent, expiry)).collect()
 }
 
 fn certificate(
     facts: &Facts<'_>,
-    node: &str,
+    AgentFacts { node, config, .. }: &AgentFacts,
     CertificateExpiry { file, until }: &CertificateExpiry,
 ) -> Option<Finding> {
     let program = facts.program();
@@ -58,7 +58,7 @@ fn certificate(
     let (subject, expired, fix) = match file.as_str() {
         CertificateExpiry::AUTOMATIC => {
             let fix = t!(
-                "its renewal fails: check the servers, and give {node} a token with node:write by `{program} acl set-agent-token agent TOKEN`",
+                "its renewal fails: check the servers, and set `acl.tokens.agent` of {node} to a token with node:write, then `{program} reload`",
                 node,
                 program
             );
@@ -69,10 +69,14 @@ fn certificate(
             t!("it has expired: no certificate is signed or renewed"),
             t!("rotate it with `{program} connect ca set-config`", program),
         ),
-        _ => (file.clone(), refused, t!("replace it on {node}, then `{program} reload`", node, program)),
+        _ => {
+            // Metrics and handshakes name no file.
+            let path = config.tls.certificate_file.as_ref().filter(|_| !file.contains('/')).unwrap_or(file);
+            (file.clone(), refused, t!("replace {path} on {node}, then `{program} reload`", path, node, program))
+        }
     };
     let finding = match until.micros_since(facts.now) {
-        0 => Finding::new(Critical, &subject, expired, fix).since(Some(*until)),
+        0 => Finding::new(Critical, &subject, format!("{expired} ({until})"), fix).since(Some(*until)),
         left if left < CERTIFICATE_NOTICE_US => {
             Finding::new(Warning, &subject, t!("it expires in {left}", left = format::age_whole(left)), fix)
         }
@@ -172,7 +176,10 @@ pub(super) fn tokenless_access(facts: &Facts<'_>) -> Vec<Finding> {
         let granted = names(tokenless.of_default.difference(&tokenless.of_anonymous).map(String::as_str));
         if tokenless.is_default_unknown {
             let evidence = t!("its default token does not exist: requests without a token fail with `ACL not found`");
-            let fix = format!("`{} acl set-agent-token default TOKEN`", facts.program());
+            let fix = t!(
+                "correct `acl.tokens.default` in its configuration, then `{program} reload`",
+                program = facts.program()
+            );
             found.push(Finding::new(Warning, &agent.node, evidence, fix).about(&agent.node));
         } else if !granted.is_empty() {
             // A default token for the programs of one host is a common set-up.

@@ -1,6 +1,6 @@
 //! Why the configuration of DNS cannot be used. The agent does not start, or a reload keeps the old settings.
 
-use std::io;
+use agent_runtime::resolver::LookupError;
 
 /// An unusable DNS configuration. The texts are Consul's, and so include their causes.
 #[derive(Debug, thiserror::Error)]
@@ -22,10 +22,6 @@ pub enum RecursorError {
     UnknownPort(String),
     #[error("address {0}: invalid port")]
     InvalidPort(String),
-    #[error("lookup {0}: i/o timeout")]
-    LookupTimeout(String),
     #[error("lookup {host}: {cause}")]
-    Lookup { host: String, cause: io::Error },
-    #[error("lookup {0}: no such host")]
-    NoSuchHost(String),
+    Lookup { host: String, cause: LookupError },
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::resolver::{self, LookupError};
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
@@ -36,9 +37,6 @@ const IN_FLIGHT_MAX: usize = 512;
 const EQUAL_QUERIES_MAX: usize = 64;
 /// The time-out that Consul's DNS library uses for 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
-/// The time limit for resolving the host name of a recursor. The host's resolver waits 5 s for each silent name server
-/// before it asks the next.
-const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The configured recursors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,16 +68,9 @@ pub async fn recursors(configured: &[String]) -> Result<Vec<SocketAddr>, ConfigE
 
 async fn resolve(text: &str) -> Result<SocketAddr, RecursorError> {
     let (host, port) = upstream::parse_address(text)?;
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(SocketAddr::new(ip, port));
-    }
-    let addresses = timeout(LOOKUP_TIME_MAX, tokio::net::lookup_host((host.as_str(), port)))
-        .await
-        .map_err(|_| RecursorError::LookupTimeout(host.clone()))?
-        .map_err(|cause| RecursorError::Lookup { host: host.clone(), cause })?;
     // Like Go, prefer an IPv4 address if the host name has one.
-    let (four, six): (Vec<_>, Vec<_>) = addresses.partition(SocketAddr::is_ipv4);
-    four.first().or(six.first()).copied().ok_or(RecursorError::NoSuchHost(host))
+    let first = |found: Vec<_>| found.into_iter().min_by_key(SocketAddr::is_ipv6).ok_or(LookupError::NoSuchHost);
+    resolver::lookup(&host, port).await.and_then(first).map_err(|cause| RecursorError::Lookup { host, cause })
 }
 
 /// The queries in flight to recursors.

@@ -191,7 +191,7 @@ fn conditions(backend: Backend) -> BoxStream<'static, &'static [&'static str]> {
     let next = |(backend, known): (Backend, Option<(usize, Vec<_>)>)| async move {
         loop {
             tokio::time::sleep(CONDITIONS_PERIOD).await;
-            let Ok(all) = backend.conditions().await else { continue };
+            let Ok(all) = backend.conditions(false).await else { continue };
             let rows = all.conditions.into_iter().map(|it| (it.node, it.kind, it.subject));
             let current = Some((all.pending, rows.collect()));
             if current != known {

@@ -12,6 +12,7 @@ pub(crate) const HOPS_MAX: u8 = 3;
 
 pub const ACL_DISABLED: &str = "ACL support disabled";
 pub(crate) const ACL_NOT_FOUND: &str = "ACL not found";
+pub(crate) const UNRESOLVED: &str = "no server resolves the token";
 pub const QUERY_NOT_FOUND: &str = "Query not found";
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -60,6 +61,19 @@ pub enum Error {
 
 impl Error {
     pub const UNKNOWN_TOKEN: Self = Self::AclNotFound(None);
+
+    /// A token that may be valid, but that no server could be asked about.
+    pub(crate) fn unresolved_token() -> Self {
+        Self::AclNotFound(Some(format!("{UNRESOLVED}, since none answers this agent: {ACL_NOT_FOUND}").into()))
+    }
+
+    pub(crate) fn is_token_unresolved(&self) -> bool {
+        match self {
+            Self::AclNotFound(Some(text)) => text.starts_with(UNRESOLVED),
+            Self::PermissionDenied(denial) => denial.cause().starts_with(UNRESOLVED),
+            _ => false,
+        }
+    }
 
     pub(crate) fn not_bootstrapped() -> Self {
         let cause = "ACL system must be bootstrapped before making any requests that require authorization";

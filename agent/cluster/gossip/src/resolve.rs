@@ -1,7 +1,9 @@
 //! Resolves the addresses of a join, and turns network errors into Go's texts, which scripts and people search for.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
+
+use agent_runtime::resolver::{self, LookupError};
 
 use super::tcp::StreamFailure;
 
@@ -14,33 +16,33 @@ pub(super) enum ResolveError {
     Bracket,
     #[error("strconv.ParseUint: parsing \"{text}\": {reason}")]
     Port { text: String, reason: &'static str },
-    #[error("lookup {host}{server}: no such host")]
-    NoSuchHost { host: String, server: String },
+    #[error("lookup {host}{server}: {cause}")]
+    Lookup { host: String, server: String, cause: LookupError },
 }
 
 /// Resolves the address of a join. `text` is `host`, `host:port`, `[v6]:port` or a bare IPv6 address, with or without
 /// `node/` before it.
 pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, ResolveError> {
     let (host, port) = split(text, default_port)?;
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
     if host.is_empty() {
         // Go reports an empty host without a lookup.
-        return Err(ResolveError::NoSuchHost { host: String::new(), server: String::new() });
+        return Err(ResolveError::Lookup {
+            host: String::new(),
+            server: String::new(),
+            cause: LookupError::NoSuchHost,
+        });
     }
-    match tokio::net::lookup_host((host, port)).await {
-        Ok(found) => {
-            let mut addresses: Vec<SocketAddr> = Vec::new();
-            for address in found.take(ADDRESSES_MAX) {
-                if !addresses.contains(&address) {
-                    addresses.push(address);
-                }
-            }
-            Ok(addresses)
+    let found = match resolver::lookup(host, port).await {
+        Ok(found) => found,
+        Err(cause) => return Err(ResolveError::Lookup { host: host.to_owned(), server: name_server().await, cause }),
+    };
+    let mut addresses = Vec::new();
+    for address in found.into_iter().take(ADDRESSES_MAX) {
+        if !addresses.contains(&address) {
+            addresses.push(address);
         }
-        Err(_) => Err(ResolveError::NoSuchHost { host: host.to_owned(), server: name_server().await }),
     }
+    Ok(addresses)
 }
 
 fn split(text: &str, default_port: u16) -> Result<(&str, u16), ResolveError> {

@@ -1,5 +1,5 @@
-//! The agent's use of the operating system: tasks, clocks, sockets, files and child processes, each with its limits.
-//! Knows nothing of clusters, and has the table of [`conditions`] because every other package sets them.
+//! The agent's use of the operating system: tasks, clocks, sockets, host names, files and child processes, each with its
+//! limits. Knows nothing of clusters, and has the table of [`conditions`] because every other package sets them.
 //!
 //! Each of these is reached through one module here, so that its limits are set once.
 
@@ -11,8 +11,10 @@ pub mod connection_limit;
 pub mod exhaustion;
 pub mod log_throttle;
 pub mod output_tail;
+pub mod resolver;
 pub mod scope;
 pub mod sockets;
 pub mod subprocess;
 pub mod tasks;
 pub mod weighted_cache;
+pub mod write_watch;

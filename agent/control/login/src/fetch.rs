@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::resolver;
 use reqwest::{Client, RequestBuilder, Url, redirect};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -92,7 +93,7 @@ impl Provider {
     }
 
     fn build(url: Option<&Url>, verifier: Verifier, redirects: redirect::Policy) -> Result<Self, FetchError> {
-        let builder = Client::builder().redirect(redirects).user_agent("Quorate");
+        let builder = resolver::http_client().redirect(redirects).user_agent("Quorate");
         let builder = builder.tls_backend_preconfigured(Arc::new(verifier).into_config().with_no_client_auth());
         // Bypass any proxy for loopback addresses, as Go does.
         let host = url.and_then(Url::host_str).unwrap_or_default().trim_matches(['[', ']']);

@@ -10,6 +10,7 @@ use std::{fs, io, thread};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::scope::spawn_thread;
+use agent_runtime::write_watch::WriteWatch;
 use agent_telemetry::logs::{FileSettings, LogFile};
 use shared_api::conditions::Kind;
 
@@ -32,6 +33,7 @@ struct State {
     queued_bytes: AtomicUsize,
     dropped: AtomicU64,
     is_failing: AtomicBool,
+    watch: WriteWatch,
 }
 
 impl Sink {
@@ -43,7 +45,9 @@ impl Sink {
             archives_max: sink.rotate_max_files,
             mode: sink.mode,
         };
-        let state = Arc::new(State { settings, queued_bytes: 0.into(), dropped: 0.into(), is_failing: false.into() });
+        let watch = WriteWatch::new(&settings.path.to_string_lossy());
+        let state =
+            Arc::new(State { settings, watch, queued_bytes: 0.into(), dropped: 0.into(), is_failing: false.into() });
         let (queue, lines) = sync_channel(LINES_MAX);
         let writer = Arc::clone(&state);
         spawn_thread("audit", move || writer.run(&lines))?;
@@ -51,6 +55,7 @@ impl Sink {
     }
 
     pub(crate) fn send(&self, line: &Arc<str>) {
+        self.state.watch.check();
         let is_full = self.state.queued_bytes.fetch_add(line.len(), Relaxed) > BYTES_MAX;
         if is_full || self.queue.try_send(Arc::clone(line)).is_err() {
             self.state.queued_bytes.fetch_sub(line.len(), Relaxed);
@@ -105,7 +110,10 @@ impl State {
             while let Some(batch) = Batch::take(&mut waiting) {
                 let text = batch.lines.join("\n");
                 match &mut file {
-                    Ok(file) => file.write(&text).unwrap_or_else(|error| self.drop_lines(batch.lines.len(), &error)),
+                    Ok(file) => self
+                        .watch
+                        .during(|| file.write(&text))
+                        .unwrap_or_else(|error| self.drop_lines(batch.lines.len(), &error)),
                     Err(error) => self.drop_lines(batch.lines.len(), error),
                 }
                 self.queued_bytes.fetch_sub(batch.bytes, Relaxed);

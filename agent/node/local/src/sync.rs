@@ -8,12 +8,13 @@ use std::time::Duration;
 use agent_backend::calls::catalog::NodeInfo;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_runtime::clock;
-use agent_runtime::conditions::EXPLAINED;
+use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::log_throttle::LogThrottle;
 use agent_store::query::NodeHealth;
 use futures_util::future::join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use shared_api::conditions::Kind;
 use shared_events::MemberState;
 use shared_time::Moment;
 use tokio::sync::watch;
@@ -133,6 +134,11 @@ impl Syncer {
             let requests = *self.requests.borrow_and_update();
             let is_full = requests.full != self.served_full_requests || clock::now() >= self.next_full_sync;
             let is_awaited = *self.shared.synced.borrow() < Some(requests.awaited);
+            if conditions::is_present(Kind::RegistrationUndone) {
+                // The cure of an undone change is to make it at this agent.
+                let changed_here = pending_services(&self.shared.lock());
+                conditions::retain(Kind::RegistrationUndone, |id| !changed_here.contains(id));
+            }
             let outcome = if is_full { self.sync_full(is_awaited).await } else { self.push().await };
             match outcome {
                 Ok(()) if is_full => {
@@ -219,7 +225,9 @@ impl Syncer {
             // Report that this sync undoes another writer's change to the catalog only if that is certain. The first
             // sync finds what an earlier run has left, and ACLs may hide services that are there.
             if self.has_compared && !reply.is_filtered && reply.answer.is_some() {
-                report_undone(pending_services(&state).difference(&pending));
+                let undone = &pending_services(&state) - &pending;
+                conditions::retain(Kind::RegistrationUndone, |id| undone.contains(id));
+                report_undone(undone.iter());
             }
             self.has_compared = true;
             self.has_other_address =

@@ -10,8 +10,8 @@ use shared_api::conditions::Kind;
 use super::state::{EntryId, EntryToken, LocalState};
 use super::sync_status::SyncFailure;
 
-/// How long a condition reports that anti-entropy has undone another writer's change to the catalog. The time is longer
-/// than the pause between two full syncs in a small pool.
+/// The longest time for which a condition reports that anti-entropy has undone another writer's change to the catalog.
+/// It is longer than the pause between two full syncs in a small pool.
 const UNDONE_TIME: Duration = Duration::from_secs(150);
 
 pub(super) fn report_undone(service_id: &str) {

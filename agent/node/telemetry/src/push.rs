@@ -2,7 +2,7 @@
 //! unreachable server then only loses metrics, which are counted, and never blocks the agent.
 
 use std::io::{self, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_runtime::resolver;
 use agent_runtime::scope::spawn_thread;
 use parking_lot::Mutex;
 use shared_time::Moment;
@@ -238,8 +239,10 @@ impl Connection {
 /// one.
 fn resolve(address: &str, attempts: usize) -> io::Result<SocketAddr> {
     check_port(address).map_err(io::Error::other)?;
-    let host = if address.starts_with(':') { "127.0.0.1" } else { "" };
-    let mut found: Vec<_> = format!("{host}{address}").to_socket_addrs()?.collect();
+    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    let host = if host.is_empty() { "127.0.0.1" } else { host.trim_matches(['[', ']']) };
+    let found = resolver::lookup_blocking(host, port.parse().map_err(io::Error::other)?);
+    let mut found = found.map_err(|error| io::Error::other(format!("lookup {host}: {error}")))?;
     // Prefer IPv4: `localhost` also has an IPv6 address, on which few metrics servers listen.
     found.sort_by_key(SocketAddr::is_ipv6);
     let at = attempts.checked_rem(found.len()).ok_or_else(|| io::Error::other("the host has no address"))?;

@@ -58,7 +58,12 @@ pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) 
         let why = t!("conditions beyond the limits: {count}", count = all.omitted);
         omissions.add(WHAT, why, "", t!("run it again when these are fixed"));
     }
-    if all.filtered {
+    if all.filtered && all.collector.is_empty() && here.agent_self.is_null() {
+        // The other findings know such an agent only by its address.
+        all.conditions.iter_mut().for_each(|condition| condition.node.clone_from(&here.api.node));
+        let fix = t!("without servers, only the agent's `acl.tokens.agent_recovery` shows more");
+        omissions.add(WHAT, t!("ACLs hide them"), "", fix);
+    } else if all.filtered {
         omissions.is_token_weak = true;
         omissions.add(WHAT, t!("ACLs hide them"), "", t!("give a token with all read permissions"));
     }

@@ -158,7 +158,9 @@ async fn try_paths(contact: &Contact<'_>, here: &Contact<'_>, facts: &mut AgentF
 
 fn read_counters(metrics: &Value, log: &mut Log) {
     let began = WallTime::from_micros(clock::now().micros() - METRICS_INTERVAL.as_micros() as i64);
-    for counter in metrics["Counters"].as_array().into_iter().flatten() {
+    // Consul: a rate limit in this mode counts the requests above it, and serves them.
+    let is_enforced = |counter: &&Value| counter["Labels"]["mode"] != "permissive";
+    for counter in metrics["Counters"].as_array().into_iter().flatten().filter(is_enforced) {
         if let Some((name, increase)) = counter["Name"].as_str().zip(counter["Sum"].as_f64()) {
             log.read_counter(began, name, increase);
         }
@@ -210,4 +212,14 @@ async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Regi
     let outdated = checks.into_values().filter(|it| has_owner(it) && status.get(&it.id) != Some(&&it.status));
     let outdated_checks = outdated.map(|check| check.id).collect();
     Some(Registrations { at_agent, in_catalog, outdated_checks })
+}
+
+#[test]
+fn a_permissive_rate_limit_is_no_symptom() {
+    for (mode, is_symptom) in [("enforcing", true), ("permissive", false)] {
+        let counter = serde_json::json!({"Name": "consul.rpc.rate_limit.exceeded", "Sum": 3, "Labels": {"mode": mode}});
+        let mut log = Log::default();
+        read_counters(&serde_json::json!({"Counters": [counter]}), &mut log);
+        assert_eq!(log.shows(Kind::RateLimit), is_symptom, "{mode}");
+    }
 }

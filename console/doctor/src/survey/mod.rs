@@ -75,6 +75,7 @@ const SURVEY_LIMIT: Duration = Duration::from_secs(10);
 const DENIED: &str = "Permission denied";
 /// The error text for an unknown token. An agent also answers with it when it cannot ask the servers.
 const UNKNOWN_TOKEN: &str = "ACL not found";
+const UNRESOLVED_TOKEN: &str = "no server resolves the token";
 const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,10 +132,10 @@ impl Run {
         }
     }
 
-    fn note_own_refusal(&self, refusal: &str) {
-        if let Some(at) = refusal.find("AccessorID") {
+    fn note_own_refusal(&self, refusal: &str, is_anonymous: bool) {
+        if let Some(at) = refusal.find("AccessorID").or_else(|| refusal.find("anonymous token")) {
             self.own.borrow_mut().errors.insert(refusal[at..].to_owned());
-        } else if refusal.ends_with(DENIED) {
+        } else if refusal.ends_with(DENIED) && !is_anonymous {
             // Consul 1.8: a refusal names no token, so the doctor's own refusals cannot be told from those of others.
             self.own.borrow_mut().errors.insert(DENIED.to_owned());
             let why = t!("they cannot be told from the doctor's own");
@@ -192,20 +193,22 @@ impl AgentApi<'_> {
         if connection_limit::is_refusal(&error) || connection_limit::may_be_refusal(&error) {
             self.run.refused_by.borrow_mut().push(self.node.clone());
         }
-        if let Error::Status { code: 403, body } = &error
-            && !self.is_anonymous
-        {
-            self.run.note_own_refusal(body.trim());
-            self.run.omissions.borrow_mut().is_token_weak = true;
+        if let Error::Status { code: 403, body } = &error {
+            self.run.note_own_refusal(body.trim(), self.is_anonymous);
+            self.run.omissions.borrow_mut().is_token_weak |= !self.is_anonymous && !body.contains(UNRESOLVED_TOKEN);
         }
         // Consul 1.8: the keyring's refusal has status 500.
-        let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
+        let says = |text| matches!(&error, Error::Status { body, .. } if body.contains(text));
+        let is_denied = says("denied by ACLs");
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
             _ if matches!(error, Error::NotForwarded { .. }) => {
                 (t!("`?dc=` does not reach them from").to_owned(), t!("the doctor checks them in that datacenter"))
             }
             Some(401 | 403) if self.is_anonymous => (t!("no token was sent to").to_owned(), t!("add `--send-token`")),
-            Some(403) if matches!(&error, Error::Status { body, .. } if body.contains(UNKNOWN_TOKEN)) => (
+            Some(403) if says(UNRESOLVED_TOKEN) => {
+                (t!("no server resolves the token at").to_owned(), t!("fix the findings first"))
+            }
+            Some(403) if says(UNKNOWN_TOKEN) => (
                 t!("the token is unknown at").to_owned(),
                 t!("check the token, and that agent's contact with the servers"),
             ),

@@ -1,12 +1,13 @@
 //! The reason in the output of a check, without the request that precedes it.
 
 /// Go's network errors that explain a failed check by themselves, wherever they occur in its output.
-const NETWORK_ERRORS: [&str; 7] = [
+const NETWORK_ERRORS: [&str; 8] = [
     "connection refused",
     "connection reset by peer",
     "no route to host",
     "network is unreachable",
     "no such host",
+    "server misbehaving",
     "i/o timeout",
     "context deadline exceeded",
 ];

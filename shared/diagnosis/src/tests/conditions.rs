@@ -1,5 +1,6 @@
 //! The findings of conditions, and the groups of failing checks.
 
+use shared_api::changes::{self, Action, Object};
 use shared_api::conditions::{Condition, Conditions};
 
 use super::*;
@@ -26,7 +27,14 @@ impl Cluster {
 
     fn fail(&mut self, node: &'static str, service: &'static str, output: &'static str) {
         let member = Some(MemberStatus::Alive);
-        self.checks.push(CheckReport { node, service, output, member, ..failing("ping", None, None) });
+        self.checks.push(CheckReport {
+            node,
+            service,
+            service_id: service,
+            output,
+            member,
+            ..failing("ping", None, None)
+        });
     }
 
     fn titles(&self) -> String {
@@ -223,6 +231,58 @@ fn failures_are_grouped_by_their_node_or_their_service() {
     SERVERS.into_iter().for_each(|node| cluster.fail(node, "db", "timeout"));
     assert_eq!(cluster.titles(), "check-failing web-1; check-failing db");
     assert!(cluster.merged().iter().all(|it| it.effects.len() == 3));
+}
+
+#[test]
+fn the_fix_of_dead_instances_has_a_command_and_all_their_ids() {
+    let mut cluster = healthy();
+    cluster.fail("web-1", "db", "refused");
+    assert!(cluster.merged()[0].fix.ends_with("on web-1: `consul services deregister -id=db`"));
+    SERVERS.into_iter().for_each(|node| cluster.fail(node, "db", "refused"));
+    assert!(cluster.merged()[0].fix.ends_with("each of db (srv-1), db (srv-2), db (srv-3), db (web-1)"));
+}
+
+#[test]
+fn the_first_instance_of_a_new_service_has_a_minute_to_start() {
+    let severities = |age_us: i64, is_replacement: bool| {
+        let mut cluster = healthy();
+        cluster.serve("api", &["web-1"], true);
+        cluster.fail("web-1", "api", "refused");
+        let change = |action| {
+            Change::new(Object::on_node(changes::Kind::Service, "web-1", "api", "api"), action, 1, at(-age_us))
+        };
+        let changes =
+            [Action::Created].into_iter().chain(is_replacement.then_some(Action::Deleted)).map(change).collect();
+        cluster.survey.recent = Some(RecentChanges { changes, ..RecentChanges::default() });
+        let found = cluster.merged().into_iter().filter(|it| matches!(it.id, Rule::ServiceDown | Rule::CheckFailing));
+        found.map(|it| it.severity).collect::<Vec<_>>()
+    };
+    assert_eq!(severities(7_000_000, false), [Advice]);
+    assert_eq!(severities(7_000_000, true), [Warning]);
+    assert_eq!(severities(2 * MINUTE_US, false), [Warning]);
+}
+
+#[test]
+fn a_request_for_an_unknown_id_names_the_right_agent_and_explains_its_check() {
+    let heartbeat = ("PUT /v1/agent/check/pass/", r#"Unknown check ID "ping". Ensure"#);
+    let removal = ("PUT /v1/agent/service/deregister/", r#"Unknown service ID "a…". Ensure"#);
+    for ((subject, error), alone) in [(heartbeat, Warning), (removal, Advice)] {
+        let mut cluster = healthy();
+        cluster.report("srv-2", Kind::RequestsFailing, subject).evidence = error.to_owned();
+        assert_eq!(cluster.merged()[0].severity, alone);
+        cluster.serve("api", &["web-1"], true);
+        cluster.fail("web-1", "api", "TTL expired");
+        let [finding] = &cluster.merged()[..] else { panic!("{:#?}", cluster.merged()) };
+        assert!(finding.severity == Warning && finding.evidence.contains("the agent web-1 has it"), "{finding:#?}");
+    }
+}
+
+#[test]
+fn the_refused_programs_of_one_host_are_findings_with_their_own_ages() {
+    let mut cluster = healthy();
+    cluster.report("web-1", Kind::CallerRefused, "127.0.0.1 a1 key:read");
+    cluster.report("web-1", Kind::CallerRefused, "127.0.0.1 b2 key:read").since = at(-1);
+    assert_eq!(Vec::from_iter(cluster.merged().iter().filter_map(|it| it.since)), [at(-MINUTE_US), at(-1)]);
 }
 
 #[test]

@@ -120,7 +120,11 @@ fn denied_dns_is_a_warning_only_if_it_is_used_and_certain() {
             it.agent(0).dns.has_queries = is_used;
         }
     };
-    check("dns-denied", dns(Some(false), true), &[(Warning, "consul acl set-agent-token dns")]);
+    check(
+        "dns-denied",
+        dns(Some(false), true),
+        &[(Warning, "`acl.tokens.dns` to a token with node:read and service:read, then `consul reload`")],
+    );
     check("dns-denied", dns(Some(false), false), &[(Advice, "no query was seen")]);
     check("dns-denied", dns(None, true), &[(Advice, "unless `acl.tokens.dns` is set")]);
     check("dns-denied", dns(Some(true), true), &[]);

@@ -168,6 +168,11 @@ fn a_notice_counts_only_if_it_repeats_word_for_word() {
     };
     check("log-repeats", log(["web-1"; 3]), &[(Advice, "id=web-1")]);
     check("log-repeats", log(["web-1", "web-2", "web-3"]), &[]);
+    let joins = |it: &mut Cluster| {
+        let line = "agent.server.serf.lan: serf: EventMemberJoin: web-1 10.0.0.4";
+        [9, 5, 1].into_iter().for_each(|seconds| it.log_at(at(-seconds * 1_000_000), Level::Info, line));
+    };
+    check("log-repeats", joins, &[]);
 }
 
 #[test]

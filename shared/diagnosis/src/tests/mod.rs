@@ -608,6 +608,7 @@ fn failing(id: &'static str, since_us: Option<i64>, flaps: Option<usize>) -> Che
         node: "web-1",
         id,
         service: "",
+        service_id: "",
         health,
         output: "refused",
         since,

@@ -30,7 +30,7 @@ pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &
     if let Some(feature) = error.mesh_feature() {
         conditions::hold(Kind::MeshRequested, &feature, MESH_TIME, evidence);
     } else if error.status() == StatusCode::FORBIDDEN {
-        conditions::recur(Kind::CallerRefused, &request.peer.ip().to_string(), evidence);
+        conditions::recur(Kind::CallerRefused, &refused_caller(request, &error.to_string()), evidence);
     } else {
         conditions::recur(
             Kind::RequestsFailing,
@@ -85,13 +85,21 @@ impl EmptyAnswer {
         if self.is_filtered || denial.is_some() {
             let cause = denial.as_ref().map_or("its token may read none of the rows", Denial::cause);
             let evidence = || format!("{}: ACLs leave the answer empty: {cause}", describe(request));
-            conditions::recur(Kind::CallerRefused, &request.peer.ip().to_string(), evidence);
+            conditions::recur(Kind::CallerRefused, &refused_caller(request, cause), evidence);
         } else if let Some(service) = service
             && !self.is_blocking
         {
             conditions::recur(Kind::EmptyLookup, service, || format!("{}: no instance", describe(request)));
         }
     }
+}
+
+/// Tells the refused programs of one host apart by the token and the permission that their denial names. The name of
+/// the resource is left out, since one program may be refused thousands of keys.
+fn refused_caller(request: &RequestLog<'_>, denial: &str) -> String {
+    let without_name = denial.split('"').next().unwrap_or_default();
+    let quoted = without_name.split('\'').skip(1).step_by(2);
+    quoted.fold(request.peer.ip().to_string(), |subject, word| format!("{subject} {word}"))
 }
 
 fn service_of<'a>(request: &RequestLog<'a>) -> Option<&'a str> {

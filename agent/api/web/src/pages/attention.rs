@@ -32,7 +32,7 @@ const CONDITIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The conditions of all agents, as far as the reader may see them.
 pub(super) async fn conditions(reader: &Reader) -> Option<Conditions> {
-    timeout(CONDITIONS_TIMEOUT, reader.backend.conditions()).await.ok()?.ok()
+    timeout(CONDITIONS_TIMEOUT, reader.backend.conditions(false)).await.ok()?.ok()
 }
 
 /// Returns the services that the failing checks affect, each with its affected instances. A service that is down has no

@@ -260,6 +260,7 @@ fn concerns(
             node: &check.node,
             id: &check.fields.id,
             service: &check.service_name,
+            service_id: &check.fields.service_id,
             health: Health::parse(check.fields.status.as_str()),
             output,
             since: history.map(|history| WallTime::from_micros(history.changed_at)),

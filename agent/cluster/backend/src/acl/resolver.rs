@@ -29,6 +29,7 @@ use crate::acl::token_offers::TokenOffer;
 use crate::calls::Read;
 use crate::calls::acl::ResolveToken;
 use crate::calls::reading::Reading;
+use crate::error::UNRESOLVED;
 use crate::routing::server_pool::NETWORK_TIME_MAX;
 use crate::{AttemptError, Backend, Error, Primary, ReadOptions};
 
@@ -400,13 +401,13 @@ impl AccessControl {
                 (Lookup::Decided(answer), ..) => answer,
                 (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
                 (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
-                    Err(Denial::with_cause("no server resolves the token, and acl.down_policy is deny").into())
+                    Err(Denial::with_cause(&format!("{UNRESOLVED}, and acl.down_policy is deny")).into())
                 }
                 (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
                 (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
                     Err(Denial::with_cause(NO_CERTIFICATE).into())
                 }
-                (Lookup::Down, _, None) => Err(Error::UNKNOWN_TOKEN),
+                (Lookup::Down, _, None) => Err(Error::unresolved_token()),
                 (Lookup::Failed(error), _, None) => Err(error),
             }
         })

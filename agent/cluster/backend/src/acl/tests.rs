@@ -154,14 +154,15 @@ async fn the_rate_limit_does_not_extend_a_remembered_token() {
 }
 
 const DOWN: &str = "Permission denied: no server resolves the token, and acl.down_policy is deny";
+const UNRESOLVED: &str = "no server resolves the token, since none answers this agent: ACL not found";
 
 #[tokio::test]
 async fn a_client_without_servers_goes_by_its_down_policy() {
     let cluster = Cluster::open().await;
     let unknown = "ACL not found";
     for (policy, known, other) in [
-        (DownPolicy::ExtendCache, "true", unknown),
-        (DownPolicy::AsyncCache, "true", unknown),
+        (DownPolicy::ExtendCache, "true", UNRESOLVED),
+        (DownPolicy::AsyncCache, "true", UNRESOLVED),
         (DownPolicy::Deny, DOWN, DOWN),
         (DownPolicy::Allow, "true", "true"),
     ] {
@@ -212,7 +213,7 @@ async fn only_an_outage_brings_in_the_down_policy() {
     for (text, policy, known, other) in [
         ("token does not exist: ACL not found", DownPolicy::ExtendCache, unknown, unknown),
         ("token does not exist: ACL not found", DownPolicy::Allow, unknown, unknown),
-        ("No cluster leader", DownPolicy::ExtendCache, "true", unknown),
+        ("No cluster leader", DownPolicy::ExtendCache, "true", UNRESOLVED),
         ("No cluster leader", DownPolicy::Allow, "true", "true"),
         (limit, DownPolicy::ExtendCache, "true", limit),
         (limit, DownPolicy::Allow, "true", limit),

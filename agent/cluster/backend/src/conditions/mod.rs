@@ -53,9 +53,17 @@ impl Collector {
 
 impl Backend {
     /// Lists the conditions of the datacenter, as far as the token may see them. Fails only if the token is unknown.
-    pub fn conditions(&self) -> BoxFuture<'_, Result<Conditions, Error>> {
+    ///
+    /// Without servers no token is known, so a caller on this host then gets the types of this agent's conditions.
+    pub fn conditions(&self, is_local_caller: bool) -> BoxFuture<'_, Result<Conditions, Error>> {
         async move {
-            let mut list = self.collected(&*self.authorizer().await?).await;
+            let mut list = match self.authorizer().await {
+                Ok(token) => self.collected(&token).await,
+                Err(error) if is_local_caller && (error.is_token_unresolved() || !self.knows_servers()) => {
+                    Conditions { error: error.to_string(), ..self.own_types() }
+                }
+                Err(error) => return Err(error),
+            };
             // An agent that withholds the names in its own conditions also withholds those of other agents.
             if conditions::are_names_withheld() {
                 list.conditions.iter_mut().for_each(Condition::withhold_names);
@@ -63,6 +71,17 @@ impl Backend {
             Ok(list)
         }
         .boxed()
+    }
+
+    fn own_types(&self) -> Conditions {
+        let mut own = Listing::new(None);
+        own.add(self.access.node_name(), conditions::current().iter(), 0);
+        let mut own = own.finish();
+        for condition in &mut own.conditions {
+            condition.subject.clear();
+            condition.evidence.clear();
+        }
+        Conditions { filtered: true, ..own }
     }
 
     async fn collected(&self, token: &Authorizer) -> Conditions {

@@ -10,9 +10,9 @@ use std::time::Duration;
 use agent_rpc::{
     Call, Connection, DialError, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload,
 };
+use agent_runtime::resolver;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::net::lookup_host;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -201,8 +201,8 @@ impl BootstrapCoordinator {
             let host = host.clone();
             let alive = &alive;
             async move {
-                let address = match timeout(PROBE_TIMEOUT, lookup_host((host.as_str(), self.targets.port))).await {
-                    Ok(Ok(mut found)) => found.next(),
+                let address = match timeout(PROBE_TIMEOUT, resolver::lookup(&host, self.targets.port)).await {
+                    Ok(Ok(found)) => found.first().copied(),
                     Ok(Err(_)) | Err(_) => None,
                 };
                 let Some(address) = address else { return Some(format!("; {host} is a name without an address")) };

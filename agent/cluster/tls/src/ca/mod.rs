@@ -19,7 +19,7 @@ use shared_x509::identity::IdentityError;
 
 pub use self::leaf_certificates::{Lifetime, Request, Signer, Subject, check_dns_name, renewal_time, request};
 pub use self::roots::{check_initial, configure, without_old_roots};
-pub use self::settings::{Settings, initial_configuration, normalize, option_name};
+pub use self::settings::{Settings, given_root_expiry, initial_configuration, normalize, option_name};
 use crate::pki;
 
 /// Certificates are backdated by this time, for agents whose clocks are behind.

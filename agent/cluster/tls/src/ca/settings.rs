@@ -7,6 +7,7 @@ use rustls::pki_types::pem::PemObject;
 use shared_api::ca::{BUILT_IN, Configuration, OPTIONS, PRIVATE_KEY, PrivateKey, ROOT_CERT};
 use shared_api::options::Options;
 use shared_go::duration::from_nanos;
+use shared_time::WallTime;
 use shared_x509::Certificate;
 use shared_x509::identity::IdentityError;
 
@@ -85,6 +86,12 @@ pub fn initial_configuration(provider: &str, mut given: Options) -> Configuratio
     let name = |key: String| option_name(&key).map_or(key, str::to_owned);
     let config = defaults.into_iter().chain(given.0.into_iter().map(|(key, value)| (name(key), value))).collect();
     Configuration { cluster_id, provider: provider.to_owned(), config: Options(config), ..Configuration::default() }
+}
+
+/// The expiry of the root that a configuration brings.
+pub fn given_root_expiry(config: &Configuration) -> Option<WallTime> {
+    let pem = config.config.get("RootCert")?.as_str()?;
+    shared_x509::valid_until(&CertificateDer::from_pem_slice(pem.as_bytes()).ok()?)
 }
 
 /// The API's name of an option that is written in any case, or in snake case as in `connect.ca_config`.

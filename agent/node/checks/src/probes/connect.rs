@@ -5,11 +5,12 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use agent_config::check_definition::Tls;
+use agent_runtime::resolver::{self, LookupError};
 use agent_store::command::CheckStatus::{self, Critical, Passing};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use shared_go::os;
-use tokio::net::{TcpStream, UdpSocket, UnixStream, lookup_host};
+use tokio::net::{TcpStream, UdpSocket, UnixStream};
 use tokio::time::timeout;
 
 use super::clients::{Clients, Stream};
@@ -26,8 +27,8 @@ const SERVICES: &str = "/etc/services";
 pub(super) enum DialError {
     #[error("dial {network}: address {address}: {reason}")]
     InvalidAddress { network: &'static str, address: String, reason: &'static str },
-    #[error("dial {network}: lookup {host}: no such host")]
-    NoSuchHost { network: &'static str, host: String },
+    #[error("dial {network}: lookup {host}: {cause}")]
+    Lookup { network: &'static str, host: String, cause: LookupError },
     #[error("dial {network} {address}: connect: {}", os::error_text(.cause))]
     Connect { network: &'static str, address: SocketAddr, cause: io::Error },
     #[error("dial unix {path}: connect: {}", os::error_text(.cause))]
@@ -91,9 +92,13 @@ async fn resolve(network: &'static str, address: &str) -> Result<Vec<SocketAddr>
     if host.is_empty() {
         return Ok(vec![(Ipv4Addr::LOCALHOST, number).into(), (Ipv6Addr::LOCALHOST, number).into()]);
     }
-    let missing = || DialError::NoSuchHost { network, host: host.to_owned() };
-    let found: Vec<_> = lookup_host((host, number)).await.map_err(|_| missing())?.collect();
-    if found.is_empty() { Err(missing()) } else { Ok(found) }
+    let failed = |cause| DialError::Lookup { network, host: host.to_owned(), cause };
+    let mut found = resolver::lookup(host, number).await.map_err(failed)?;
+    // Go: `[::]` also stands for `0.0.0.0`, since a program may report it while it listens only on IPv4.
+    if found == [SocketAddr::from((Ipv6Addr::UNSPECIFIED, number))] {
+        found.push((Ipv4Addr::UNSPECIFIED, number).into());
+    }
+    Ok(found)
 }
 
 /// Looks up the port of a service name such as `https`.

@@ -104,6 +104,13 @@ async fn a_tcp_check_passes_if_the_port_accepts() {
 }
 
 #[tokio::test]
+async fn the_unspecified_ipv6_address_reaches_a_service_that_has_only_ipv4() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = format!("[::]:{}", listener.local_addr().expect("an address").port());
+    check(&connect::tcp(&address, LONG).await, Passing, &format!("TCP connect {address}: Success"));
+}
+
+#[tokio::test]
 async fn a_udp_check_passes_unless_the_port_is_closed() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     let address = silent.local_addr().expect("an address");

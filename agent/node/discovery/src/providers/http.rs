@@ -5,6 +5,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use agent_runtime::resolver;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{Client, Method, StatusCode, Url, redirect};
 use rustls::ClientConfig;
@@ -268,7 +269,7 @@ impl Http {
         }
         let plain = || Arc::new(Verifier::with_roots([])).into_config().with_no_client_auth();
         let tls = if is_tls { self.tls.config()? } else { plain() };
-        let builder = Client::builder().redirect(redirect::Policy::none()).tls_backend_preconfigured(tls);
+        let builder = resolver::http_client().redirect(redirect::Policy::none()).tls_backend_preconfigured(tls);
         let builder = if is_direct { builder.no_proxy() } else { builder };
         let client = builder.user_agent("Quorate").build().map_err(HttpError::Client)?;
         Ok(slot.get_or_init(|| client))

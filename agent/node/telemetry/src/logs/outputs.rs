@@ -8,6 +8,7 @@ use std::{io, thread};
 
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::scope::spawn_thread;
+use agent_runtime::write_watch::WriteWatch;
 use shared_api::conditions::Kind;
 
 use super::LogLine;
@@ -27,17 +28,23 @@ enum Message {
     End(SyncSender<()>),
 }
 
-pub(super) struct Outputs(SyncSender<Message>);
+pub(super) struct Outputs {
+    queue: SyncSender<Message>,
+    watches: [Arc<WriteWatch>; 2],
+}
 
 impl Outputs {
     pub(super) fn start(file: Option<LogFile>, syslog: Option<Syslog>, as_json: bool) -> io::Result<Self> {
         let (queue, lines) = sync_channel(QUEUE);
-        spawn_thread("log", move || run(&lines, file, syslog, as_json))?;
-        Ok(Self(queue))
+        let states = ["log_file", "syslog"].map(Health::new);
+        let watches = states.each_ref().map(|state| Arc::clone(&state.watch));
+        spawn_thread("log", move || run(&lines, file, syslog, states, as_json))?;
+        Ok(Self { queue, watches })
     }
 
     pub(super) fn send(&self, line: &Arc<LogLine>) {
-        if let Err(TrySendError::Full(_)) = self.0.try_send(Message::Line(Arc::clone(line))) {
+        self.watches.iter().for_each(|watch| watch.check());
+        if let Err(TrySendError::Full(_)) = self.queue.try_send(Message::Line(Arc::clone(line))) {
             count_lost();
         }
     }
@@ -46,7 +53,7 @@ impl Outputs {
     pub(super) fn finish(&self) {
         let (done, written) = sync_channel(1);
         for _ in 0..END_TRIES {
-            match self.0.try_send(Message::End(done.clone())) {
+            match self.queue.try_send(Message::End(done.clone())) {
                 Err(TrySendError::Full(_)) => thread::sleep(END_PAUSE),
                 _ => break,
             }
@@ -59,9 +66,13 @@ fn count_lost() {
     metrics::counter!("quorate.log.lost").increment(1);
 }
 
-fn run(lines: &Receiver<Message>, mut file: Option<LogFile>, mut syslog: Option<Syslog>, as_json: bool) {
-    let mut file_state = Health::new("log_file");
-    let mut syslog_state = Health::new("syslog");
+fn run(
+    lines: &Receiver<Message>,
+    mut file: Option<LogFile>,
+    mut syslog: Option<Syslog>,
+    [mut file_state, mut syslog_state]: [Health; 2],
+    as_json: bool,
+) {
     for message in lines {
         let line = match message {
             Message::Line(line) => line,
@@ -72,12 +83,12 @@ fn run(lines: &Receiver<Message>, mut file: Option<LogFile>, mut syslog: Option<
         };
         if let Some(file) = &mut file {
             let text = if as_json { line.to_json() } else { line.to_string() };
-            file_state.observe(file.write(&text));
+            file_state.observe(|| file.write(&text));
         }
         if let Some(syslog) = &mut syslog {
             // Leave out time and level, which syslog adds itself.
             let text = if as_json { line.to_json() } else { format!("{}: {}", line.logger, line.message) };
-            syslog_state.observe(syslog.write(&line, &text));
+            syslog_state.observe(|| syslog.write(&line, &text));
         }
     }
 }
@@ -87,16 +98,17 @@ fn run(lines: &Receiver<Message>, mut file: Option<LogFile>, mut syslog: Option<
 struct Health {
     output: &'static str,
     lost: u64,
+    watch: Arc<WriteWatch>,
 }
 
 impl Health {
     fn new(output: &'static str) -> Self {
-        Self { output, lost: 0 }
+        Self { output, lost: 0, watch: Arc::new(WriteWatch::new(output)) }
     }
 
-    fn observe(&mut self, written: io::Result<()>) {
+    fn observe(&mut self, write: impl FnOnce() -> io::Result<()>) {
         let output = self.output;
-        match written {
+        match self.watch.during(write) {
             Ok(()) if self.lost == 0 => {}
             Ok(()) => {
                 let lost = std::mem::take(&mut self.lost);

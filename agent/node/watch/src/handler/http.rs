@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent_config::watch::HttpHandler;
 use agent_runtime::output_tail::Tail;
+use agent_runtime::resolver;
 use bytes::Bytes;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Method, Response, StatusCode, Url};
@@ -75,7 +76,7 @@ impl Clients {
         let client = self.0[usize::from(skip_verify)].get_or_init(|| {
             let verifier = if skip_verify { Verifier::insecure() } else { Verifier::system() };
             let tls = Arc::new(verifier).into_config().with_no_client_auth();
-            let builder = Client::builder().pool_max_idle_per_host(0).tls_backend_preconfigured(tls);
+            let builder = resolver::http_client().pool_max_idle_per_host(0).tls_backend_preconfigured(tls);
             // Send header names in Go's title case, which handlers that compare them case-sensitively expect.
             builder.http1_title_case_headers().user_agent(USER_AGENT).build().map_err(Arc::new)
         });

@@ -91,6 +91,7 @@ pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
             node: &check.node,
             id: &check.id,
             service: &check.service,
+            service_id: &check.service_id,
             health: check.health,
             output: check.cause(),
             since: check.since,

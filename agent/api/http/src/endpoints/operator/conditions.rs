@@ -10,7 +10,8 @@ use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    response::json(&request, &request.backend.conditions().await?)
+    let is_local_caller = request.peer.to_canonical().is_loopback();
+    response::json(&request, &request.backend.conditions(is_local_caller).await?)
 }
 
 /// The number of agents with each kind of condition. Only servers have these gauges.
