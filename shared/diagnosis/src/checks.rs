@@ -165,13 +165,10 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
     } else if services.len() >= SERVICES_OF_NODE_MIN {
         let reasons: BTreeSet<String> = checks.iter().map(|check| check.reason()).collect();
         let reason = wording::first_names(reasons.iter().map(String::as_str), 1);
-        let is_down = facts.services().any(|(name, instances)| instances.is_down && services.contains(name.as_str()));
+        let has_failed = |name: &str| checks.iter().any(|it| it.service == name && !it.is_of_new_service(facts));
+        let is_down = facts.services().any(|(name, instances)| instances.is_down && has_failed(name));
         let count = checks.len();
-        let is_harmful = is_down && !checks.iter().all(|check| check.is_of_new_service(facts));
-        (
-            is_harmful,
-            t!("{reason}; {count} checks do not pass, of {services}", reason, count, services = names(services)),
-        )
+        (is_down, t!("{reason}; {count} checks do not pass, of {services}", reason, count, services = names(services)))
     } else {
         return effects;
     };

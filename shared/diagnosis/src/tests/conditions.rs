@@ -248,6 +248,8 @@ fn the_first_instance_of_a_new_service_has_a_minute_to_start() {
         let mut cluster = healthy();
         cluster.serve("api", &["web-1"], true);
         cluster.fail("web-1", "api", "refused");
+        // Deployments of other services fail their checks on the same node.
+        ["db", "cache"].into_iter().for_each(|service| cluster.fail("web-1", service, "refused"));
         let change = |action| {
             Change::new(Object::on_node(changes::Kind::Service, "web-1", "api", "api"), action, 1, at(-age_us))
         };
