@@ -59,6 +59,8 @@ pub(crate) struct Machine {
 
 pub(crate) struct Site {
     pub machines: BTreeMap<String, Machine>,
+    /// Every host that has had an agent. One that an agent has moved away from may get another.
+    hosts: BTreeMap<String, Arc<Host>>,
     /// The first step, with the options.
     pub form: Step,
     ids_total: u32,
@@ -87,7 +89,7 @@ pub(crate) fn value(host: &Host, line: &str, body: &str) -> Option<Value> {
 
 impl Site {
     pub(crate) fn new(form: Step) -> Self {
-        let site = Self { machines: BTreeMap::new(), form, ids_total: 0 };
+        let site = Self { machines: BTreeMap::new(), hosts: BTreeMap::new(), form, ids_total: 0 };
         if site.form.has("secured") {
             site.command("", "tls ca create");
             for role in ["-server -dc fra", "-client -dc fra", "-server -dc sin", "-client -dc sin"] {
@@ -115,7 +117,9 @@ impl Site {
             settings["node_id"] = self.new_id().into();
         }
         let had_disk_fault = self.machines.get(name).is_some_and(|old| old.had_disk_fault);
-        let host = self.machines.remove(name).map_or_else(|| Arc::new(Host::simulated(address(name))), |old| old.host);
+        self.machines.remove(name);
+        let host =
+            self.hosts.entry(name.to_owned()).or_insert_with(|| Arc::new(Host::simulated(address(name)))).clone();
         if self.form.has("firewall") && !is_server(name) {
             host.machine().reject_tcp(8301);
         }
