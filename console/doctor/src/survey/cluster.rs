@@ -53,6 +53,8 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
 
 /// Reads the recent changes, which only Quorate servers keep, and converts their times to the doctor's clock.
 async fn changes(here @ Contact { api, .. }: &Contact<'_>) -> Option<RecentChanges> {
+    // The catalog is read first, since an instance that it has and the changes lack would pass for an old one.
+    census::catalog::shared(api).await;
     let mut recent: RecentChanges = match async { api.get("/v1/changes").send().await?.large_json().await }.await {
         Err(error) if matches!(error.status(), Some(404 | 405 | 409 | 501)) => return None,
         response => api.or_omit("recent changes", "read access", response)?,
