@@ -155,7 +155,8 @@ def probes(scene: Scene) -> dict[str, Callable[[], object]]:
         return until("the write", lambda: bool(cluster.ask("kv/probe?stale&raw", VICTIM) == mark), PROBE_LIMIT_S)
 
     def passes() -> bool:
-        return (cluster.ask("agent/checks", VICTIM) or {}).get("service:local", {}).get("Status") == "passing"
+        checks = cluster.ask("agent/checks", VICTIM) or {}
+        return bool(checks.get("service:local", {}).get("Status") == "passing")
 
     return {
         "Raft": replicates,
