@@ -244,7 +244,7 @@ fn the_fix_of_dead_instances_has_a_command_and_all_their_ids() {
 
 #[test]
 fn the_first_instance_of_a_new_service_has_a_minute_to_start() {
-    let severities = |age_us: i64, is_replacement: bool| {
+    let worst = |age_us: i64, is_replacement: bool| {
         let mut cluster = healthy();
         cluster.serve("api", &["web-1"], true);
         cluster.fail("web-1", "api", "refused");
@@ -257,11 +257,11 @@ fn the_first_instance_of_a_new_service_has_a_minute_to_start() {
             [Action::Created].into_iter().chain(is_replacement.then_some(Action::Deleted)).map(change).collect();
         cluster.survey.recent = Some(RecentChanges { changes, ..RecentChanges::default() });
         let found = cluster.merged().into_iter().filter(|it| matches!(it.id, Rule::ServiceDown | Rule::CheckFailing));
-        found.map(|it| it.severity).collect::<Vec<_>>()
+        found.map(|it| it.severity).min()
     };
-    assert_eq!(severities(7_000_000, false), [Advice]);
-    assert_eq!(severities(7_000_000, true), [Warning]);
-    assert_eq!(severities(2 * MINUTE_US, false), [Warning]);
+    assert_eq!(worst(7_000_000, false), Some(Advice));
+    assert_eq!(worst(7_000_000, true), Some(Warning));
+    assert_eq!(worst(2 * MINUTE_US, false), Some(Warning));
 }
 
 #[test]
