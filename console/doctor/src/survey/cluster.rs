@@ -55,7 +55,7 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
 async fn changes(here @ Contact { api, .. }: &Contact<'_>) -> Option<RecentChanges> {
     // The catalog is read first, since an instance that it has and the changes lack would pass for an old one.
     census::catalog::shared(api).await;
-    let mut recent: RecentChanges = match async { api.get("/v1/changes").send().await?.large_json().await }.await {
+    let mut recent: RecentChanges = match async { api.wait_for("/v1/changes").send().await?.large_json().await }.await {
         Err(error) if matches!(error.status(), Some(404 | 405 | 409 | 501)) => return None,
         response => api.or_omit("recent changes", "read access", response)?,
     };

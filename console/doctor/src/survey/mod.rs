@@ -133,8 +133,8 @@ impl Run {
     }
 
     fn note_own_refusal(&self, refusal: &str, is_anonymous: bool) {
-        if let Some(at) = refusal.find("AccessorID").or_else(|| refusal.find("anonymous token")) {
-            self.own.borrow_mut().errors.insert(refusal[at..].to_owned());
+        if let Some(cause) = named_cause(refusal) {
+            self.own.borrow_mut().errors.insert(cause.to_owned());
         } else if refusal.ends_with(DENIED) && !is_anonymous {
             // Consul 1.8: a refusal names no token, so the doctor's own refusals cannot be told from those of others.
             self.own.borrow_mut().errors.insert(DENIED.to_owned());
@@ -150,6 +150,11 @@ impl Run {
     fn time_left(&self) -> Duration {
         self.end.saturating_duration_since(Instant::now())
     }
+}
+
+/// The part of a refusal that names the token and the permission, as it also appears in the log.
+fn named_cause(refusal: &str) -> Option<&str> {
+    Some(&refusal[refusal.find("AccessorID").or_else(|| refusal.find("anonymous token"))?..])
 }
 
 /// The HTTP API of one surveyed agent.
@@ -409,6 +414,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_refusal_of_the_anonymous_token_is_recognised_like_any_other() {
+        for cause in ["anonymous token lacks permission 'agent:read'", "AccessorID 'a1' lacks permission 'acl:read'"] {
+            assert_eq!(named_cause(&format!("Permission denied: {cause}")), Some(cause));
+        }
+        assert_eq!(named_cause("Permission denied"), None);
+    }
 
     #[test]
     fn the_sample_is_bounded_and_has_the_suspect_clients() {
