@@ -25,7 +25,7 @@ SILENT, PORT = address(OPERATOR), 9000
 SECONDS = 60
 PROBE_LIMIT_S = 5
 # How much the second half of the run may add. The resolver's 16 threads for retries may start only then.
-THREADS_GROWTH_MAX, MEMORY_GROWTH_MAX_MIB = 32, 32
+THREADS_GROWTH_MAX, MEMORY_GROWTH_MAX_MIB = 16, 32
 
 
 @dataclass
