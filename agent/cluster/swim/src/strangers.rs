@@ -226,6 +226,7 @@ impl Swim {
         }
         let sender = if let Exchange::OwnPreflight { to, .. } = exchange { Some(to) } else { None };
         let is_preflight = sender.is_some() || matches!(exchange, Exchange::TheirPreflight { .. });
+        let snapshot = self.snapshot_at_stake(members, exchange);
         let mut has_own_server = false;
         let mut has_predecessor = false;
         let mut strangers = Vec::new();
@@ -239,9 +240,10 @@ impl Swim {
             // A server without a cluster ID may join us, but we must not join it: its clients would mistake our cluster
             // for their own.
             let may_be_member = server.cluster == Cluster::Unassigned && sender.is_none();
+            let has_other_data = snapshot.is_some_and(|own| to_tags(alive.meta).get(SNAPSHOT_TAG) != Some(own));
             if is_living && sender.is_some() && self.may_be_original(&server) {
                 originals.push((alive, server));
-            } else if self.may_join(&server) {
+            } else if self.may_join(&server) && (!has_other_data || self.is_listed_in_its_cluster(&server)) {
                 // For a client only a live server counts, since a pool that has moved on still lists the client's
                 // former servers.
                 has_own_server |= is_living || self.is_server();
@@ -271,6 +273,14 @@ impl Swim {
             !is_ours && !is_merged
         });
         strangers
+    }
+
+    /// The snapshot that this server waits to found a cluster from, if a pool that it was never part of joins it
+    /// unasked. A leader of that pool would replace the snapshot by its own data.
+    fn snapshot_at_stake(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Option<&String> {
+        let is_unasked = exchange == Exchange::TheirJoin && !self.join_targets.is_by_operator;
+        let is_new = self.clusters.own.is_none() && members.iter().all(|(alive, _)| alive.node != &*self.me);
+        self.config.tags.get(SNAPSHOT_TAG).filter(|_| is_unasked && is_new)
     }
 
     /// Updates the index of servers. It is called after each change of a member's address or tags.

@@ -56,6 +56,11 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 c1; add s2; wait 20; retire s2"),
     ("passed", "form s1 c1 c2; power-cut c1; interrupt s1; move c1 c3; wait 1.85; start c3; wipe s1; start s1"),
     // Strangers
+    (
+        "passed",
+        "form s1 s2 s3 c1; image s1 s2 s3; copy s1 x1; copy s2 x2; copy s3 x3; peers x1 x2 x3; wait 2; save s1; \
+         start x1 x2 x3; wait 15; kill s1 s2 s3; restore s1 s2 s3; stop s2 s3; wait 40",
+    ),
     ("passed", "form s1 c1; clone c1 x1 same-name; wait 3; stop x1; wait 5"),
     ("passed", "form s1 c1; clone c1 x1 same-id; wait 3; stop x1; wait 5"),
     ("passed", "form s1 s2 s3 c1; split s1 s3; wait 20; clone c1 x1 same-id; wait 5; stop x1"),
