@@ -47,6 +47,9 @@ class Scene:
         service = {"name": name, "token": TOKEN, "checks": [{"interval": "5s"} | it for it in checks]}
         self.settings.setdefault("services", []).append(service)
 
+    def add_watches(self, handler: Settings) -> None:
+        self.settings.setdefault("watches", []).extend([{"type": "key", "key": "probe", "token": TOKEN} | handler] * 10)
+
     def full_pipe(self, name: str) -> str:
         """Returns a file whose writes hang, as on a lost NFS mount."""
         path = self.cluster.directory / name
@@ -81,8 +84,11 @@ def docker(scene: Scene) -> None:
 
 def watch_handlers(scene: Scene) -> None:
     posts = {"handler_type": "http", "http_handler_config": {"path": f"http://{SILENT}:{PORT}/"}}
-    watch = {"type": "key", "key": "probe", "token": TOKEN}
-    scene.settings["watches"] = [watch | posts, watch | {"args": ["sleep", "600"]}] * 10
+    scene.add_watches(posts)
+
+
+def watch_scripts(scene: Scene) -> None:
+    scene.add_watches({"args": ["sleep", "600"]})
 
 
 def log_file(scene: Scene) -> None:
@@ -129,6 +135,7 @@ HANGS: dict[str, tuple[Callable[[Scene], None], str]] = {
     "scripts": (scripts, r"check script .*Timed out"),
     "docker": (docker, "check container Timed out"),
     "watch-handlers": (watch_handlers, rf"watch-failed {SILENT}"),
+    "watch-scripts": (watch_scripts, "watch-failed sleep .*a change waits"),
     "log-file": (log_file, r"write-failed log_file"),
     "audit-file": (audit_file, r"write-failed \S*hung-audit"),
     "metrics-sink": (metrics_sink, rf"write-failed {SILENT}"),

@@ -1,6 +1,8 @@
 //! Runs the watches of the configuration: a task for each, which reads the HTTP API of this agent and calls the
 //! handler. The calls of one watch never overlap. The agent starts and reloads the watches, and provides the [`Api`].
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ use super::progress::Progress;
 
 /// The pause between two reads of a watch, however often its value changes.
 const READ_INTERVAL: Duration = Duration::from_millis(50);
+/// A call that takes longer is reported if a change waits for it. It is three times the default limit of an HTTP call.
+const CALL_TIME_LONG: Duration = Duration::from_secs(30);
 
 /// Reads this agent's HTTP API without a connection.
 pub trait Api: Send + Sync {
@@ -114,7 +118,10 @@ impl Watch {
                 }
                 Some((index, Ok(value))) => {
                     if let Some(value) = value {
-                        self.caller.call(&self.definition, index, value, &self.end).await;
+                        tokio::select! {
+                            () = self.caller.call(&self.definition, index, value, &self.end) => {}
+                            never = self.report_backlog(index) => match never {},
+                        }
                     }
                     READ_INTERVAL
                 }
@@ -131,5 +138,20 @@ impl Watch {
                 () = sleep(pause) => {}
             }
         }
+    }
+
+    /// Sets the condition when a long call for the value at `index` holds a later value up. The call's end replaces it.
+    async fn report_backlog(&self, index: u64) -> Infallible {
+        let plan = &self.definition.plan;
+        let is_later = |response: Response| response.index != index && plan.value(&response).is_ok();
+        sleep(CALL_TIME_LONG).await;
+        while !is_later(self.api.get(plan.request(Some(index)), plan.token.clone()).await) {
+            sleep(CALL_TIME_LONG).await;
+        }
+        let limit = shared_go::duration::format(CALL_TIME_LONG);
+        conditions::set(Kind::WatchFailed, &super::handler::subject(&self.definition), || {
+            format!("the handler of a {} watch has run for more than {limit}, and a change waits for it", plan.name)
+        });
+        pending().await
     }
 }
