@@ -46,7 +46,15 @@ impl Catalog {
 
     /// While the servers do not answer, their last list counts.
     pub(super) async fn has_datacenter(&self, backend: &Backend, datacenter: &str) -> bool {
-        let is_outdated = self.datacenters.lock().1 <= clock::now();
+        let is_outdated = {
+            let (known, reused_until) = &mut *self.datacenters.lock();
+            let is_outdated = *reused_until <= clock::now();
+            if is_outdated && !known.is_empty() {
+                // Only this query waits for the servers.
+                *reused_until = clock::now() + DATACENTERS_AGE_MAX;
+            }
+            is_outdated
+        };
         if is_outdated && let Ok(Ok(all)) = timeout(DATACENTERS_AGE_MAX, backend.datacenters()).await {
             *self.datacenters.lock() = (all, clock::now() + DATACENTERS_AGE_MAX);
         }
