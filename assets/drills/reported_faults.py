@@ -253,6 +253,7 @@ def all_instances_critical(cluster: Testbed) -> str:
     """Consul's issues 1872, 11745."""
     check = {"tcp": "127.0.0.1:1", "interval": "1s"}
     cluster.form(QUICK, n4={"services": [{"name": "web", "id": f"web-{it}", "check": check} for it in range(3)]})
+    query(cluster, "web.service.consul")
     return "client"
 
 

@@ -52,6 +52,15 @@ fn screen_shows_an_unknown_token_and_the_key_for_another_one() {
     }
 }
 
+#[test]
+fn screen_names_the_recovery_token_if_no_server_resolves_tokens() {
+    let mut scenario = fixture::connecting();
+    let text = "no server resolves the token, since none answers this agent: ACL not found";
+    scenario.lost(500, ConnectionError::UnknownToken(text.into()), 1, 1_000);
+    let screen = scenario.screen(120, 24);
+    assert!(screen.contains("agent_recovery") && !screen.contains("ACL not found"), "{screen}");
+}
+
 #[tokio::test]
 async fn token_that_is_deleted_meanwhile_ends_the_connection() {
     let is_deleted = Arc::new(AtomicBool::new(false));

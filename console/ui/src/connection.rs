@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use shared_i18n::{fill, translate};
 use shared_time::WallTime;
 
+/// The words with which a Quorate agent without servers refuses a token.
+pub const UNRESOLVED_TOKEN: &str = "no server resolves the token";
+
 /// The position of an agent in the console's list of agents: first those given at the start, then the discovered ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AgentId(pub u8);
@@ -146,6 +149,11 @@ impl ConnectionError {
         self.is_denial() || matches!(self, Self::UnknownToken(_))
     }
 
+    /// Whether the agent has found the token to be unknown. Without servers it cannot tell.
+    pub fn is_token_invalid(&self) -> bool {
+        matches!(self, Self::UnknownToken(said) if !said.contains(UNRESOLVED_TOKEN))
+    }
+
     /// Whether the request lacked a permission, with or without a token.
     pub fn is_denial(&self) -> bool {
         matches!(self, Self::Forbidden | Self::Withheld)
@@ -171,7 +179,8 @@ impl ConnectionError {
             Self::NoClientCertificate => ("demands a client certificate: give --client-cert and --client-key", ""),
             Self::Forbidden => ("answers 403: the token lacks permissions (CONSUL_HTTP_TOKEN)", ""),
             Self::Withheld => ("answers 403: the token was withheld, since you have not accepted this address", ""),
-            Self::UnknownToken(said) => ("answers 403: {why}", said),
+            Self::UnknownToken(said) if self.is_token_invalid() => ("answers 403: {why}", said),
+            Self::UnknownToken(_) => ("reaches no server, so it takes only its `agent_recovery` token", ""),
             Self::Other(why) => ("{why}", why),
         }
     }
@@ -182,11 +191,9 @@ impl fmt::Display for ConnectionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (text, why) = self.predicate();
         f.write_str(&fill(text, &[("why", &why)]))?;
-        match self {
-            Self::UnknownToken(_) => {
-                f.write_str("; the token is unknown, give another one with --token-file or CONSUL_HTTP_TOKEN")
-            }
-            _ => Ok(()),
+        if self.is_token_invalid() {
+            f.write_str("; the token is unknown, give another one with --token-file or CONSUL_HTTP_TOKEN")?;
         }
+        Ok(())
     }
 }

@@ -8,7 +8,7 @@ use console_client::headless::{Observer, Target};
 use console_client::quorum_check::{self, Wanted};
 use console_config::options::Options;
 use console_platform::clock;
-use console_ui::connection::{ConnectionError, ConnectionState};
+use console_ui::connection::ConnectionState;
 use console_ui::model::Model;
 use console_ui::msg::Source;
 use serde::de::IgnoredAny;
@@ -87,7 +87,7 @@ fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result
 fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
     if !model.cluster.is_live() {
         return match model.cluster.agent().map(|agent| (&agent.address, &agent.connection)) {
-            Some((address, ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. })) => {
+            Some((address, ConnectionState::Lost { error, .. })) if error.is_token_invalid() => {
                 bail!("{address} {error}")
             }
             Some((address, ConnectionState::Lost { error, .. })) => Ok((false, format!("{address} {error}"))),

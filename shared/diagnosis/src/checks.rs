@@ -38,7 +38,8 @@ impl CheckReport<'_> {
         let is_starting = of_service.any(|change| {
             let is_own = change.object.node == self.node && change.object.id == self.service_id;
             let is_young = facts.now.micros_since(change.time) < LONG_CRITICAL_US;
-            let has_changed = self.since.is_some_and(|since| since.micros_since(change.time) > SECOND_US);
+            let changed_at = self.since.filter(|_| !self.is_dated_by_sight);
+            let has_changed = changed_at.is_some_and(|at| at.micros_since(change.time) > SECOND_US);
             is_own && change.action == Action::Created && is_young && !has_changed
         });
         is_starting && !has_predecessor && !super::conditions::is_looked_for(facts, self.service)

@@ -104,6 +104,8 @@ pub struct CheckReport<'a> {
     /// For a maintenance check: the reason, which Consul keeps in the notes.
     pub output: &'a str,
     pub since: Option<WallTime>,
+    /// `since` is only the time at which the check was first seen, which may be later than its registration.
+    pub is_dated_by_sight: bool,
     /// Number of recent status changes, if there are enough to report flapping.
     pub flaps: Option<usize>,
     /// Status of the node in the LAN pool, if it is a member.

@@ -111,7 +111,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             "register and deregister by `/v1/agent/service` on that host, or use a node without an agent; after a restore of a snapshot, do nothing"
         ),
         Kind::ConnectionLimit => t!(
-            "find the program that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`) and send the agent SIGHUP, since `{program} reload` needs a connection too"
+            "find the program that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`) and send the agent SIGHUP, since the command `reload` needs a connection too"
         ),
         Kind::RateLimit => {
             t!("find the program that sends them, or raise `limits.rpc_rate` or `limits.request_limits`")

@@ -42,6 +42,7 @@ use console_client::member_status::{ALIVE, LEFT};
 use console_client::request_error::{classify, summary};
 use console_platform::clock;
 use console_platform::executor::Executor;
+use console_ui::connection::UNRESOLVED_TOKEN;
 use console_ui::model::discovery::Discover;
 use futures_util::future::{join_all, try_join_all};
 pub use load::{Load, load};
@@ -75,7 +76,6 @@ const SURVEY_LIMIT: Duration = Duration::from_secs(10);
 const DENIED: &str = "Permission denied";
 /// The error text for an unknown token. An agent also answers with it when it cannot ask the servers.
 const UNKNOWN_TOKEN: &str = "ACL not found";
-const UNRESOLVED_TOKEN: &str = "no server resolves the token";
 const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -244,10 +244,12 @@ fn the_fix_of_dead_instances_has_a_command_and_all_their_ids() {
 
 #[test]
 fn the_first_instance_of_a_new_service_has_a_minute_to_start() {
-    let worst = |age_us: i64, is_replacement: bool| {
+    let worst = |age_us: i64, is_replacement: bool, is_dated_by_sight: bool| {
         let mut cluster = healthy();
         cluster.serve("api", &["web-1"], true);
         cluster.fail("web-1", "api", "refused");
+        let check = cluster.checks.last_mut().expect("a check");
+        (check.since, check.is_dated_by_sight) = (Some(at(-2_000_000)), is_dated_by_sight);
         // Deployments of other services fail their checks on the same node.
         ["db", "cache"].into_iter().for_each(|service| cluster.fail("web-1", service, "refused"));
         let change = |action| {
@@ -259,9 +261,11 @@ fn the_first_instance_of_a_new_service_has_a_minute_to_start() {
         let found = cluster.merged().into_iter().filter(|it| matches!(it.id, Rule::ServiceDown | Rule::CheckFailing));
         found.map(|it| it.severity).min()
     };
-    assert_eq!(worst(7_000_000, false), Some(Advice));
-    assert_eq!(worst(7_000_000, true), Some(Warning));
-    assert_eq!(worst(2 * MINUTE_US, false), Some(Warning));
+    assert_eq!(worst(2_000_000, false, false), Some(Advice));
+    assert_eq!(worst(7_000_000, false, true), Some(Advice));
+    assert_eq!(worst(7_000_000, false, false), Some(Warning), "it has passed meanwhile");
+    assert_eq!(worst(7_000_000, true, true), Some(Warning));
+    assert_eq!(worst(2 * MINUTE_US, false, true), Some(Warning));
 }
 
 #[test]

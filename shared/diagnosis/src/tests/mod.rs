@@ -612,6 +612,7 @@ fn failing(id: &'static str, since_us: Option<i64>, flaps: Option<usize>) -> Che
         health,
         output: "refused",
         since,
+        is_dated_by_sight: false,
         flaps,
         member: Some(MemberStatus::Failed),
     }

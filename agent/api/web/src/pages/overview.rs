@@ -264,6 +264,7 @@ fn concerns(
             health: Health::parse(check.fields.status.as_str()),
             output,
             since: history.map(|history| WallTime::from_micros(history.changed_at)),
+            is_dated_by_sight: false,
             flaps: Some(recent_changes(scene, history)).filter(|count| is_flapping(*count)),
             member: cluster.member(&check.node).map(|member| member.status),
         }

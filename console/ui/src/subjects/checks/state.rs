@@ -36,6 +36,9 @@ pub struct Check {
     pub failure: Option<Box<Failure>>,
     /// Time of the last status change; `None` if it is older than the start of `history`.
     pub since: Option<WallTime>,
+    /// `since` is only the time at which this console has first seen the check.
+    #[serde(default)]
+    pub is_dated_by_sight: bool,
     pub history: CheckHistory,
 }
 
@@ -79,6 +82,7 @@ impl From<HealthCheck> for Check {
             status: check.status,
             output: check.output.lines().next().unwrap_or("").to_owned(),
             since: None,
+            is_dated_by_sight: false,
             history: CheckHistory::new(WallTime::default(), health),
         }
     }
@@ -87,8 +91,7 @@ impl From<HealthCheck> for Check {
 impl Check {
     /// Whether two checks agree in all fields that come from the catalog. The times and the history are not compared.
     fn has_same_report(&self, other: &Self) -> bool {
-        let Self { node, id, name, service, service_id, health: _, status, output, failure, since: _, history: _ } =
-            other;
+        let Self { node, id, name, service, service_id, status, output, failure, .. } = other;
         [&self.node, &self.id, &self.name, &self.service, &self.service_id, &self.status, &self.output]
             == [node, id, name, service, service_id, status, output]
             && self.failure == *failure
@@ -281,11 +284,13 @@ impl Checks {
             let Some(old) = old else {
                 // A check that appeared while connected has its status since now.
                 row.since = self.known.then_some(at);
+                row.is_dated_by_sight = self.known;
                 row.history = CheckHistory::new(at, row.health);
                 continue;
             };
             row.history = old.history.clone();
             row.since = old.since;
+            row.is_dated_by_sight = old.is_dated_by_sight && old.status == row.status;
             if old.status != row.status {
                 row.since = Some(at);
                 row.history.record(at, row.health);
@@ -314,6 +319,7 @@ impl Checks {
             };
             let row = Arc::make_mut(row);
             row.since = since;
+            row.is_dated_by_sight = false;
             let start = since.unwrap_or(ages.since);
             if row.history.changes().next().is_none() && start < row.history.start() {
                 row.history = CheckHistory::new(start, row.health);
@@ -410,6 +416,7 @@ mod tests {
         assert_eq!(changed.len(), 1);
         assert_eq!(changed[0].1, "passing");
         assert_eq!(checks.rows()[0].since, Some(t2));
+        assert_eq!(Vec::from_iter(checks.rows().iter().map(|it| it.is_dated_by_sight)), [false, true]);
         assert_eq!(checks.replace(vec![check("a", "critical")], t2).len(), 0);
     }
 

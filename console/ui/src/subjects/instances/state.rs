@@ -284,6 +284,7 @@ mod tests {
             output: String::new(),
             failure: None,
             since: None,
+            is_dated_by_sight: false,
             history: CheckHistory::new(at(0), Health::parse(status)),
         };
         let mut checks = Checks::default();

@@ -95,6 +95,7 @@ pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
             health: check.health,
             output: check.cause(),
             since: check.since,
+            is_dated_by_sight: check.is_dated_by_sight,
             flaps,
             member: model.cluster.members.find(Pool::Lan, &check.node).map(|member| member.state.status),
         })
