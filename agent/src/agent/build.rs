@@ -535,9 +535,6 @@ pub(super) fn backend(
         }
         None => Backend::client(servers, backend_options(config), access),
     };
-    if config.use_streaming_backend && !config.server {
-        backend.set_view_source(Box::new(agent_cache::Views::default()));
-    }
     if let Some(server) = backend.local_server() {
         start.session_timers.install(server);
         agent_login::install(server);

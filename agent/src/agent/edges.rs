@@ -70,11 +70,13 @@ fn start_dns(
     encrypted: Vec<(agent_dns::Encrypted, TcpListener)>,
     recursors: &[SocketAddr],
     prepared_queries: &PreparedQueries,
+    cache: &AgentCache,
     edges: &Tasks,
 ) -> Vec<agent_dns::Handle> {
     let config = &start.config;
     let context = || agent_dns::Context {
         backend: prepared_queries.backend.clone(),
+        cache: cache.clone(),
         prepared_queries: prepared_queries.clone(),
         settings: config.dns.clone(),
         recursors: recursors.to_vec(),
@@ -113,7 +115,8 @@ pub(super) fn start(
     let backend = &backend.clone().translating(config.translate_wan_addrs);
     let prepared_queries = prepared_queries(config, backend, lan);
     let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
-    let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, edges);
+    let cache = AgentCache::new(config.use_streaming_backend && !config.server);
+    let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, &cache, edges);
     let context = Arc::new(Context {
         backend: backend.clone(),
         local: local.clone(),
@@ -131,7 +134,7 @@ pub(super) fn start(
         requests: request_options(config),
         kv: kv_options(config),
         discovery: Discovery {
-            cache: AgentCache::default(),
+            cache,
             replies: Arc::clone(&start.replies),
             prepared_queries,
             dns: names.first().map(|handle| Box::new(TestedDns(handle.clone())) as Box<dyn DnsTest>),

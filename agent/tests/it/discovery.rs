@@ -228,22 +228,29 @@ fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() 
 }
 
 #[test]
-fn a_cache_whose_entries_are_all_in_use_keeps_them_and_reads_further_names_from_the_state() {
-    let dir = scratch();
-    let agent = Agent::start(dir.path(), &["-dev"]);
-    let outcome = |path: &str| {
-        let answer = agent.get(&format!("{path}?cached"));
+fn answers_beyond_the_subscriptions_are_revalidated_and_outlast_the_servers() {
+    crate::support::simulate!();
+    let dirs = [scratch(), scratch()];
+    let mut server = server(dirs[0].path(), &[]);
+    let client = client(dirs[1].path(), &server, &[]);
+    let cached = |path: &str| {
+        let answer = client.get(&format!("{path}?cached"));
         assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-        (answer.header("x-cache").map(str::to_owned), answer.body)
+        (answer.header("x-cache").unwrap().to_owned(), answer.body)
     };
-    let numbered = |number: usize| format!("/v1/catalog/service/{number}");
-    for number in 0..1_024 {
-        outcome(&numbered(number));
+    for number in 0..4_096 {
+        cached(&format!("/v1/health/service/{number}"));
     }
+    let rare = "/v1/catalog/service/web";
     for address in ["10.0.0.1", "10.0.0.2"] {
-        register(&agent, address);
-        let (cache, body) = outcome(WEB);
-        assert!(cache.as_deref() == Some("MISS") && body.contains(address), "{cache:?}: {body}");
+        register(&server, address);
+        let (cache, body) = cached(rare);
+        assert!(cache == "MISS" && body.contains(address), "{cache}: {body}");
     }
-    assert_eq!(outcome(&numbered(0)).0.as_deref(), Some("HIT"));
+    assert_eq!((0..20).map(|_| cached(WEB).0).collect::<Vec<_>>()[19], "HIT", "what is used often gets in");
+    server.stop(Signal::KILL);
+    for path in [WEB, rare] {
+        let (cache, body) = cached(path);
+        assert!(cache == "HIT" && body.contains("10.0.0.2"), "{path}: {cache}: {body}");
+    }
 }

@@ -127,3 +127,54 @@ fn services_in_files_are_registered_and_deregistered() {
     eventually("told", || client.log(), |log| log.contains("agent: Deregistered service: service=web"));
     assert!(server.get("/v1/catalog/service/api").body.contains("api1"));
 }
+
+#[test]
+fn a_follower_answers_concurrent_reads_with_the_last_write_and_holds_blocking_queries() {
+    simulate!();
+    let dir = scratch();
+    let servers = servers(dir.path());
+    let leads = leader_among(&servers, &servers[0]);
+    let (leader, follower) = (&servers[leads], &servers[(leads + 1) % 3]);
+    std::thread::scope(|scope| {
+        for (key, mode) in [("a", ""), ("b", ""), ("c", "consistent"), ("d", "consistent"), ("e", "index=1")] {
+            scope.spawn(move || {
+                for value in (0..50).map(|number: u32| number.to_string()) {
+                    assert_eq!(leader.put(&format!("/v1/kv/{key}"), &value).status, 200);
+                    assert_eq!(follower.get(&format!("/v1/kv/{key}?raw&{mode}")).body, value, "{mode}");
+                }
+            });
+        }
+    });
+    let blocking = format!("/v1/kv/a?raw&index={}", leader.get("/v1/kv/a").index().expect("an index"));
+    let held = || [leader, follower].map(|server| crate::streaming::gauge(server, "queries_blocking"));
+    let before = held();
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| follower.get(&blocking));
+        eventually("the follower holds the query", held, |now| *now == [before[0], before[1] + 1.0]);
+        leader.put("/v1/kv/a", "new");
+        let answer = waiting.join().expect("an answer");
+        assert_eq!((&*answer.body, answer.header("x-consul-lastcontact")), ("new", Some("0")));
+    });
+}
+
+#[test]
+fn a_long_list_of_keys_is_the_same_through_every_agent() {
+    simulate!();
+    let dir = scratch();
+    let servers = servers(dir.path());
+    let client = client(dir.path(), &servers[0], &[]);
+    let leader = &servers[leader_among(&servers, &servers[0])];
+    for number in 0..10 {
+        assert_eq!(leader.put(&format!("/v1/kv/long/{number}"), &"v".repeat(100_000)).status, 200);
+    }
+    for query in ["", "pretty", "consistent", "index=1"] {
+        let path = format!("/v1/kv/long/?recurse&{query}");
+        let whole = leader.get(&path);
+        for agent in servers.iter().chain([&client]) {
+            let answer = agent.get(&path);
+            assert!(answer.body == whole.body && answer.index() == whole.index(), "{query} at {}", agent.address);
+        }
+        assert_eq!(client.get(&path).header("transfer-encoding"), Some("chunked"));
+    }
+}

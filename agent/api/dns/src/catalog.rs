@@ -35,10 +35,10 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn new(is_server: bool) -> Self {
+    pub(super) fn new(is_server: bool, agent_cache: AgentCache) -> Self {
         Self {
             cache: ServiceCache::new(is_server),
-            agent_cache: AgentCache::default(),
+            agent_cache,
             denial_log: LogThrottle::new(),
             datacenters: Mutex::default(),
         }
@@ -135,7 +135,7 @@ fn report_denial(service: &str, cause: &str, exists: bool) {
 }
 
 /// Like [`read`], from the agent cache with `use_cache`.
-pub(super) async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
+pub(super) async fn read_cacheable<C: Call>(
     cache: &AgentCache,
     backend: &Backend,
     live: &LiveSettings,
@@ -146,7 +146,8 @@ pub(super) async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
         let Cached { reply, age, .. } = cache.call(backend, call, ReadOptions::STALE).boxed().await?;
         let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
-            return Ok(reply.map(|answer| LazyAnswer::Ready { answer: Arc::unwrap_or_clone(answer), weight: 0 }));
+            let is_known = reply.etag.is_some_and(|etag| known.contains(&etag));
+            return Ok(reply.map(|it| LazyAnswer::Encoded(if is_known { Default::default() } else { it.to_bytes() })));
         }
     }
     read(backend, live, call, known).await

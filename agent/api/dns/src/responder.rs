@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
 use agent_backend::{Backend, Consistency, ReadOptions};
-use agent_cache::CacheControl;
+use agent_cache::{AgentCache, CacheControl};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
@@ -48,6 +48,7 @@ const ALIASES_MAX: usize = 16;
 /// The dependencies and settings of the DNS interface.
 pub struct Context {
     pub backend: Backend,
+    pub cache: AgentCache,
     pub prepared_queries: PreparedQueries,
     pub settings: agent_config::Dns,
     /// The addresses of `settings.recursors`.
@@ -90,13 +91,13 @@ impl Origin {
 
 impl Responder {
     pub(super) fn new(context: Context) -> Self {
-        let Context { backend, prepared_queries, settings, recursors, datacenter } = context;
+        let Context { backend, cache, prepared_queries, settings, recursors, datacenter } = context;
         let live = LiveSettings::new(&settings, recursors);
         if live.has_recursors() {
             tracing::debug!(target: "agent.dns", "recursor enabled");
         }
         Self {
-            catalog: Catalog::new(backend.is_server()),
+            catalog: Catalog::new(backend.is_server(), cache),
             backend,
             prepared_queries,
             zone: Zone::new(&settings.domain, settings.alt_domain.as_deref(), &datacenter),

@@ -63,6 +63,9 @@ pub struct Execution<'a> {
     pub options: ReadOptions,
 }
 
+/// The approximate memory of a query, or of one of its instances, in the agent cache.
+const INSTANCE_BYTES: usize = 2_048;
+
 /// The query as it was executed, and the instances in order.
 #[derive(Clone, Debug)]
 pub struct Executed {
@@ -151,7 +154,10 @@ impl PreparedQueries {
                 result => Ok(result),
             }
         };
-        let Cached { reply, age, .. } = cache.fetch(&self.backend, &request, control, Box::pin(fetch)).await?;
+        let weigh = |result: &Result<Executed, Error>| {
+            INSTANCE_BYTES * (1 + result.as_ref().map_or(0, |it| it.instances.len()))
+        };
+        let Cached { reply, age, .. } = cache.fetch(&self.backend, &request, control, Box::pin(fetch), weigh).await?;
         Ok(Cached::new(reply.try_map(|result| result)?, age))
     }
 

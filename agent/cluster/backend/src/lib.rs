@@ -14,6 +14,7 @@ pub mod operations;
 mod options;
 mod reply;
 mod routing;
+pub mod rows;
 pub mod server;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -47,6 +48,7 @@ pub use self::operations::prepared_query::{EXECUTE_REMOTE, ExecutedQuery, QueryE
 pub use self::operations::raft::{Peer, PeerSelector, RaftPeers, Status};
 pub use self::options::{CallLimits, Options};
 pub use self::reply::{Consistency, ETag, LazyAnswer, ReadOptions, Reply, SharedWatch};
+pub use self::routing::deadlines::PROBE_WAIT;
 pub use self::routing::rate_limit::{RateLimit, TokenBucket};
 pub use self::routing::route::{AttemptError, RETRY_PAUSE, RequestKind};
 pub use self::routing::secondary::{PRIMARY_TAG, Primary};
@@ -59,7 +61,7 @@ pub use self::wire::sent_change::SentChange;
 pub use self::writes::observer::{note_change, observe_changes};
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
-const JITTER_FRACTION: u32 = 16;
+pub const JITTER_FRACTION: u32 = 16;
 /// How long a blocking query waits after the loss of a server, if its index is above that of the next server's state.
 /// That is enough for a healthy follower to apply what the caller has already seen.
 const OLDER_STATE_WAIT: Duration = Duration::from_secs(1);
@@ -97,7 +99,9 @@ impl Backend {
         server.collector.set_own_name(access.node_name());
         Arc::clone(&server).start_read_gate(access.tasks());
         Arc::clone(&server).start_clock_watch(access.tasks());
-        Self { local: Some(server), ..Self::client(servers, options, access) }
+        let backend = Self { local: Some(server), ..Self::client(servers, options, access) };
+        backend.start_read_rounds();
+        backend
     }
 
     pub fn client(servers: ServerPool, options: Options, access: AccessControl) -> Self {

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use shared_acl::{Authorizer, ReadFilter};
 
 use crate::calls::Read;
+use crate::operations::pieces::Rest;
+use crate::wire::expected;
 use crate::{Error, STATE_AGE_MAX};
 
 /// Consul's consistency modes.
@@ -47,10 +49,10 @@ impl ReadOptions {
 /// The server tags an answer after it has applied the token. A cache may therefore serve its copy to any token whose
 /// reply has the same tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ETag(pub(crate) u64);
+pub struct ETag(pub u64);
 
 impl ETag {
-    /// Returns a random tag, for an answer that this agent keeps and no server has tagged.
+    /// Returns a random tag.
     pub fn unique() -> Self {
         Self(RandomState::new().hash_one(()))
     }
@@ -100,6 +102,8 @@ pub enum LazyAnswer<R: Read> {
     Pending { view: Arc<Store>, call: R, token: Option<Arc<Authorizer>> },
     /// The answer as another server has sent it. Empty if the request has named its tag as known.
     Encoded(Bytes),
+    /// The first piece of a long list of keys, for a caller that takes pieces. See [`crate::Backend::pieces`].
+    Partial { first: Bytes, rest: Box<Rest> },
     /// Evaluated already: for a limited token, or from the reply of a server in another format.
     Ready { answer: R::Reply, weight: usize },
 }
@@ -117,7 +121,7 @@ impl<R: Read> LazyAnswer<R> {
     pub fn weight(&self) -> usize {
         match self {
             Self::Pending { view, call, .. } => call.weight(view),
-            Self::Encoded(bytes) => bytes.len(),
+            Self::Encoded(bytes) | Self::Partial { first: bytes, .. } => bytes.len(),
             Self::Ready { weight, .. } => *weight,
         }
     }
@@ -134,12 +138,13 @@ impl<R: Read> LazyAnswer<R> {
             }
             Self::Encoded(bytes) => payload::decode(&bytes)
                 .map_err(|error| Error::Unreachable(format!("decode the reply to {}: {error}", R::METHOD))),
+            Self::Partial { .. } => Err(expected::mismatch()),
             Self::Ready { answer, .. } => Ok(answer),
         }
     }
 
-    /// Encodes the answer for another agent. The answer of another server passes through as it is.
-    pub(crate) async fn encode(self) -> Result<Bytes, Error> {
+    /// Encodes the answer as it travels between agents. The answer of another server passes through as it is.
+    pub async fn encode(self) -> Result<Bytes, Error> {
         match self {
             Self::Encoded(bytes) => Ok(bytes),
             answer => bulk::try_run(answer.weight(), || Ok(payload::encode(&answer.evaluate()?))).await?,

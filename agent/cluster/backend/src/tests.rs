@@ -183,7 +183,12 @@ async fn another_agent_gets_no_rows_while_it_knows_their_tag() {
     let server = Server::alone().await;
     let read = async |known: &[ETag]| {
         let arguments = payload::encode(&ListNodes::default());
-        let request = Request::conditional_call(ListNodes::METHOD, arguments, ReadOptions::default(), known);
+        let request = Request::conditional_call(
+            ListNodes::METHOD,
+            arguments,
+            ReadOptions::default(),
+            crate::Reuse::of_cache(known),
+        );
         match server.backend.clone().dispatch(Origin::Client, request).1.await.expect("a response") {
             Response::Reply { answer, etag, .. } => (!answer.is_empty(), etag.expect("a tag")),
             other => panic!("{other:?}"),

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use shared_time::Moment;
+use tokio::sync::watch;
 
 use crate::types::{LogId, consul_index_of};
 
@@ -35,6 +36,9 @@ struct Shared {
     /// Atomic copies of the results, so that reads of the state take no lock.
     current_at: AtomicMoment,
     pending_since: AtomicMoment,
+    /// The highest index that a reader may have seen here, or at a follower of this server.
+    exposed: AtomicU64,
+    applied: watch::Sender<u64>,
 }
 
 #[derive(Default)]
@@ -77,6 +81,20 @@ impl LagMeter {
         let mut reports = self.0.reports.lock();
         reports.applied = consul_index_of(entry);
         self.settle(&mut reports);
+        self.0.applied.send_replace(reports.applied);
+    }
+
+    /// Records that readers are about to see the state after this entry, here or at a follower.
+    pub(crate) fn record_exposed(&self, entry: Option<&LogId>) {
+        self.0.exposed.fetch_max(consul_index_of(entry), Ordering::SeqCst);
+    }
+
+    pub(crate) fn exposed(&self) -> u64 {
+        self.0.exposed.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn applied(&self) -> &watch::Sender<u64> {
+        &self.0.applied
     }
 
     fn settle(&self, reports: &mut Reports) {

@@ -357,6 +357,21 @@ impl Raft {
         self.inner.published.lag.read()
     }
 
+    /// On the leader, the highest index that a reader may have seen at any server. A follower may apply it first.
+    pub fn read_index(&self) -> u64 {
+        self.inner.published.lag.exposed()
+    }
+
+    /// Whether [`Raft::store`] has the entry with this index.
+    pub fn has_applied(&self, index: u64) -> bool {
+        *self.inner.published.lag.applied().borrow() >= index
+    }
+
+    pub async fn until_applied(&self, index: u64) {
+        // The sender lives as long as `self`, so this cannot fail.
+        let _ = self.inner.published.lag.applied().subscribe().wait_for(|applied| *applied >= index).await;
+    }
+
     /// The state after the last applied batch.
     pub fn store(&self) -> Arc<Store> {
         self.inner.published.store()

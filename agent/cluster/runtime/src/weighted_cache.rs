@@ -124,14 +124,6 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
         self.weight -= self.entries.pop(key).map_or(0, |entry| entry.weight);
     }
 
-    /// Returns the last use of the entry that a new one would evict. None while there is room for more entries.
-    pub fn victim_used_at(&self) -> Option<Moment> {
-        if self.entries.len() < self.limits.entries.get() {
-            return None;
-        }
-        self.entries.peek_lru().map(|(_, oldest)| oldest.used_at)
-    }
-
     fn evict(&mut self) {
         while self.weight > self.limits.weight || self.entries.len() > self.limits.entries.get() {
             self.remove_oldest();
@@ -176,10 +168,8 @@ mod tests {
         let shared = WeightedCache::shared(LIMITS);
         let mut cache = shared.lock();
         for key in 1..=3 {
-            assert_eq!(cache.victim_used_at(), None);
             cache.insert(key, key, 10);
         }
-        assert!(cache.victim_used_at().is_some());
         assert_eq!(cache.get(&1), Some(&1));
         cache.insert(4, 4, 10);
         check(&mut cache, &[1, 3, 4], 30);

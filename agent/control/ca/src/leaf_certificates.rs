@@ -59,7 +59,8 @@ impl LeafCertificates {
     pub async fn roots(&self, backend: &Backend, options: ReadOptions) -> Result<Cached<Roots>, Error> {
         let anybody = backend.with_sent_token("");
         let Cached { reply, age, .. } = self.roots.call(&anybody, &RootList, options).await?;
-        match reply.try_map(|roots| Arc::unwrap_or_clone(roots).map(Roots::public).ok_or(())) {
+        let reply = reply.try_map(|answer| answer.decode::<Option<Roots>>())?;
+        match reply.try_map(|roots| roots.map(Roots::public).ok_or(())) {
             Ok(reply) => Ok(Cached::new(reply, age)),
             Err(()) => Ok(Cached::new(crate::roots(&anybody, ReadOptions::default()).await?, None)),
         }

@@ -1,12 +1,17 @@
-//! Two caches in front of the backend. [`AgentCache`] answers while no server does; [`ReplyCache`] renders a reply once
-//! for all who ask the same. On a client, [`Views`] keeps the health of services current by subscriptions.
+//! Two caches in front of the backend. [`AgentCache`] keeps answers, with each row once, and serves them while no
+//! server answers; [`ReplyCache`] renders an answer once for all who ask the same.
 
 mod agent_cache;
+mod answer;
 mod encoded_rows;
 mod reply_cache;
-mod views;
+mod revalidation;
+mod store;
+mod subscriptions;
 
-pub use self::agent_cache::{AgentCache, CacheControl, Cached};
+pub use self::agent_cache::{AgentCache, Cached, Viewed};
+pub use self::answer::{Answer, Row};
 pub use self::encoded_rows::{Encoded, SharedRow};
 pub use self::reply_cache::{Renderings, ReplyCache};
-pub use self::views::Views;
+pub use self::revalidation::CacheControl;
+pub use self::store::ConditionalRead;

@@ -73,29 +73,27 @@ impl Renderings {
         self.0.iter().find(|rendering| rendering.etag == etag).map(|rendering| rendering.body.clone())
     }
 
-    fn newest(&self) -> Option<&Encoded> {
-        self.0.first().map(|rendering| &rendering.body)
+    /// The last rendering, from which the one for `index` takes its known rows.
+    fn base_for(&self, index: u64) -> Option<Encoded> {
+        let last = self.0.first()?;
+        Some(if last.index >= index { last.body.clone().shared() } else { last.body.clone() })
     }
 
     /// Adds a rendering, and drops the renderings of lower indexes. Those of higher indexes stay, because `new` may
     /// come from a slow request or from a server that lags.
     fn with(&self, new: &Rendering) -> Self {
-        let mut kept = vec![new.clone()];
-        let mut bytes = new.body.weight();
-        for rendering in self.0.iter().filter(|rendering| rendering.index >= new.index) {
-            bytes += rendering.body.weight();
-            if kept.len() < RENDERINGS_MAX && bytes <= KEY_BYTES_MAX {
-                kept.push(rendering.clone());
-            } else {
-                metrics::counter!(EVICTIONS).increment(1);
-            }
+        let others = self.0.iter().filter(|rendering| rendering.index >= new.index);
+        let mut kept: Vec<_> = [new].into_iter().chain(others).cloned().collect();
+        while kept.len() > RENDERINGS_MAX || (kept.len() > 1 && weight(&kept) > KEY_BYTES_MAX) {
+            kept.pop();
+            metrics::counter!(EVICTIONS).increment(1);
         }
         Self(kept.into())
     }
+}
 
-    fn weight(&self) -> usize {
-        self.0.iter().map(|rendering| rendering.body.weight()).sum()
-    }
+fn weight(renderings: &[Rendering]) -> usize {
+    Encoded::weight_of(renderings.iter().map(|rendering| &rendering.body))
 }
 
 impl Default for ReplyCache {
@@ -168,9 +166,9 @@ impl ReplyCache {
         let _permit = timeout_at(deadline, self.permits.acquire()).await.map_err(overloaded)?;
         // The next holder of the permit would otherwise run on this thread at once, ahead of all other tasks.
         tokio::task::yield_now().await;
-        let new = Rendering { index, etag, body: render(before.newest())? };
+        let new = Rendering { index, etag, body: render(before.base_for(index).as_ref())? };
         let after = before.with(&new);
-        self.entries.lock().set_weight(key, key.len() + after.weight());
+        self.entries.lock().set_weight(key, key.len() + weight(&after.0));
         *entry.renderings.lock() = after;
         Ok(new.body)
     }
@@ -193,9 +191,10 @@ mod tests {
     /// Renders `text`, followed by the first letter of the last rendering.
     async fn get(cache: &ReplyCache, key: &str, (index, etag): Version, text: &str) -> Bytes {
         let render = |last: Option<&Encoded>| {
-            Ok::<_, Error>([text.as_bytes(), last.map_or(&[], |last| &last.bytes[..1])].concat().into())
+            let letter = last.map(|last| last.bytes().slice(..1)).unwrap_or_default();
+            Ok::<_, Error>([text.as_bytes(), &letter].concat().into())
         };
-        cache.cached_or(key, index, etag, render).await.expect("rendered").bytes
+        cache.cached_or(key, index, etag, render).await.expect("rendered").bytes()
     }
 
     #[tokio::test]
@@ -233,7 +232,7 @@ mod tests {
         assert_eq!((kept.len(), kept.contains(&known.etags()[0])), (RENDERINGS_MAX, false));
         let not_modified = Reply { etag: first.1, ..Reply::without_index(LazyAnswer::<KvKeys>::Encoded(Bytes::new())) };
         let body = cache.render("k", &known, not_modified, |_, _| Err(Error::NoLeader)).await;
-        assert_eq!(body.expect("known").bytes, "a");
+        assert_eq!(body.expect("known").bytes(), "a");
     }
 
     #[tokio::test(start_paused = true)]

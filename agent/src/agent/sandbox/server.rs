@@ -97,6 +97,7 @@ impl Server {
                 ..self.api.context.discovery.prepared_queries.clone()
             },
             backend,
+            cache: self.api.context.discovery.cache.clone(),
             settings: self.dns.clone(),
             recursors: Vec::new(),
             datacenter: self.api.context.node.datacenter.clone(),

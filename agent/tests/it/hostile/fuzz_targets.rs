@@ -257,7 +257,14 @@ static DNS: LazyLock<(tokio::runtime::Runtime, agent_dns::Handle)> = LazyLock::n
     let backend = Backend::client(ServerPool::empty(&tasks), Options::default(), AccessControl::off(&tasks));
     let prepared_queries = PreparedQueries { backend: backend.clone(), lan: None, node_name: "n1".to_owned() };
     let settings = agent_config::Dns::default();
-    let context = Context { backend, prepared_queries, settings, recursors: Vec::new(), datacenter: "dc1".to_owned() };
+    let context = Context {
+        backend,
+        cache: Default::default(),
+        prepared_queries,
+        settings,
+        recursors: Vec::new(),
+        datacenter: "dc1".to_owned(),
+    };
     let handle = agent_dns::Handle::new(context);
     drop(entered);
     (runtime, handle)

@@ -16,8 +16,9 @@ const SERVERS: [usize; 3] = [0, 1, 2];
 const NODES: [&str; 3] = ["a", "b", "c"];
 const HEALTH: &str = "/v1/health/service/web";
 const SERVICES: &str = "/v1/catalog/services";
-/// The query strings of a default and a consistent read.
-const BOTH_MODES: &[&str] = &["", "?consistent"];
+/// The query strings of default and consistent reads. A follower forwards a lone read, and answers a blocking query
+/// itself after a read index; `near` keeps that query from a view.
+const BOTH_MODES: &[&str] = &["", "?index=1&near=_agent", "?consistent", "?consistent&index=1"];
 /// How often each read is made. The first read after a write gets new rows from a server, and the second only a
 /// confirmation of their `ETag`.
 const REPEATS: usize = 2;
@@ -28,6 +29,7 @@ fn reads_through_a_client_have_the_last_write_and_the_rows_of_their_token() {
     let (cluster, mut agents) = Production::start(SERVERS.len());
     let mut run = Run::new(&cluster);
     run.round("without a fault", BOTH_MODES);
+    run.check_cache("without a fault");
 
     // Each server is killed in turn, so that the leader and the client's server are among them.
     for server in SERVERS {
@@ -43,10 +45,11 @@ fn reads_through_a_client_have_the_last_write_and_the_rows_of_their_token() {
     let majority: Vec<usize> = SERVERS.into_iter().filter(|server| *server != deposed).collect();
     cluster.lan.part(&[deposed], &majority);
     agreed_leader(&cluster, &majority);
-    run.round("with a leader that is cut off", &["?consistent"]);
+    run.round("with a leader that is cut off", &BOTH_MODES[2..]);
     cluster.lan.heal();
     agreed_leader(&cluster, &SERVERS);
     run.round("after the partition", BOTH_MODES);
+    run.check_cache("after the partition");
 
     for agent in &mut agents {
         assert_eq!((agent.exit_status(), alarm(&agent.log())), (None, None));
@@ -100,6 +103,14 @@ impl<'a> Run<'a> {
         for path in paths(modes) {
             let answer = self.read(&doomed, &path);
             assert_eq!(answer.status, 403, "{path} with a deleted token, {when}: {}", answer.body);
+        }
+    }
+
+    /// Waits until the agent cache has the servers' answer for each token, though the tokens share its rows.
+    fn check_cache(&self, when: &str) {
+        for (reader, path) in self.readers.iter().flat_map(|reader| [(reader, HEALTH), (reader, SERVICES)]) {
+            let current = self.read(reader, path).body;
+            within(LIMIT, when, || self.read(reader, &format!("{path}?cached")).body, |body| *body == current);
         }
     }
 

@@ -93,7 +93,7 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
         };
         let key = format!("{} {call:?} {variant:?}", ServiceHealth::METHOD);
         let rows = context.replies.render(&key, &Renderings::default(), reply, render).await?;
-        return Ok(meta.write().encoded_list("Nodes", rows.count, &rows.bytes).finish());
+        return Ok(meta.write().encoded_list("Nodes", rows.count, &rows.bytes()).finish());
     }
     let (meta, mut found) = if args.connect {
         incoming.read(ConnectHealth { service: call.service, node_meta: call.node_meta }).await?

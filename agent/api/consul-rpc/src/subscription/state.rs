@@ -189,7 +189,10 @@ mod tests {
         let frame = after.frames_after(before, Encoding::View).unwrap();
         assert!(ViewUpdate::take(&mut BytesMut::from(&frame[..frame.len() - 1])).unwrap().is_none());
         let update = ViewUpdate::take(&mut BytesMut::from(&*frame)).unwrap().unwrap();
-        assert_eq!(update.apply(before.map_or(&[], |it| &it.reply.answer)).unwrap().answer, after.reply.answer);
+        assert_eq!(
+            update.apply(before.map_or(&[], |it| &it.reply.answer), |it| it).unwrap().answer,
+            after.reply.answer
+        );
         frame.len()
     }
 
@@ -220,7 +223,7 @@ mod tests {
         }
         let one = state([(1, 80)].into_iter());
         for edits in [vec![Edit::Keep(0, 2)], vec![Edit::Keep(1, 0)], vec![Edit::Keep(0, 1), Edit::Keep(0, 1)]] {
-            assert!(ViewUpdate { edits, ..ViewUpdate::default() }.apply(&one.reply.answer).is_err());
+            assert!(ViewUpdate { edits, ..ViewUpdate::default() }.apply(&one.reply.answer, |it| it).is_err());
         }
     }
 }

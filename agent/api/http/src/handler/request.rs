@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Call;
-use agent_backend::{Backend, Consistency, ETag, LazyAnswer, ReadOptions, Reply, Reuse, SharedWatch};
+use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, Reuse, SharedWatch};
 use agent_cache::CacheControl;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
@@ -245,19 +245,19 @@ impl ApiRequest {
 
     /// Reads the state. At shutdown, a blocking query returns the current answer.
     pub(crate) async fn read<C: Call>(&self, call: C, mut params: ReadParams) -> Result<Reply<C::Reply>, Error> {
-        Ok(self.read_lazy(&call, &mut params, &[]).await?.evaluate().await?)
+        Ok(self.read_lazy(&call, &mut params, Reuse::NOTHING).await?.evaluate().await?)
     }
 
-    /// Like [`Self::read`], without running the call yet. `params` become those of the reply. `known` are the tags
-    /// of the answers that the caller has.
+    /// Like [`Self::read`], without running the call yet. `params` become those of the reply. `reuse` has what
+    /// the caller has already.
     pub(crate) async fn read_lazy<C: Call>(
         &self,
         call: &C,
         params: &mut ReadParams,
-        known: &[ETag],
+        reuse: Reuse<'_>,
     ) -> Result<Reply<LazyAnswer<C>>, Error> {
         loop {
-            let reply = self.read_once(call, *params, known).await?;
+            let reply = self.read_once(call, *params, reuse).await?;
             if !params.fall_back_to_leader(reply.last_contact_ms) {
                 return Ok(reply);
             }
@@ -268,11 +268,11 @@ impl ApiRequest {
         &self,
         call: &C,
         params: ReadParams,
-        known: &[ETag],
+        reuse: Reuse<'_>,
     ) -> Result<Reply<LazyAnswer<C>>, Error> {
         let options = params.to_options();
         let read = if params.max_stale.is_zero() { Backend::call_own_replica } else { Backend::call_lazy };
-        let mut reply = read(&self.backend, call, options, Reuse { known, watch: self.shared_watch.as_ref() });
+        let mut reply = read(&self.backend, call, options, Reuse { watch: self.shared_watch.as_ref(), ..reuse });
         if options.min_index == 0 {
             return Ok(reply.await?);
         }
@@ -280,7 +280,7 @@ impl ApiRequest {
             reply = &mut reply => return Ok(reply?),
             () = self.stop.cancelled() => {}
         }
-        let now = read(&self.backend, call, ReadOptions { min_index: 0, ..options }, Reuse::of_cache(known));
+        let now = read(&self.backend, call, ReadOptions { min_index: 0, ..options }, reuse);
         match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
             Ok(reply) => Ok(reply?),
             Err(_) => Err(Error::ShuttingDown),

@@ -25,7 +25,7 @@ use super::request::{ApiRequest, ConsistencyMode};
 use crate::transport::response_body::into_bytes;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
-const GZIP: HeaderValue = HeaderValue::from_static("gzip");
+pub(crate) const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const VARIES_BY_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 const ZERO: HeaderValue = HeaderValue::from_static("0");

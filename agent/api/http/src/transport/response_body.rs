@@ -5,20 +5,22 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes, HttpBody};
 use futures_util::FutureExt;
+use futures_util::stream::BoxStream;
 use http_body_util::BodyExt;
 
-/// Renders a body in pieces, as often as it is asked to. Attached to a response as an extension, for `fast_path`.
+/// Renders a body in pieces, none of them empty, for each of the requests that share the response. Attached to a
+/// response as an extension, for `fast_path`.
 #[derive(Clone)]
-pub(crate) struct Pieces(pub(crate) Arc<dyn Fn() -> PieceIterator + Send + Sync>);
+pub(crate) struct Pieces(pub(crate) Arc<dyn Fn() -> PieceStream + Send + Sync>);
 
 /// The size of a body that is rendered in pieces. An extension of the response.
 #[derive(Clone)]
 pub(crate) struct EstimatedBytes(pub(crate) usize);
 
-type PieceIterator = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
+pub(crate) type PieceStream = BoxStream<'static, io::Result<Bytes>>;
 
 impl Pieces {
-    pub(crate) fn render(&self) -> PieceIterator {
+    pub(crate) fn render(&self) -> PieceStream {
         (self.0)()
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use bytes::Buf;
+use futures_util::StreamExt;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -54,10 +55,10 @@ impl Wire {
         // The future is boxed because few connections need this path, and otherwise every connection would reserve its
         // memory.
         Box::pin(async {
-            for piece in pieces.render() {
+            let mut pieces = pieces.render();
+            while let Some(piece) = pieces.next().await {
                 let chunk = EncodedResponse::chunk(&piece?);
                 self.write(&chunk, 0).await?;
-                tokio::task::yield_now().await;
             }
             self.write(&EncodedResponse::chunk(&[]), 0).await
         })

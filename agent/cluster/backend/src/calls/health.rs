@@ -20,7 +20,7 @@ use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::acl::permission::{Permission, reads_node, reads_service};
 use crate::consul::{ReplyError, Server, reply, unsupported};
 use crate::routing::translation;
-use crate::views::{FromView, HealthQuery};
+use crate::views::HealthQuery;
 use crate::{AttemptError, Error, ReadOptions, Reply};
 
 calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth, ListCheckAges]);
@@ -191,6 +191,7 @@ fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {
 pub struct ServiceHealth {
     pub service: String,
     pub tag: Option<String>,
+    /// Only clients before 0.6.0 set this. Later ones share the rows with the queries for all instances.
     pub passing_only: bool,
     pub node_meta: NodeMeta,
 }
@@ -209,10 +210,10 @@ impl ServiceHealth {
 impl Read for ServiceHealth {
     type Reply = Vec<InstanceHealth>;
     const METHOD: &'static str = "Health.ServiceNodes";
-    const FROM_VIEW: Option<FromView<Self>> = Some(FromView {
-        query: |call| HealthQuery::Service(Self { passing_only: false, ..call.clone() }),
-        answer: Self::wanted,
-    });
+
+    fn to_health_query(&self) -> Option<HealthQuery> {
+        Some(HealthQuery::Service(self.clone()))
+    }
 
     fn translate(reply: &mut Self::Reply) {
         translation::instances(reply);
@@ -267,8 +268,10 @@ pub struct ConnectHealth {
 impl Read for ConnectHealth {
     type Reply = Vec<InstanceHealth>;
     const METHOD: &'static str = "Quorate.ConnectHealth";
-    const FROM_VIEW: Option<FromView<Self>> =
-        Some(FromView { query: |call| HealthQuery::Connect(call.clone()), answer: |_, instances| instances });
+
+    fn to_health_query(&self) -> Option<HealthQuery> {
+        Some(HealthQuery::Connect(self.clone()))
+    }
 
     fn translate(reply: &mut Self::Reply) {
         translation::instances(reply);

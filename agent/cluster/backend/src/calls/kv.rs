@@ -11,7 +11,7 @@ use shared_acl::ReadFilter;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 
-use super::{ConsulMethod, Read, calls, retained};
+use super::{ConsulMethod, IntoKeys, Read, calls, retained};
 use crate::acl::permission::{Permission, reads_key};
 use crate::consul::{ReplyError, reply};
 use crate::{Error, Reply};
@@ -67,6 +67,7 @@ pub struct KvList {
 impl Read for KvList {
     type Reply = Vec<Arc<KvEntry>>;
     const METHOD: &'static str = "KVS.List";
+    const INTO_KEYS: Option<IntoKeys<Self>> = Some(|keys| keys);
     const IS_SCAN: bool = true;
 
     fn permission(&self) -> Permission<'_> {

@@ -26,8 +26,10 @@ pub mod txn;
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
+use agent_store::query::KvEntry;
 use agent_store::{Store, TooLarge, Topic};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -38,13 +40,13 @@ use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
 use crate::acl::permission::Permission;
-use crate::calls::reading::Reading;
+use crate::calls::reading::{Reading, Wishes};
 use crate::consul::{ReplyError, Server};
 use crate::routing::route::Origin;
 use crate::routing::secondary::AnsweredBy;
-use crate::views::FromView;
+use crate::views::HealthQuery;
 use crate::wire::Response;
-use crate::{AttemptError, Backend, ETag, Error, LazyAnswer, ReadOptions, Reply};
+use crate::{AttemptError, Backend, Error, LazyAnswer, ReadOptions, Reply};
 
 static FAMILIES: [&[Row]; 13] = [
     acl::ROWS,
@@ -70,13 +72,18 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     /// such method.
     const METHOD: &'static str;
 
-    /// Set if a client may answer this call from a view, its streamed copy of a service's instances.
-    const FROM_VIEW: Option<FromView<Self>> = None;
+    /// Set if the reply is a list of keys, which may travel in pieces.
+    const INTO_KEYS: Option<IntoKeys<Self>> = None;
 
     /// Set if the call visits all rows of its topic, which may be many.
     const IS_SCAN: bool = false;
 
     fn permission(&self) -> Permission<'_>;
+
+    /// The call as a client can subscribe to it, if its reply is the health of a service.
+    fn to_health_query(&self) -> Option<HealthQuery> {
+        None
+    }
 
     /// The topic that wakes a blocking query. Every command that changes the reply must touch it.
     fn topic(&self) -> Topic;
@@ -159,6 +166,7 @@ pub trait Call: Read {
     fn ask_consul<'a>(&'a self, server: &'a Server<'_>, options: ReadOptions) -> BoxFuture<'a, Attempt<Self>>;
 }
 
+type IntoKeys<R> = fn(<R as Read>::Reply) -> Vec<Arc<KvEntry>>;
 type Executed<R> = Result<Reply<LazyAnswer<R>>, Error>;
 type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
 
@@ -169,7 +177,7 @@ pub(crate) struct Row {
 }
 
 /// Serves a call of another Quorate agent.
-type Handler = fn(Backend, Origin, Bytes, ReadOptions, Vec<ETag>) -> BoxFuture<'static, Result<Response, Error>>;
+type Handler = fn(Backend, Origin, Bytes, ReadOptions, Wishes) -> BoxFuture<'static, Result<Response, Error>>;
 
 pub(crate) fn find(method: &str) -> Option<&'static Row> {
     FAMILIES.iter().copied().flatten().find(|row| row.method == method)
@@ -212,8 +220,8 @@ impl Row {
     const fn new<C: Call>() -> Self {
         Self {
             method: C::METHOD,
-            serve: |backend, origin, arguments, options, known| {
-                Box::pin(backend.serve::<C>(origin, arguments, options, known))
+            serve: |backend, origin, arguments, options, wishes| {
+                Box::pin(backend.serve::<C>(origin, arguments, options, wishes))
             },
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::payload;
+use agent_runtime::bulk;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
@@ -12,12 +13,16 @@ use crate::acl::identity::Permissions;
 use crate::acl::permission::Permission;
 use crate::calls::{Call, Read};
 use crate::consul::Server;
+use crate::operations::pieces::Rest;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::route::{Origin, Replica};
 use crate::routing::secondary::AnsweredBy;
+use crate::rows::KnownRows;
 use crate::server::LocalServer;
 use crate::wire::{CALL_FORMAT, Request, Response, expected, released};
-use crate::{Backend, ETag, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch, Waiter};
+use crate::{
+    Backend, Consistency, ETag, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch, Waiter,
+};
 
 impl Backend {
     /// Reads the state, with the token and in the datacenter of this backend.
@@ -70,26 +75,60 @@ impl Backend {
         origin: Origin,
         arguments: Bytes,
         options: ReadOptions,
-        known: Vec<ETag>,
+        wishes: Wishes,
     ) -> Result<Response, Error> {
         let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
         let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
         drop(arguments);
-        let reading = Reading { reuse: Reuse::of_cache(&known), ..Reading::new(&call, options) };
+        let reuse = Reuse { takes_pieces: wishes.takes_pieces, ..Reuse::of_cache(&wishes.known) };
+        let reading = Reading { reuse, ..Reading::new(&call, options) };
         let Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } =
             C::execute(&self, origin, reading).await?;
-        let is_known = etag.is_some_and(|etag| known.contains(&etag));
-        let answer = if is_known { Bytes::new() } else { answer.encode().await? };
-        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
+        let is_known = etag.is_some_and(|etag| wishes.known.contains(&etag));
+        let (answer, rest) = if is_known { (Bytes::new(), None) } else { self.encode(answer, &wishes).await? };
+        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag, rest })
+    }
+
+    /// Encodes an answer for another agent: its first piece, or else the rows that the agent lacks.
+    async fn encode<C: Call>(
+        &self,
+        answer: LazyAnswer<C>,
+        wishes: &Wishes,
+    ) -> Result<(Bytes, Option<Box<Rest>>), Error> {
+        match (answer, self.local.as_ref().zip(C::INTO_KEYS).filter(|_| wishes.takes_pieces)) {
+            (LazyAnswer::Partial { first, rest }, Some((server, _))) => {
+                Ok((first, Some(Box::new(Rest { via: server.id(), ..*rest }))))
+            }
+            (answer @ (LazyAnswer::Pending { .. } | LazyAnswer::Ready { .. }), Some((server, into_keys))) => {
+                let weight = answer.weight();
+                bulk::try_run(weight, || Ok(server.open_lists.open(server.id(), into_keys(answer.evaluate()?)))).await?
+            }
+            (answer, _) => {
+                let whole = answer.encode().await?;
+                let Some(rows) = &wishes.rows else { return Ok((whole, None)) };
+                Ok((bulk::run_now(whole.len(), || rows.leave_out(whole)), None))
+            }
+        }
     }
 }
 
-/// The work of other requests that a read may reuse.
+/// The [`Reuse`] of another agent's call.
+pub(crate) struct Wishes {
+    pub(crate) known: Vec<ETag>,
+    pub(crate) rows: Option<Box<KnownRows>>,
+    pub(crate) takes_pieces: bool,
+}
+
+/// What a read may leave out or share, because its caller has it already or takes it later.
 #[derive(Clone, Copy)]
 pub struct Reuse<'a> {
     /// The tags of the answers that the caller has. Another server sends only the tag of such an answer, so the caller
     /// must keep them until the reply is there.
     pub known: &'a [ETag],
+    /// The rows that the caller has. The answer of another server then has their positions in their place.
+    pub rows: Option<&'a KnownRows>,
+    /// Whether the caller takes a [`LazyAnswer::Partial`].
+    pub takes_pieces: bool,
     /// The watch that a blocking query shares with identical ones.
     pub watch: Option<&'a Arc<dyn SharedWatch>>,
 }
@@ -98,7 +137,7 @@ impl<'a> Reuse<'a> {
     pub const NOTHING: Self = Self::of_cache(&[]);
 
     pub const fn of_cache(known: &'a [ETag]) -> Self {
-        Self { known, watch: None }
+        Self { known, rows: None, takes_pieces: false, watch: None }
     }
 }
 
@@ -109,12 +148,21 @@ pub struct Reading<'a, C: Read> {
     reuse: Reuse<'a>,
     replica: Replica,
     waiter: Waiter,
+    is_state_confirmed: bool,
     reply: Option<Reply<LazyAnswer<C>>>,
 }
 
 impl<'a, C: Call> Reading<'a, C> {
     pub(crate) fn new(call: &'a C, options: ReadOptions) -> Self {
-        Self { call, options, reuse: Reuse::NOTHING, replica: Replica::Recent, waiter: Waiter::Caller, reply: None }
+        Self {
+            call,
+            options,
+            reuse: Reuse::NOTHING,
+            replica: Replica::Recent,
+            waiter: Waiter::Caller,
+            is_state_confirmed: false,
+            reply: None,
+        }
     }
 
     pub(super) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
@@ -160,6 +208,14 @@ impl<C: Call> Exchange for Reading<'_, C> {
         self.replica
     }
 
+    fn consistency_for_follower(&self) -> Option<Consistency> {
+        Some(self.options.consistency).filter(|consistency| *consistency != Consistency::Stale)
+    }
+
+    fn confirm_state(&mut self) {
+        self.is_state_confirmed = true;
+    }
+
     fn state_age(&self) -> Duration {
         Duration::from_millis(self.reply.as_ref().map_or(0, |reply| reply.last_contact_ms))
     }
@@ -182,6 +238,8 @@ impl<C: Call> Exchange for Reading<'_, C> {
         hold_until: Moment,
         permissions: Permissions<'a>,
     ) -> Attempting<'a> {
+        let is_confirmed = std::mem::take(&mut self.is_state_confirmed);
+        let hold_until = (!is_confirmed).then_some(hold_until);
         Box::pin(async move {
             let reading = server.read(self.call, self.options, self.reuse.watch, self.waiter, hold_until, permissions);
             self.reply = Some(reading.await?);
@@ -193,7 +251,7 @@ impl<C: Call> Exchange for Reading<'_, C> {
         let query = if format < CALL_FORMAT { released::query(self.call) } else { None };
         Some(match query {
             Some(query) => Request::read(query, self.options),
-            None => Request::conditional_call(C::METHOD, payload::encode(self.call), self.options, self.reuse.known),
+            None => Request::conditional_call(C::METHOD, payload::encode(self.call), self.options, self.reuse),
         })
     }
 

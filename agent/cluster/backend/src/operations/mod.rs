@@ -21,9 +21,11 @@ pub mod changes;
 mod forwarded;
 mod health_estimate;
 pub mod keyring;
-mod performing;
+pub(crate) mod performing;
+pub mod pieces;
 pub(crate) mod prepared_query;
 pub(crate) mod raft;
+pub(crate) mod read_index;
 pub mod session;
 pub mod snapshot;
 pub(crate) mod top;
@@ -42,6 +44,8 @@ pub trait Operation: Send + Sync + Sized + 'static {
     const IS_PUBLIC: bool = false;
     /// Set for a read that a server may take as long to answer as a write.
     const IS_SLOW: bool = false;
+    /// Set if the reply may be large.
+    const IS_SCAN: bool = false;
     /// Set if the operation reads the state. Even as a stale read, it then goes to the leader while the state of this
     /// server is unusable.
     const NEEDS_STATE: bool = false;

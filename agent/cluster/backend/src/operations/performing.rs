@@ -36,9 +36,9 @@ impl Backend {
     }
 }
 
-struct Performing<O: Operation> {
-    operation: O,
-    reply: Option<O::Reply>,
+pub(crate) struct Performing<O: Operation> {
+    pub(crate) operation: O,
+    pub(crate) reply: Option<O::Reply>,
 }
 
 impl<O: Operation> Exchange for Performing<O> {
@@ -56,6 +56,10 @@ impl<O: Operation> Exchange for Performing<O> {
 
     fn is_slow(&self) -> bool {
         O::IS_SLOW || self.kind() == RequestKind::Write
+    }
+
+    fn is_scan(&self) -> bool {
+        O::IS_SCAN
     }
 
     fn answered_by(&self) -> AnsweredBy<'_> {

@@ -11,7 +11,7 @@ use shared_time::Moment;
 use crate::Options;
 
 /// The wait of a blocking query that is to return at once. 0 would mean the default.
-pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1);
+pub const PROBE_WAIT: Duration = Duration::from_millis(1);
 
 /// The deadlines of one request. Each method takes the `wait` of the next attempt, which only a blocking query has, and
 /// may change it.

@@ -13,7 +13,7 @@ use crate::routing::route::Replica;
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
 use crate::wire::{Request, Response};
-use crate::{AttemptError, Error, Options, RequestKind};
+use crate::{AttemptError, Consistency, Error, Options, RequestKind};
 
 /// One attempt at a request. On success, the exchange has stored its reply.
 pub(crate) type Attempting<'a> = BoxFuture<'a, Result<(), AttemptError>>;
@@ -50,6 +50,14 @@ pub(crate) trait Exchange: Send {
     fn replica(&self) -> Replica {
         Replica::OnlyOwn
     }
+
+    /// The consistency of a read that needs nothing of the leader but its state, so that a follower may answer it.
+    fn consistency_for_follower(&self) -> Option<Consistency> {
+        None
+    }
+
+    /// Tells the next [`Self::execute_here`] that the leader has confirmed this follower's state.
+    fn confirm_state(&mut self) {}
 
     /// The age of the state that the reply is from.
     fn state_age(&self) -> Duration {

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use crate::routing::deadlines::Deadlines;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::federation::CrossDcCall;
+use crate::routing::follower_reads::FollowerRead;
 use crate::routing::route::{self, Attempts, Destination, LocalRole, Origin, Route};
 use crate::routing::secondary::Resolved;
 use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
@@ -44,7 +45,13 @@ impl Backend {
             let route = route::route(&destination, kind, origin, &attempts);
             let permit = if needs_write_permit { self.write_permit(&route, deadlines.hold_until).await? } else { None };
             let is_route_outdated = permit.is_some() && Destination::ThisDatacenter(self.role()) != destination;
-            let watches_staleness = kind == STALE_READ && matches!(route, Route::Local) && exchange.wait().is_some();
+            let at_follower = self.begin_follower_read(&route, exchange);
+            let is_confirmed = match &at_follower {
+                Some((read, consistency)) => read.is_confirmed(*consistency).boxed().await,
+                None => false,
+            };
+            let reads_replica = is_confirmed || (kind == STALE_READ && matches!(route, Route::Local));
+            let watches_staleness = reads_replica && exchange.wait().is_some();
             let result = match route {
                 _ if is_route_outdated => None,
                 _ if self.may_reach_other_cluster(&route, kind) => Some(Err(AttemptError::NotApplied(Error::NoLeader))),
@@ -54,11 +61,16 @@ impl Backend {
                     None
                 }
                 Route::Local => Some(self.execute_here(exchange, staleness, &resolved, deadlines.hold_until).await),
+                Route::ToLeader(_) if is_confirmed => {
+                    exchange.confirm_state();
+                    let result = self.execute_here(exchange, staleness, &resolved, deadlines.hold_until).await;
+                    Some(result.map_err(AttemptError::into_forwarded))
+                }
                 Route::ToLeader(id) => Some(self.send_to_leader(&id, exchange).boxed().await),
                 Route::ToServer(id) => Some(self.send_to_server(&id.to_string(), exchange).boxed().await),
                 Route::ToAnyServer => Some(self.send_to_any(remote.as_deref(), &attempts, exchange).await),
             };
-            drop(permit);
+            drop((permit, at_follower));
             match result {
                 None => {}
                 Some(Ok(())) if exchange.is_unchanged() && deadlines.resume(clock::now, exchange.wait()) => {
@@ -84,6 +96,18 @@ impl Backend {
             self.resolve_at_primary().boxed().await?;
         }
         Ok(())
+    }
+
+    /// Begins a read that this follower may answer in place of the leader. The agent's own reads are forwarded, since
+    /// only the leader applies the agent's token to them.
+    fn begin_follower_read(
+        &self,
+        route: &Route,
+        exchange: &mut dyn Exchange,
+    ) -> Option<(FollowerRead<'_>, Consistency)> {
+        let is_for_leader = matches!(route, Route::ToLeader(_)) && !self.is_agent();
+        let consistency = exchange.consistency_for_follower().filter(|_| is_for_leader)?;
+        Some((self.routed_server().follower_reads.begin(exchange.wait().is_some()), consistency))
     }
 
     /// Returns the staleness of this server's state for a stale read of this datacenter. Any other request does not
@@ -225,7 +249,7 @@ impl Backend {
         }
     }
 
-    async fn send_to_leader(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
+    pub(super) async fn send_to_leader(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
         let server = self.routed_server();
         let address = server.leader_address(id).ok_or(AttemptError::NotApplied(Error::NoLeader))?;
         let kind = exchange.kind();

@@ -5,6 +5,7 @@ pub(crate) mod exchange;
 pub(crate) mod execute;
 pub(crate) mod failure;
 pub(crate) mod federation;
+pub(crate) mod follower_reads;
 pub(crate) mod rate_limit;
 pub(crate) mod route;
 pub(crate) mod secondary;

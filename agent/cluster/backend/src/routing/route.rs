@@ -154,6 +154,14 @@ impl AttemptError {
         }
     }
 
+    /// Gives the final error of a follower the text that it has in Consul, where it comes from the leader.
+    pub(crate) fn into_forwarded(self) -> Self {
+        match self {
+            Self::Permanent(error) => Self::Permanent(error.passed(0)),
+            retried => retried,
+        }
+    }
+
     /// Whether another server has answered `No cluster leader`.
     pub(crate) fn is_leaderless_server(&self) -> bool {
         matches!(self, Self::NotApplied(Error::Remote(error)) if matches!(error.origin(), Error::NoLeader))

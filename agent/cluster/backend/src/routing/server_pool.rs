@@ -33,7 +33,6 @@ use crate::routing::route::Origin;
 use crate::routing::server_choice::{self, Surveys};
 use crate::routing::server_rotation::{Rotation, ServerEntry};
 use crate::traffic::Traffic;
-use crate::views::ViewSource;
 use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
 use crate::{
     AttemptError, CallLimits, Consistency, Error, Options, RateLimit, RequestKind, STATE_AGE_MAX, TokenBucket,
@@ -81,8 +80,6 @@ struct Inner {
     call_limits: Mutex<CallLimits>,
     /// The time until which requests wait for a first server to be known.
     first_until: OnceLock<Moment>,
-    /// The source of views. Set only on a client with `use_streaming_backend`.
-    view_source: OnceLock<Box<dyn ViewSource>>,
     /// The counts of callers. They are kept here, because each request would pay for one more `Arc` in the backend.
     traffic: Traffic,
     /// Kept, because looking a metric up takes a lock and an allocation. Only clients register it.
@@ -115,7 +112,6 @@ impl ServerPool {
             rate,
             call_limits: Mutex::default(),
             first_until: OnceLock::new(),
-            view_source: OnceLock::new(),
             traffic: Traffic::default(),
             rpc_counter: OnceLock::new(),
         }));
@@ -238,10 +234,6 @@ impl ServerPool {
 
     pub(crate) fn traffic(&self) -> &Traffic {
         &self.0.traffic
-    }
-
-    pub(crate) fn view_source(&self) -> &OnceLock<Box<dyn ViewSource>> {
-        &self.0.view_source
     }
 
     /// The servers of Quorate that read this format of the state.
@@ -617,6 +609,7 @@ mod tests {
             last_contact_ms: age_ms,
             is_filtered: false,
             etag: None,
+            rest: None,
         };
         let reply = agent_rpc::payload::encode(&reply);
         let handler: agent_rpc::Handler = Arc::new(move |_| std::future::ready(Ok(reply.clone())).boxed());

@@ -1,6 +1,6 @@
 //! Executes requests on this server: reads from its own store, writes through its Raft node.
 //!
-//! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
+//! Only the leader executes writes. A read that is not stale needs the leader, or its confirmation of this state.
 
 mod author_quota;
 mod bootstrap;
@@ -10,6 +10,7 @@ pub(crate) mod freshness;
 mod handlers;
 mod kv_history;
 pub(crate) mod latencies;
+mod open_lists;
 mod raft;
 mod read;
 mod read_gate;
@@ -43,11 +44,13 @@ use uuid::Uuid;
 
 use crate::conditions::Collector;
 use crate::routing::federation::Federation;
+use crate::routing::follower_reads::FollowerReads;
 use crate::routing::route::LocalRole;
 use crate::server::author_quota::AuthorQuota;
 use crate::server::etags::ETags;
 use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
+use crate::server::open_lists::OpenLists;
 use crate::server::read_gate::ReadGate;
 use crate::server::request_limits::Limiter;
 use crate::{AttemptError, Consistency, Error, Options, Status, Watches};
@@ -63,6 +66,8 @@ pub struct LocalServer {
     watches: Watches,
     gate: ReadGate,
     etags: ETags,
+    pub(crate) follower_reads: FollowerReads,
+    pub(crate) open_lists: OpenLists,
     clock_watch: Mutex<clock_watch::ClockWatch>,
     author_quota: Mutex<AuthorQuota>,
     servers: crate::ServerPool,
@@ -95,6 +100,8 @@ impl LocalServer {
         let server = Self {
             gate: ReadGate::new(is_restored.then_some(&store)),
             etags: ETags::default(),
+            follower_reads: FollowerReads::default(),
+            open_lists: OpenLists::default(),
             clock_watch: Mutex::default(),
             author_quota: Mutex::new(AuthorQuota::new(clock::now())),
             raft,
@@ -117,6 +124,7 @@ impl LocalServer {
         raft::install(&server);
         server.set_handler(server.watches.change_recorder());
         server.set_handler(server.collector.clone());
+        server.set_handler(server.open_lists.clone());
         server
     }
 

@@ -1,4 +1,4 @@
-//! Executes the operations on the Raft configuration, and serves autopilot's health report.
+//! Executes the operations on the Raft configuration, and serves read indexes and autopilot's health report.
 
 use agent_raft::ChangeError;
 use agent_runtime::clock;
@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::millis;
 use crate::operations::Attempted;
 use crate::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
+use crate::operations::read_index::ReadIndex;
 use crate::server::{Handler, Invocation, LocalServer};
 use crate::{AttemptError, Error, Peer, PeerSelector, RaftPeers, Status};
 
@@ -19,6 +20,7 @@ pub(super) fn install(server: &LocalServer) {
     server.set_handler::<Reconfigure>(RaftHandler);
     server.set_handler::<RemovePeer>(RaftHandler);
     server.set_handler::<ServerHealth>(RaftHandler);
+    server.set_handler::<ReadIndex>(RaftHandler);
 }
 
 struct RaftHandler;
@@ -26,6 +28,13 @@ struct RaftHandler;
 impl Handler<ListPeers> for RaftHandler {
     async fn handle(&self, _: &ListPeers, invocation: Invocation<'_>) -> Attempted<ListPeers> {
         Ok(invocation.server.raft_peers())
+    }
+}
+
+impl Handler<ReadIndex> for RaftHandler {
+    async fn handle(&self, ReadIndex(consistency): &ReadIndex, invocation: Invocation<'_>) -> Attempted<ReadIndex> {
+        invocation.until_consistent(*consistency).await?;
+        Ok(invocation.server.raft.read_index())
     }
 }
 

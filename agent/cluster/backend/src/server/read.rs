@@ -27,16 +27,20 @@ use crate::{
 /// The longest wait of a stale blocking query on a state that is not current. The age in the reply then tells the
 /// caller to try another server.
 const OUTDATED_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long a default read waits for the leader to apply what its followers may have applied. After that the read still
+/// has every acknowledged write.
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl LocalServer {
-    /// Executes a read, for as much of its reply as the sender may read.
+    /// Executes a read, for as much of its reply as the sender may read. `hold_until` is the deadline for finding a
+    /// leader, or none if the leader has just confirmed this follower's state.
     pub(crate) async fn read<R: Read>(
         &self,
         call: &R,
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
         waiter: Waiter,
-        hold_until: Moment,
+        hold_until: Option<Moment>,
         permissions: Permissions<'_>,
     ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
         let grant = |view: &Store| permissions.grant(view, call.permission()).map_err(AttemptError::Permanent);
@@ -49,7 +53,16 @@ impl LocalServer {
             // A blocking query with a refused token fails before it waits.
             grant(&self.store())?;
         }
-        self.until_consistent(options.consistency, hold_until).await?;
+        if let Some(hold_until) = hold_until {
+            self.until_consistent(options.consistency, hold_until).await?;
+            // A caller may have seen a later state at a follower, as when a blocking query has just returned there.
+            let seen = self.raft.read_index();
+            if options.consistency == Consistency::Default && !self.raft.has_applied(seen) {
+                let _ = timeout(APPLY_WAIT_MAX, self.raft.until_applied(seen)).boxed().await;
+            }
+        } else if self.freshness().staleness != Staleness::Current {
+            return Err(AttemptError::NotApplied(Error::NoLeader));
+        }
         if options.min_index > 0 && !call.has_changed(&self.store(), options.min_index) {
             // Absence counts only if the state is still the one that the caller has seen. In any other state, the entry
             // may have been created and deleted since.
@@ -64,7 +77,7 @@ impl LocalServer {
             self.until_changed(call.topic(), &has_changed, options, shared, waiter).boxed().await?;
         }
         let view = self.store();
-        let (known_leader, last_contact_ms) = self.contact();
+        let (known_leader, last_contact_ms) = if hold_until.is_some() { self.contact() } else { (true, 0) };
         let index = call.index(&view);
         // The token is checked after the wait, since it may have lost its permissions meanwhile.
         let (answer, Tagged { etag, is_filtered }) = match grant(&view)? {

@@ -14,8 +14,8 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
+use crate::Reply;
 use crate::calls::health::{ConnectHealth, ServiceHealth};
-use crate::{ETag, Reply};
 
 /// The gRPC method.
 pub const SUBSCRIBE_VIEW: &str = "/quorate.Health/Subscribe";
@@ -122,7 +122,12 @@ impl ViewUpdate {
         Ok(Some(payload::decode(&plain)?))
     }
 
-    pub fn apply(self, before: &[InstanceHealth]) -> Result<Reply<Vec<InstanceHealth>>, MessageError> {
+    /// Builds the next reply from the rows of the last one. `to_row` converts a new instance.
+    pub fn apply<T: Clone>(
+        self,
+        before: &[T],
+        to_row: impl Fn(InstanceHealth) -> T,
+    ) -> Result<Reply<Vec<T>>, MessageError> {
         let Self { index, known_leader, last_contact_ms, is_filtered, edits } = self;
         let mut answer = Vec::with_capacity(before.len());
         let mut unused = before.len();
@@ -133,10 +138,10 @@ impl ViewUpdate {
                     unused = unused.checked_sub(kept.len()).ok_or(MessageError::UnknownInstances)?;
                     answer.extend_from_slice(kept);
                 }
-                Edit::Insert(instance) => answer.push(instance),
+                Edit::Insert(instance) => answer.push(to_row(instance)),
             }
         }
-        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag: Some(ETag::unique()) })
+        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag: None })
     }
 }
 

@@ -14,12 +14,15 @@ use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::acl::identity::Identity;
+use crate::calls::reading::Wishes;
 use crate::conditions::{ListConditions, Report};
 use crate::operations::Operation;
 use crate::operations::acl::{LogIn, ReplicationStatus};
 use crate::operations::ca::{ConfigureCa, CreateCa, SignIntermediate, SignLeaf};
 use crate::operations::changes::ListChanges;
+use crate::operations::pieces::ReadPiece;
 use crate::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
+use crate::operations::read_index::ReadIndex;
 use crate::operations::session::RenewSession;
 use crate::operations::snapshot::{OpenSnapshot, OpenedSnapshot, ReadSnapshot};
 use crate::operations::top::ListCallers;
@@ -71,10 +74,13 @@ impl Backend {
             }
             Response::from(error)
         });
-        let weight = if let Response::Reply { answer, .. } = &response { answer.len() } else { 0 };
+        let (weight, later_bytes) = match &response {
+            Response::Reply { answer, rest, .. } => (answer.len(), rest.as_ref().map_or(0, |rest| rest.bytes)),
+            _ => (0, 0),
+        };
         let response = bulk::run_now(weight, move || payload::encode(&response));
         if let Some(read) = &read {
-            self.count_sent_read(peer.ip(), read, response.len());
+            self.count_sent_read(peer.ip(), read, response.len() + later_bytes);
         }
         Ok(response)
     }
@@ -91,12 +97,22 @@ impl Backend {
             Request::Call { method, arguments, consistency, .. } if method == Report::METHOD => {
                 (RequestKind::Read(consistency), std::future::ready(self.serve_report(&arguments)).boxed())
             }
-            Request::Call { method, arguments, consistency, min_index, wait_ms, known } => {
+            Request::Call { method, consistency, .. } if method == ReadIndex::METHOD => {
+                self.operation(origin, ReadIndex(consistency), ReadIndex::response)
+            }
+            Request::Call { method, arguments, .. } if method == ReadPiece::METHOD => {
+                match ReadPiece::received(&arguments) {
+                    Some(read) => self.operation(origin, read, ReadPiece::response),
+                    None => refusal(format!("invalid arguments of {method}")),
+                }
+            }
+            Request::Call { method, arguments, consistency, min_index, wait_ms, known, rows, takes_pieces } => {
                 let Some(row) = calls::find(&method) else {
                     return refusal(format!("a server runs an earlier version without {method}: upgrade it"));
                 };
                 let options = super::options(consistency, min_index, wait_ms);
-                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options, known))
+                let wishes = Wishes { known, rows, takes_pieces };
+                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options, wishes))
             }
             Request::Read { query, consistency, min_index, wait_ms } => {
                 let options = super::options(consistency, min_index, wait_ms);

@@ -25,8 +25,12 @@ pub trait Expected<W>: Sized {
 /// The reply to a call.
 pub(crate) fn reply<R: Read>(response: Response) -> Result<Reply<LazyAnswer<R>>, Error> {
     match response {
-        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } => {
-            Ok(Reply { index, answer: LazyAnswer::Encoded(answer), known_leader, last_contact_ms, is_filtered, etag })
+        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag, rest } => {
+            let answer = match rest {
+                Some(rest) => LazyAnswer::Partial { first: answer, rest },
+                None => LazyAnswer::Encoded(answer),
+            };
+            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
         }
         Response::Read { index, answer, known_leader, last_contact_ms } => {
             let answer = LazyAnswer::Ready { answer: released::reply(answer).ok_or_else(mismatch)?, weight: 0 };

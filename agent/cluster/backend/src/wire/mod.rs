@@ -26,8 +26,10 @@ use uuid::Uuid;
 
 use crate::acl::credentials::Execution;
 use crate::error::HOPS_MAX;
+use crate::operations::pieces::Rest;
+use crate::rows::KnownRows;
 use crate::wire::released::{Answer, Query};
-use crate::{Consistency, ETag, Error, PeerSelector, RaftPeers, ReadOptions, Reply, Throttled};
+use crate::{Consistency, ETag, Error, PeerSelector, RaftPeers, ReadOptions, Reply, Reuse, Throttled};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(crate) const TOKEN_FORMAT: u32 = 3;
@@ -110,6 +112,11 @@ pub(crate) enum Request {
         /// The tags of the answers that the sender has, like `If-None-Match`. Earlier releases ignore them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         known: Vec<ETag>,
+        /// The rows that the sender has, and whether it takes a long list in pieces. Releases before 0.6.0 ignore both.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rows: Option<Box<KnownRows>>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        takes_pieces: bool,
     },
     /// A login, which is answered with the new token as its outcome.
     Login(Box<Login>),
@@ -176,6 +183,9 @@ pub(crate) enum Response {
         is_filtered: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         etag: Option<ETag>,
+        /// Set if `answer` is only the first piece.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rest: Option<Box<Rest>>,
     },
     Issued(Box<IssuedCert>),
     Replication(Box<Replication>),
@@ -205,7 +215,7 @@ impl Response {
     /// Creates the response to an operation that travels as a call. It is not read from a replica of the state, so it
     /// has no leader contact and no tag.
     pub(crate) fn of_operation(index: u64, answer: Bytes, is_filtered: bool) -> Self {
-        Self::Reply { index, answer, known_leader: false, last_contact_ms: 0, is_filtered, etag: None }
+        Self::Reply { index, answer, known_leader: false, last_contact_ms: 0, is_filtered, etag: None, rest: None }
     }
 
     /// Turns a `Failed` response into its error. `format` is the format of the state that the answering server reads.
@@ -269,13 +279,16 @@ impl Request {
     }
 
     pub(crate) fn call(method: &str, arguments: Bytes, options: ReadOptions) -> Self {
-        Self::conditional_call(method, arguments, options, &[])
+        Self::conditional_call(method, arguments, options, Reuse::NOTHING)
     }
 
-    pub(crate) fn conditional_call(method: &str, arguments: Bytes, options: ReadOptions, known: &[ETag]) -> Self {
+    pub(crate) fn conditional_call(method: &str, arguments: Bytes, options: ReadOptions, reuse: Reuse<'_>) -> Self {
         let ReadOptions { consistency, min_index, wait } = options;
         let wait_ms = to_millis(wait);
-        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms, known: known.to_vec() }
+        let known = reuse.known.to_vec();
+        let rows = reuse.rows.cloned().map(Box::new);
+        let takes_pieces = reuse.takes_pieces;
+        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms, known, rows, takes_pieces }
     }
 }
 

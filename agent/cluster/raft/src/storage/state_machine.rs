@@ -109,6 +109,7 @@ impl StateMachine {
             return;
         }
         let store = Arc::new(self.store.clone());
+        self.published.lag.record_exposed(self.last_applied.as_ref());
         let replaced = self.published.store.swap(Arc::clone(&store));
         let shared_weight = if changes.is_some_and(|changes| changes.everything) { 0 } else { store.weight() };
         bulk::free_shared(replaced.weight().saturating_sub(shared_weight), replaced);

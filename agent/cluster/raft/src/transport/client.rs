@@ -183,6 +183,7 @@ impl PeerClient {
     fn stamped(&self, request: AppendEntriesRequest<Config>) -> AppendRequestRecord {
         let ids = [request.prev_log_id, request.leader_commit].into_iter().flatten();
         let term = request.vote.leader_id.term;
+        self.context.observed.lag.record_exposed(request.leader_commit.as_ref());
         let mut record = AppendRequestRecord::from(request);
         record.has_stepped_down = self.context.observed.contact.has_stepped_down(term);
         record.stamps = ids.filter_map(|id| self.context.log.last_command_stamp(id.index)).map(Into::into).collect();

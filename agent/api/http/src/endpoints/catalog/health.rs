@@ -64,11 +64,11 @@ pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     let passing_only = passing_only(&request);
     let call = ServiceHealth {
         node_meta: request.node_meta(),
-        service: request.require_tail("service name")?,
         tag: tags.first().cloned(),
-        passing_only: *passing_only.as_ref().unwrap_or(&false),
+        ..ServiceHealth::of(request.require_tail("service name")?)
     };
-    let render = |answer, renderer: &RowRenderer| render_tagged(answer, &tags, renderer);
+    let is_passing_only = matches!(passing_only, Ok(true));
+    let render = |answer, renderer: &RowRenderer| render_instances(answer, &tags, is_passing_only, renderer);
     let read = CatalogRead { view: "health", call, schema: Some(&INSTANCE), render: &render };
     let response = request.read_cacheable_rows(params, read).await?;
     // An invalid `?passing` is reported only after the read, as in Consul 1.8.7. Consul 1.21 reports it before the
@@ -77,13 +77,15 @@ pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     Ok(response)
 }
 
-fn render_tagged(
+fn render_instances(
     mut instances: Vec<InstanceHealth>,
     tags: &[String],
+    passing_only: bool,
     renderer: &RowRenderer,
 ) -> Result<Encoded, Error> {
     renderer.sort(&mut instances, |instance| &instance.node.fields.name);
-    instances.retain(|instance| has_tags(tags, &instance.service.fields.tags));
+    instances
+        .retain(|instance| has_tags(tags, &instance.service.fields.tags) && (!passing_only || instance.is_passing()));
     renderer.shared_rows(instances, convert::entry)
 }
 
@@ -92,10 +94,7 @@ pub(crate) async fn connect(request: ApiRequest) -> Result<Response, ErrorRespon
     let tags = request.tags();
     let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
     let passing_only = passing_only(&request)?;
-    let render = |mut instances: Vec<InstanceHealth>, renderer: &RowRenderer| {
-        instances.retain(|instance| !passing_only || instance.is_passing());
-        render_tagged(instances, &tags, renderer)
-    };
+    let render = |answer, renderer: &RowRenderer| render_instances(answer, &tags, passing_only, renderer);
     request
         .read_cacheable_rows(params, CatalogRead { view: "mesh", call, schema: Some(&INSTANCE), render: &render })
         .await

@@ -41,7 +41,9 @@ pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorRe
             .context
             .discovery
             .cache
-            .fetch(&request.context.backend, &"Catalog.ListDatacenters", control, fetch)
+            .fetch(&request.context.backend, &"Catalog.ListDatacenters", control, fetch, |names| {
+                size_of_val(&names[..])
+            })
             .await?;
         return Ok(response::from_cache(response::json(&request, &reply.answer)?, age));
     }
@@ -127,7 +129,7 @@ pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse>
             services_of(&found, &renderer).map(|service| (service.id.clone(), service)).collect::<BTreeMap<_, _>>(),
         ),
     });
-    Ok(response::json_bytes(meta, renderer.json(&found)?.bytes, false))
+    Ok(response::json_bytes(meta, renderer.json(&found)?.bytes(), false))
 }
 
 fn services_of<'a>(
@@ -148,5 +150,5 @@ pub(super) async fn node_services(request: ApiRequest) -> Result<Response, Error
         },
         None => NodeServices { node: None, services: None },
     };
-    Ok(response::json_bytes(meta, renderer.json(&list)?.bytes, false))
+    Ok(response::json_bytes(meta, renderer.json(&list)?.bytes(), false))
 }

@@ -4,19 +4,22 @@
 //! that do not depend on distances come from the cache of rendered replies.
 
 use std::fmt::{Debug, Write};
+use std::sync::Arc;
 
-use agent_backend::Reply;
+use agent_backend::Reuse;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
-use agent_backend::views::{FromView, VIEW_AGE_MAX, Viewed};
-use agent_cache::{Cached, Encoded, Renderings, SharedRow};
+use agent_backend::views::VIEW_AGE_MAX;
+use agent_cache::{Answer, Cached, Encoded, Renderings, Row, SharedRow, Viewed};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
+use agent_runtime::bulk;
 use agent_store::query::NodeMeta;
 use axum::response::Response;
 use futures_util::FutureExt;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::endpoints::coordinate;
 use crate::handler::error::{Error, ErrorResponse};
@@ -80,19 +83,36 @@ impl RowRenderer {
         rows: Vec<T>,
         convert: fn(&T) -> R,
     ) -> Result<Encoded, Error> {
+        self.list(&self.last, rows, |row| self.rows(std::iter::once(convert(row))))
+    }
+
+    /// Renders an answer of the agent cache. Of a list, only the rows that `last` lacks are decoded.
+    fn kept_rows<T: DeserializeOwned>(
+        &self,
+        answer: &Answer,
+        last: Option<&Encoded>,
+        render: &Render<'_, T>,
+    ) -> Result<Encoded, Error> {
+        let Some(rows) = answer.rows().filter(|_| self.near.is_none()) else { return render(answer.decode()?, self) };
+        self.list(last.unwrap_or(&self.last), rows.to_vec(), |row: &Arc<Row>| render(row.decode_as_list()?, self))
+    }
+
+    /// Joins rows to a list. `render_alone` renders a list with only that row, so that the row gets the indentation of
+    /// an element, or an empty list if the row is left out.
+    fn list<T: SharedRow>(
+        &self,
+        last: &Encoded,
+        rows: Vec<T>,
+        render_alone: impl Fn(&T) -> Result<Encoded, Error>,
+    ) -> Result<Encoded, Error> {
         let close = self.layout.list_end();
         let encode = |row: &T| {
-            let row = convert(row);
-            if !self.matches(&row) {
-                return Ok::<_, Error>(Vec::new());
-            }
-            // The row is encoded inside a list, so that it gets the indentation of an element. The brackets are then
-            // cut off.
-            let list = self.layout.encode(&[row])?;
-            Ok(list[1..list.len() - close.len()].to_vec())
+            let list = render_alone(row)?.bytes();
+            let is_empty = list.starts_with(b"[]");
+            Ok::<_, Error>(if is_empty { Vec::new() } else { list[1..list.len() - close.len()].to_vec() })
         };
-        let list = self.last.next(rows, [b"[", b",", close], encode)?;
-        if list.count == 0 { self.json::<[()]>(&[]) } else { Ok(list) }
+        let list = last.next(rows, [b"[", b",", close], encode)?;
+        Ok(if list.count == 0 { list.replaced(self.json::<[()]>(&[])?.bytes()) } else { list })
     }
 
     pub(super) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Encoded, Error> {
@@ -145,7 +165,7 @@ impl ApiRequest {
         // A response sorted by `?near` is not cached, because distances change without a change of the index.
         if renderer.near.is_some() {
             let (meta, answer) = self.read_catalog(call, params).boxed().await?;
-            return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes, false));
+            return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes(), false));
         }
         let is_gzip = response::accepts_gzip(&self.headers);
         let key = self.rendering_key(view, &call, is_gzip);
@@ -154,10 +174,12 @@ impl ApiRequest {
         // A blocking query is not made conditional on the ETags of cached responses: it mostly ends with a new answer,
         // and would keep the old responses in memory while it waits.
         let known = if params.index == 0 { replies.known(&key) } else { Renderings::default() };
-        let reply = self.read_lazy(&call, &mut params, &known.etags()).await.map_err(ErrorResponse::with_query_meta)?;
+        let etags = known.etags();
+        let reply = self.read_lazy(&call, &mut params, Reuse::of_cache(&etags)).await;
+        let reply = reply.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
         let body = replies.render(&key, &known, reply, render).await?;
-        Ok(response::json_bytes(meta, body.bytes, is_gzip))
+        Ok(response::json_bytes(meta, body.bytes(), is_gzip))
     }
 
     fn rendering_key(&self, view: &str, call: &dyn Debug, is_gzip: bool) -> String {
@@ -169,94 +191,69 @@ impl ApiRequest {
         key
     }
 
-    /// Like [`Self::read_rows`], from the agent cache if the request has `?cached`, or from a view if it blocks.
-    pub(super) async fn read_cacheable_rows<C: Call<Reply: Clone + Sync>>(
+    /// Like [`Self::read_rows`], through the agent cache: on a client, or if the request has `?cached`. The endpoint
+    /// must render each row of a list without regard to the others.
+    pub(super) async fn read_cacheable_rows<C: Call>(
+        &self,
+        params: ReadParams,
+        read: CatalogRead<'_, C>,
+    ) -> Result<Response, ErrorResponse> {
+        if self.backend.is_server() && !self.is_cached() {
+            return self.read_rows(params, read).await;
+        }
+        self.read_through_cache(params, read).boxed().await
+    }
+
+    async fn read_through_cache<C: Call>(
         &self,
         mut params: ReadParams,
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
+        let renderer = self.renderer(&read.call, params, read.schema).await?;
+        let cached = self.answer(&read.call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        let Cached { reply, age, is_streamed } = cached;
+        let is_gzip = response::accepts_gzip(&self.headers);
+        // A server renders the same request from its own rows too.
+        let key = self.rendering_key(read.view, &read.call, is_gzip) + " cached";
+        // A rendering sorted by `?near` is not shared, because distances change without a change of the answer.
+        let etag = if renderer.near.is_some() { None } else { reply.etag };
+        let render = |last: Option<&Encoded>| {
+            let body = || compressed_if(is_gzip, renderer.kept_rows(&reply.answer, last, read.render)?);
+            bulk::run_now(reply.answer.weight(), body)
+        };
+        let body = self.context.discovery.replies.cached_or(&key, reply.index, etag, render).boxed().await?;
+        let meta = QueryMeta::with_consistency(&reply, params.consistency).streamed_if(is_streamed);
+        let response = response::json_bytes(meta, body.bytes(), is_gzip);
+        Ok(if self.is_cached() { response::from_cache(response, age) } else { response })
+    }
+
+    /// Gets the answer from the agent cache, from a view, or else from the servers. `params` become those of the reply.
+    async fn answer<C: Call>(&self, call: &C, params: &mut ReadParams) -> Result<Cached<Answer>, Error> {
+        let cache = &self.context.discovery.cache;
         if self.is_cached() {
-            return self.read_cached_rows(params, read).boxed().await;
+            let reading = cache.call(&self.backend, call, params.to_options()).boxed();
+            return Ok(self.stop.run_until_cancelled(reading).await.ok_or(Error::ShuttingDown)??);
         }
-        if let Some(from_view) = C::FROM_VIEW
-            && self.may_stream(params)
-            && let Some(response) = self.read_streamed_rows(&mut params, &read, from_view).boxed().await?
-        {
-            return Ok(response);
+        if self.may_stream(*params) {
+            match self.stop.run_until_cancelled(cache.block_on_view(&self.backend, call, params.to_options())).await {
+                Some(Viewed::Answer(reply)) => return Ok(Cached { reply, age: None, is_streamed: true }),
+                Some(Viewed::AskServers { wait }) => params.wait = wait,
+                None => {}
+            }
         }
-        self.read_rows(params, read).await
+        let read = cache.begin_read(&self.backend, call, params.index > 0);
+        let reply = self.read_lazy(call, params, read.reuse()).await?;
+        Ok(Cached::new(read.complete(reply).await?, None))
     }
 
     /// Whether a view may answer this blocking query. Consul has the same conditions for its streaming backend, but
     /// ignores `?consistent` and `?max_stale`.
     fn may_stream(&self, params: ReadParams) -> bool {
         params.index > 0
-            && !self.backend.is_server()
             && (params.max_stale.is_zero() || params.max_stale >= VIEW_AGE_MAX)
             && params.consistency != ConsistencyMode::Consistent
             && self.params.non_empty("near").is_none()
             && !self.params.has("merge-central-config")
-    }
-
-    /// Answers a blocking query from a view, the client's streamed copy of a service's instances. Returns `None` if no
-    /// view can answer; `params` then hold the remaining wait.
-    async fn read_streamed_rows<C: Call>(
-        &self,
-        params: &mut ReadParams,
-        read: &CatalogRead<'_, C>,
-        from_view: FromView<C>,
-    ) -> Result<Option<Response>, ErrorResponse> {
-        let Some(view) = self.backend.view((from_view.query)(&read.call)) else { return Ok(None) };
-        let renderer = self.renderer(&read.call, *params, read.schema).await?;
-        let state = match self.stop.run_until_cancelled(view.block(&self.backend, params.to_options())).await {
-            Some(Viewed::Answer(state)) => state,
-            Some(Viewed::AskServers { wait }) => {
-                params.wait = wait;
-                return Ok(None);
-            }
-            None => return Ok(None),
-        };
-        let meta = QueryMeta::with_consistency(&state, params.consistency).streamed_if(true);
-        let answer = || from_view.reply(&read.call, &state).answer;
-        Ok(Some(self.respond_with_copy(read, renderer, &state, meta, answer).await?))
-    }
-
-    /// Responds with an answer that this agent keeps, in a view or in the agent cache. Only the first request for a
-    /// `reply` calls `answer` and renders it.
-    async fn respond_with_copy<C: Call, T>(
-        &self,
-        read: &CatalogRead<'_, C>,
-        renderer: RowRenderer,
-        reply: &Reply<T>,
-        meta: QueryMeta,
-        answer: impl FnOnce() -> C::Reply,
-    ) -> Result<Response, Error> {
-        let is_gzip = response::accepts_gzip(&self.headers);
-        let key = self.rendering_key(read.view, &read.call, is_gzip);
-        // A rendering sorted by `?near` is not shared, because distances change without a change of the answer.
-        let etag = if renderer.near.is_some() { None } else { reply.etag };
-        let render = |last: Option<&Encoded>| compressed_if(is_gzip, (read.render)(answer(), &renderer.after(last))?);
-        let body = self.context.discovery.replies.cached_or(&key, reply.index, etag, render).await?;
-        Ok(response::json_bytes(meta, body.bytes, is_gzip))
-    }
-
-    async fn read_cached_rows<C: Call<Reply: Clone + Sync>>(
-        &self,
-        params: ReadParams,
-        read: CatalogRead<'_, C>,
-    ) -> Result<Response, ErrorResponse> {
-        let cache = &self.context.discovery.cache;
-        if !cache.admits(&self.backend, &read.call) {
-            let stale = ReadParams { consistency: ConsistencyMode::Stale, ..params };
-            return Ok(response::from_cache(self.read_rows(stale, read).boxed().await?, None));
-        }
-        let renderer = self.renderer(&read.call, params, read.schema).await?;
-        let reading = self.stop.run_until_cancelled(cache.call(&self.backend, &read.call, params.to_options())).await;
-        let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
-        let Cached { reply, age, is_streamed } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
-        let meta = QueryMeta::with_consistency(&reply, params.consistency).streamed_if(is_streamed);
-        let answer = || C::Reply::clone(&reply.answer);
-        Ok(response::from_cache(self.respond_with_copy(&read, renderer, &reply, meta, answer).await?, age))
     }
 
     /// The pairs of all `?node-meta=name:value`.
@@ -274,7 +271,7 @@ impl ApiRequest {
         call: C,
         mut params: ReadParams,
     ) -> Result<(QueryMeta, C::Reply), ErrorResponse> {
-        let reply = self.read_lazy(&call, &mut params, &[]).await.map_err(ErrorResponse::with_query_meta)?;
+        let reply = self.read_lazy(&call, &mut params, Reuse::NOTHING).await.map_err(ErrorResponse::with_query_meta)?;
         let reply = reply.evaluate().await.map_err(Error::from)?;
         Ok((QueryMeta::with_consistency(&reply, params.consistency), reply.answer))
     }
@@ -284,5 +281,5 @@ fn compressed_if(is_gzip: bool, body: Encoded) -> Result<Encoded, Error> {
     if !is_gzip {
         return Ok(body);
     }
-    response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
+    response::compress(&body.bytes()).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
 }

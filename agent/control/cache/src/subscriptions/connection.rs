@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::subscriber::Error;
+use super::view::Error;
 
 /// How often a server is pinged. Only a ping tells a paused or unreachable server from one whose services do not
 /// change.

@@ -6,7 +6,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::Backend;
 use agent_backend::views::{MessageError, ViewUpdate};
 use agent_rpc::DialError;
 use bytes::{Bytes, BytesMut};
@@ -16,9 +15,12 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
+use super::State;
 use super::connection::Connection;
-use super::{Shared, States};
+use super::feed::Feed;
+use crate::Row;
 
+const OPEN_VIEWS: &str = "quorate.views.open";
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The range from which a subscription's lifetime is drawn. After that time it moves to the first server of the
 /// rotation, so that a restarted server gets its share of subscriptions again.
@@ -66,34 +68,39 @@ impl Error {
 }
 
 pub(super) struct Subscriber<'a> {
-    shared: &'a Shared,
-    backend: Backend,
+    feed: &'a Feed,
     request: Bytes,
-    states: &'a States,
+    /// The rows of the last update, to which the next one refers.
+    rows: Arc<[Arc<Row>]>,
     /// The connection of the last subscription, which is kept open for the next one.
     connection: Option<Arc<Connection>>,
 }
 
 impl<'a> Subscriber<'a> {
-    pub(super) fn new(shared: &'a Shared, backend: Backend, request: Bytes, states: &'a States) -> Self {
-        Self { shared, backend, request, states, connection: None }
+    pub(super) fn new(feed: &'a Feed, request: Bytes) -> Self {
+        metrics::gauge!(OPEN_VIEWS).increment(1.0);
+        Self { feed, request, rows: Arc::default(), connection: None }
     }
 
     /// Subscribes again and again, and returns when no server takes the subscription.
     pub(super) async fn run(mut self) {
         let mut rng = SmallRng::from_os_rng();
         let mut tried = Vec::new();
-        while let Some(server) = self.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
+        while let Some(server) = self.feed.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
             let lifetime = Duration::from_millis(rng.random_range(LIFETIME_MS));
             let ended = timeout(lifetime, self.follow(server)).await;
-            let had_snapshot = self.states.send_replace(None).is_some();
+            let had_snapshot = self.feed.is_streaming();
+            if had_snapshot {
+                self.feed.interrupt(State::Moving);
+                self.rows = Arc::default();
+            }
             if let Ok(Err(error)) = ended {
                 tracing::debug!(target: "agent.client", %server, %error, "subscription ended");
                 match error {
                     Error::Denied(_) | Error::RateLimit(_) | Error::Message(_) => return,
                     Error::Declined(_) => {}
-                    Error::Unavailable(_) => self.backend.leave_outdated_server(server).await,
-                    _ => self.backend.demote_server(server),
+                    Error::Unavailable(_) => self.feed.backend.leave_outdated_server(server).await,
+                    _ => self.feed.backend.demote_server(server),
                 }
             }
             tried.push(server);
@@ -105,7 +112,11 @@ impl<'a> Subscriber<'a> {
     }
 
     async fn follow(&mut self, server: SocketAddr) -> Result<(), Error> {
-        let connection = self.shared.connections.to(server, self.backend.admit_call()?, self.backend.tasks());
+        let connection = self.feed.cache.0.subscriptions.connections.to(
+            server,
+            self.feed.backend.admit_call()?,
+            self.feed.backend.tasks(),
+        );
         self.connection = Some(Arc::clone(&connection));
         let mut received = BytesMut::new();
         let snapshot = async {
@@ -119,7 +130,7 @@ impl<'a> Subscriber<'a> {
         }
     }
 
-    async fn apply_next(&self, body: &mut RecvStream, received: &mut BytesMut) -> Result<(), Error> {
+    async fn apply_next(&mut self, body: &mut RecvStream, received: &mut BytesMut) -> Result<(), Error> {
         let update = loop {
             if let Some(update) = ViewUpdate::take(received)? {
                 break update;
@@ -130,8 +141,15 @@ impl<'a> Subscriber<'a> {
             body.flow_control().release_capacity(data.len())?;
             received.extend_from_slice(&data);
         };
-        let reply = update.apply(self.states.borrow().as_ref().map_or(&[], |state| &state.answer))?;
-        self.states.send_replace(Some(Arc::new(reply)));
+        let key = self.feed.cache.0.store.row_key;
+        let reply = update.apply(&self.rows, |instance| Row::new(key, &agent_codec::encode(&instance)))?;
+        self.rows = self.feed.publish_streamed(reply).rows;
         Ok(())
+    }
+}
+
+impl Drop for Subscriber<'_> {
+    fn drop(&mut self) {
+        metrics::gauge!(OPEN_VIEWS).decrement(1.0);
     }
 }

@@ -1,0 +1,153 @@
+//! Lets a follower answer default and consistent reads from its own state (Raft thesis, 6.4).
+//!
+//! In a *round*, the follower asks the leader for one read index for all the reads that wait, and applies its log up to
+//! there. If a round fails, its reads are forwarded. So is a lone read, for which a round would save no message.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use parking_lot::Mutex;
+use shared_time::Moment;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use crate::operations::performing::Performing;
+use crate::operations::read_index::ReadIndex;
+use crate::routing::route::LocalRole;
+use crate::server::LocalServer;
+use crate::server::freshness::Staleness;
+use crate::{Backend, Consistency};
+
+const MODES: [Consistency; 2] = [Consistency::Default, Consistency::Consistent];
+/// Reads count as concurrent for this long after two have overlapped.
+const OVERLAP_MEMORY: Duration = Duration::from_millis(100);
+/// How long a round waits for the leader's answer, on a quick network.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long a round waits for the log, unless the leader's answer took longer. It is a sync of an ordinary disk.
+const CATCH_UP_TIME: Duration = Duration::from_millis(5);
+/// After a failed round, reads are forwarded at once for this long.
+const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(crate) struct FollowerReads {
+    pace: Mutex<Pace>,
+    /// The rounds of each of [`MODES`].
+    rounds: [Rounds; 2],
+}
+
+#[derive(Default)]
+struct Pace {
+    /// The reads under way, without blocking queries.
+    under_way: usize,
+    concurrent_until: Moment,
+    paused_until: Moment,
+}
+
+#[derive(Default)]
+struct Rounds {
+    begun: AtomicU64,
+    /// The number of the last round that a read waits for.
+    wanted: AtomicU64,
+    is_wanted: Notify,
+    /// The number of the last round that has ended, and whether it has succeeded.
+    ended: watch::Sender<(u64, bool)>,
+}
+
+/// A read at a follower, from its arrival to its reply.
+pub(super) struct FollowerRead<'a> {
+    reads: &'a FollowerReads,
+    is_counted: bool,
+    joins_round: bool,
+}
+
+impl FollowerReads {
+    /// A blocking query always joins a round, so that it waits here and not at the leader.
+    pub(super) fn begin(&self, is_blocking: bool) -> FollowerRead<'_> {
+        let now = clock::now();
+        let mut pace = self.pace.lock();
+        if !is_blocking {
+            if pace.under_way > 0 {
+                pace.concurrent_until = now + OVERLAP_MEMORY;
+            }
+            pace.under_way += 1;
+        }
+        let joins_round = (is_blocking || now < pace.concurrent_until) && now >= pace.paused_until;
+        FollowerRead { reads: self, is_counted: !is_blocking, joins_round }
+    }
+
+    fn rounds(&self, consistency: Consistency) -> &Rounds {
+        &self.rounds[usize::from(consistency == Consistency::Consistent)]
+    }
+}
+
+impl FollowerRead<'_> {
+    /// Whether this server's state has all that the leader's had at some moment after this call began.
+    pub(super) async fn is_confirmed(&self, consistency: Consistency) -> bool {
+        if !self.joins_round {
+            return false;
+        }
+        let rounds = self.reads.rounds(consistency);
+        let next = rounds.begun.load(Ordering::SeqCst) + 1;
+        if rounds.wanted.fetch_max(next, Ordering::SeqCst) < next {
+            rounds.is_wanted.notify_one();
+        }
+        rounds.ended.subscribe().wait_for(|(number, _)| *number >= next).await.is_ok_and(|ended| ended.1)
+    }
+}
+
+impl Drop for FollowerRead<'_> {
+    fn drop(&mut self) {
+        if self.is_counted {
+            self.reads.pace.lock().under_way -= 1;
+        }
+    }
+}
+
+impl Backend {
+    pub(crate) fn start_read_rounds(&self) {
+        for consistency in MODES {
+            let backend = self.clone();
+            self.tasks().spawn("read index", async move {
+                let Some(server) = backend.local_server() else { return };
+                backend.tasks().token().run_until_cancelled(backend.run_rounds(server, consistency)).await;
+                server.follower_reads.rounds(consistency).ended.send_replace((u64::MAX, false));
+            });
+        }
+    }
+
+    async fn run_rounds(&self, server: &LocalServer, consistency: Consistency) {
+        let rounds = server.follower_reads.rounds(consistency);
+        loop {
+            while rounds.wanted.load(Ordering::SeqCst) <= rounds.begun.load(Ordering::SeqCst) {
+                rounds.is_wanted.notified().await;
+            }
+            // Yielding lets all reads that are ready share the round.
+            tokio::task::yield_now().await;
+            let number = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
+            let is_confirmed = self.catch_up(server, consistency).await.is_some();
+            if is_confirmed {
+                metrics::counter!("quorate.backend.read_rounds").increment(1);
+            } else {
+                metrics::counter!("quorate.backend.failed_read_rounds").increment(1);
+                server.follower_reads.pace.lock().paused_until = clock::now() + FAILURE_PAUSE;
+            }
+            rounds.ended.send_replace((number, is_confirmed));
+        }
+    }
+
+    /// Asks the leader for a read index, and waits until that is applied. None if this server trails.
+    async fn catch_up(&self, server: &LocalServer, consistency: Consistency) -> Option<()> {
+        let LocalRole::Follower { leader: Some(leader) } = server.role() else { return None };
+        let is_current = || server.freshness().staleness == Staleness::Current;
+        if !is_current() {
+            return None;
+        }
+        let start = clock::now();
+        let mut asking = Performing { operation: ReadIndex(consistency), reply: None };
+        timeout(self.widen(ANSWER_TIME_MAX), self.send_to_leader(&leader, &mut asking)).await.ok()?.ok()?;
+        let limit = clock::now().since(start).max(CATCH_UP_TIME);
+        timeout(limit, server.raft().until_applied(asking.reply?)).await.ok()?;
+        is_current().then_some(())
+    }
+}
