@@ -67,11 +67,12 @@ DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost
 WITH_CASES = {"production", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
 SINGLE_REPETITION = {"conditions", "counts", "training", *WITH_CASES}
 TOOLS = {"single": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
-TOOLS["production"] = ["wrk", "dnsperf", "openssl"]
+TOOLS["production"] = ["wrk", "dnsperf", "openssl", "haproxy", "nft"]
 TOOLS["zones"] = ["wrk", "cc"]
 TOOLS["counts"] = ["perf", "valgrind", "vgdb", "readelf"]
 TOOLS["history"] = ["wrk"]
-TOOLS["identity"] = TOOLS["training"] = TOOLS["bulk_production"] = ["openssl"]
+TOOLS["identity"] = TOOLS["training"] = ["openssl"]
+TOOLS["bulk_production"] = ["openssl", "nft"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from bench import secured
+from bench import reference, secured
 from bench.agents import BenchError, Http, Run, Samples, cpu_s, now
 from bench.profiler import profiled
 from bench.secured import LIMITED_TOKEN, SecuredAgents
@@ -53,13 +53,16 @@ LIST = "list of 500 services"
 KEY = "a key"
 STALE_KEY = "a key, ?stale"
 HEALTH_READS = (HEALTH, CHANGING_HEALTH, CACHED_HEALTH)
+SKEWED_READS = (HEALTH, CACHED_HEALTH)
 READS = (*HEALTH_READS, DNS, LIST, KEY, STALE_KEY)
 WRITES = "writes"
 AUDITED_WRITES = "writes with the audit log"
+REFERENCE = "two HAProxies"
 
 RATE = "requests/s"
 P99 = "p99, ms"
 CPU = "CPU per request, µs"
+LEADER_CPU = "leader's CPU per request, µs"
 CHANGE_RATE = "changes/s"
 CACHE_FILL = "pairs requested before the load, %"
 
@@ -74,7 +77,12 @@ def many(read: str) -> str:
     return f"{read}: many"
 
 
-CASES = (*map(one, READS), *map(many, READS), WRITES, AUDITED_WRITES)
+def skewed(read: str) -> str:
+    """Returns the name of the case in which a few names are hot, and most are rare."""
+    return f"{read}: skewed"
+
+
+CASES = (*map(one, READS), *map(many, READS), *map(skewed, SKEWED_READS), WRITES, AUDITED_WRITES, REFERENCE)
 
 
 def production(run: Run) -> Samples:
@@ -89,10 +97,16 @@ def production(run: Run) -> Samples:
     if is_chosen(run, *READS):
         with secured.cluster(run) as cluster:
             yield from Bench(run, cluster).reads()
+    if run.chooses(REFERENCE) and run.name != "Consul":
+        with reference.proxies(run, VALUE) as url:
+            result = run_wrk(CONNECTIONS, run.options.secs, url, "--", "read")
+        if result.failed or not result.succeeded:
+            raise BenchError(f"{REFERENCE}: {result.failed} errors beside {result.succeeded} successes")
+        yield REFERENCE, RATE, result.per_s
 
 
 def is_chosen(run: Run, *reads: str) -> bool:
-    return run.chooses(*map(one, reads), *map(many, reads))
+    return run.chooses(*map(one, reads), *map(many, reads), *(skewed(it) for it in reads if it in SKEWED_READS))
 
 
 @dataclass(frozen=True)
@@ -196,7 +210,7 @@ class Bench:
                 rows=lambda entries: [entry["Value"] for entry in entries],
                 expected_rows=lambda number, _: [key_value(number)],
             )
-            yield from self.both_ways(read)
+            yield from self.each_draw(read)
 
     def service_list(self) -> Samples:
         tokens = self.create_tokens("service_prefix", "team")
@@ -209,7 +223,7 @@ class Bench:
             rows=list,
             expected_rows=lambda _, token: ["consul", *map(service_name, filter(token.sees, range(self.names)))],
         )
-        yield from self.both_ways(read)
+        yield from self.each_draw(read)
 
     def health(self, tokens: Sequence[Token]) -> Samples:
         def path(query: str, service: int) -> str:
@@ -230,11 +244,16 @@ class Bench:
                 rows=lambda entries: [entry["Node"]["Node"] for entry in entries if entry["Checks"]],
                 expected_rows=visible_nodes,
             )
-            yield from self.both_ways(read)
+            yield from self.each_draw(read)
 
-    def both_ways(self, read: Read) -> Samples:
+    def each_draw(self, read: Read) -> Samples:
         all_pairs = list(itertools.product(range(read.names), read.tokens))
-        for case, pairs in (one(read.title), all_pairs[:1]), (many(read.title), all_pairs):
+        draws = {one(read.title): all_pairs[:1], many(read.title): all_pairs}
+        if read.title in SKEWED_READS:
+            # Zipf's law: the n-th name is read 1/n times as often as the first.
+            weights = [1 / (name + 1) for name, _ in all_pairs]
+            draws[skewed(read.title)] = random.choices(all_pairs, weights, k=10 * len(all_pairs))
+        for case, pairs in draws.items():
             if not self.run.chooses(case):
                 continue
             requests = [(read.path(name), token.secret) for name, token in pairs]
@@ -242,7 +261,7 @@ class Bench:
             if case == many(CACHED_HEALTH):
                 yield case, CACHE_FILL, 100 * self.fill_cache(requests) / len(requests)
             # The first name is asked for with each token, which would show an answer that two tokens share.
-            checked = [*pairs[:TOKENS], pairs[-1]]
+            checked = [*(pairs if case == one(read.title) else all_pairs)[:TOKENS], pairs[-1]]
             samples = self.measure(case, self.random_reads, partial(self.check_rows, read, checked))
             if read.title == CHANGING_HEALTH:
                 samples = self.beside_changes(case, samples, sorted({name for name, _ in pairs}))
@@ -372,15 +391,17 @@ class Bench:
             seconds = max(seconds, min(needed_s, SLOW_LOAD_S))
         check()
         with profiled(self.run, case, self.cluster.servers, self.cluster.client):
-            before_s = cpu_s(self.cluster.agents)
+            before_s, leader_before_s = cpu_s(self.cluster.agents), self.cluster.leader.cpu_s()
             result = load(seconds)
             used_s = cpu_s(self.cluster.agents) - before_s
+            leader_s = self.cluster.leader.cpu_s() - leader_before_s
         if result.failed or not result.succeeded:
             raise BenchError(f"{case}: {result.failed} errors beside {result.succeeded} successes")
         check()
         yield case, RATE, result.per_s
         yield case, P99, result.p99_ms
         yield case, CPU, used_s * 1e6 / result.succeeded
+        yield case, LEADER_CPU, leader_s * 1e6 / result.succeeded
 
     def create_tokens(self, resource: str, group: str) -> list[Token]:
         """Returns ten tokens that see everything, the client's own first, and ten that each see other groups."""

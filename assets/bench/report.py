@@ -1,4 +1,4 @@
-"""Measures one build beside Consul 1.8.7 and etcd for at most 40 minutes, and writes the tables of performance.md."""
+"""Measures one build beside Consul 1.8.7 and etcd for at most an hour, and writes the tables of performance.md."""
 
 import argparse
 import contextlib
@@ -19,16 +19,16 @@ from lab import programs
 
 HERE = Path(__file__).resolve().parent
 PAGE = HERE.parent / "docs/performance.md"
-RUN_LIMIT_S = 40 * 60
+RUN_LIMIT_S = 60 * 60
 BENCH_LIMIT_S = 12 * 60
 STOP_LIMIT_S = 10
 ROUNDS = 3
 LOAD_S = 2
-# `production` has one round, because Consul takes minutes to load its catalog and fill its cache.
+# A round of `production` takes minutes, in which Consul loads its catalog and fills its cache.
 PRODUCTION_LOAD_S = 3
 # The first round has all benchmarks, so that the time limit costs only repetitions.
-REPEATED = ("replicated", "zones", "ceiling", "single", "failover", "history")
-ONCE = ("production", "bulk_production", "bulk", "bulk_large", "bulk_busy", "counts", "watchers", "record")
+REPEATED = ("replicated", "zones", "ceiling", "single", "failover", "history", "production")
+ONCE = ("bulk_production", "bulk", "bulk_large", "bulk_busy", "counts", "watchers", "record")
 # The page has no figures of Consul for these benchmarks. In `record`, Consul would take seven minutes.
 WITHOUT_CONSUL = ("bulk_large", "bulk_busy", "counts", "record")
 WITH_ETCD = ("replicated", "zones")

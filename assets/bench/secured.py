@@ -1,6 +1,7 @@
 """Clusters as they run in production: with a gossip key, verified TLS, and ACLs that deny by default."""
 
 import contextlib
+import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -25,7 +26,7 @@ class SecuredAgents:
     client: Agent
     # The directory has the certificates, and the audit logs in a folder for each agent.
     directory: Path
-    # Lets the client connect to the leader's RPC port from now on.
+    # Lets a Quorate client connect to the leader's RPC port from now on.
     unblock_leader: Callable[[], None]
 
     @property
@@ -86,9 +87,12 @@ def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = Fals
         for server in servers:
             wait_for("the ACL system", partial(server.http.probe, "/v1/acl/policies"), every_s=0.05)
         create_token(servers[0], "limited")
-        to_leader = f"from {run.address(4)} to {servers[0].address} ipproto tcp dport 8300"
         block = stack.enter_context(contextlib.ExitStack())
-        block.enter_context(routing_rules(f"pref 10 {to_leader} prohibit"))
+        if run.name == "Consul":
+            stack.enter_context(redirection(run.address(4), servers[0].address, servers[1].address))
+        else:
+            to_leader = f"from {run.address(4)} to {servers[0].address} ipproto tcp dport 8300"
+            block.enter_context(routing_rules(f"pref 10 {to_leader} prohibit"))
         client = start(4, client_config)
 
         def client_writes() -> bool:
@@ -97,6 +101,21 @@ def cluster(run: Run, config: Settings | None = None, has_audit_log: bool = Fals
 
         wait_for("a write through the client", client_writes, every_s=0.05)
         yield SecuredAgents(servers, client, directory, block.close)
+
+
+@contextlib.contextmanager
+def redirection(client: str, leader: str, follower: str) -> Iterator[None]:
+    """Leads a client's connections from the leader's RPC port to that of a follower.
+
+    Consul's client would fail the requests that meet a refused connection, whenever it changes its server.
+    """
+    rule = f"ip saddr {client} ip daddr {leader} tcp dport 8300 dnat to {follower}"
+    table = f"table ip bench {{ chain out {{ type nat hook output priority -100; {rule}; }}; }}"
+    subprocess.run(["nft", table], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete table ip bench"], check=True)
 
 
 def create_token(leader: Agent, name: str, denials: Sequence[str] = ()) -> str:

@@ -124,6 +124,15 @@ def production_tables(medians: Medians) -> str:
     one += [row(case, case) for case in (production.WRITES, production.AUDITED_WRITES)]
     many = [row(read, production.many(read)) for read in production.READS]
     parts = [markdown(["one name, one token", *head], one), markdown(["500 names, 20 tokens", *head], many)]
+    skewed = [row(read, production.skewed(read)) for read in production.SKEWED_READS]
+    parts.append(markdown(["the same, with a few hot names", *head], skewed))
+    of_leader = "production", production.many(production.KEY), production.LEADER_CPU
+    ours, theirs = (figure(medians.get((name, *of_leader))) for name in PROGRAMS)
+    proxied = medians.get((PROGRAMS[0], "production", production.REFERENCE, production.RATE))
+    parts.append(
+        f"A default read of a key takes {ours} µs of the leader's CPU time, and {theirs} µs in Consul.\n"
+        f"HAProxy passes {figure(proxied)} requests a second by HTTP/2 and TLS to a second one that answers at once."
+    )
     for name in PROGRAMS:
         key = (name, "production", production.many(production.CACHED_HEALTH), production.CACHE_FILL)
         if (percent := medians.get(key, 100)) < 100:

@@ -176,7 +176,13 @@ impl AgentCache {
     pub async fn block_on_view<C: Call>(&self, backend: &Backend, call: &C, options: ReadOptions) -> Viewed {
         let mut once = Frequency::default();
         once.count();
-        let subscribe = |_| self.subscribe(backend, call, &Key::of_call(backend, call), once);
+        let subscribe = |_| {
+            let states = self.subscribe(backend, call, &Key::of_call(backend, call), once);
+            if states.is_none() {
+                metrics::counter!("quorate.views.over_limit").increment(1);
+            }
+            states
+        };
         let Some(mut states) = self.view_query(backend, call).and_then(subscribe) else {
             return Viewed::AskServers { wait: options.wait };
         };
