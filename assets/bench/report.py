@@ -1,4 +1,4 @@
-"""Measures one build beside Consul 1.8.7 and etcd for at most an hour, and writes the tables of performance.md."""
+"""Measures one build beside Consul 1.8.7 and etcd for at most 40 minutes, and writes the tables of performance.md."""
 
 import argparse
 import contextlib
@@ -19,7 +19,7 @@ from lab import programs
 
 HERE = Path(__file__).resolve().parent
 PAGE = HERE.parent / "docs/performance.md"
-RUN_LIMIT_S = 60 * 60
+RUN_LIMIT_S = 40 * 60
 BENCH_LIMIT_S = 12 * 60
 STOP_LIMIT_S = 10
 ROUNDS = 3
