@@ -148,7 +148,6 @@ fn a_follower_answers_concurrent_reads_with_the_last_write_and_holds_blocking_qu
     let blocking = format!("/v1/kv/a?raw&index={}", leader.get("/v1/kv/a").index().expect("an index"));
     let held = || [leader, follower].map(|server| crate::streaming::gauge(server, "queries_blocking"));
     let before = held();
-    std::thread::sleep(std::time::Duration::from_secs(1));
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| follower.get(&blocking));
         eventually("the follower holds the query", held, |now| *now == [before[0], before[1] + 1.0]);

@@ -95,7 +95,7 @@ mod tests {
     fn the_last_answer_is_cached_unless_it_has_no_instances() {
         let cache = ServiceCache::new(true);
         let some = Arc::new(ServiceInstances::new(many(3)));
-        let [first, second, third] = std::array::from_fn(|_| ETag::unique());
+        let [first, second, third] = [1, 2, 3].map(ETag);
         assert_eq!(etags(&cache, &[1]), [None]);
         cache.put(query(1), first, &some);
         cache.put(query(2), second, &some);
@@ -109,7 +109,7 @@ mod tests {
     fn the_least_recently_used_entry_is_evicted() {
         let cache = ServiceCache::new(false);
         let one = Arc::new(ServiceInstances::new(many(1)));
-        let etag = ETag::unique();
+        let etag = ETag(1);
         for service in 0..ENTRIES_MAX.get() {
             cache.put(query(service), etag, &one);
             cache.get(&query(service));

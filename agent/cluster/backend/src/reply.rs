@@ -1,7 +1,6 @@
 //! The options and the reply of a read.
 
 use std::fmt::Debug;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::task::Context;
@@ -50,13 +49,6 @@ impl ReadOptions {
 /// reply has the same tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ETag(pub u64);
-
-impl ETag {
-    /// Returns a random tag.
-    pub fn unique() -> Self {
-        Self(RandomState::new().hash_one(()))
-    }
-}
 
 /// The result of a read.
 #[derive(Clone, Debug)]

@@ -170,7 +170,7 @@ async fn an_answer_revalidates_until_its_index_changes() {
     server.backend.write(register("one")).await.expect("written");
     let etag = server.backend.call(nodes.clone(), ReadOptions::STALE).await.expect("read").etag.expect("a tag");
     assert_eq!(server.backend.revalidate(&nodes, etag), Some(0));
-    assert_eq!(server.backend.revalidate(&nodes, ETag::unique()), None);
+    assert_eq!(server.backend.revalidate(&nodes, ETag(0)), None);
     server.backend.write(set("other", "1")).await.expect("written");
     assert_eq!(server.backend.revalidate(&nodes, etag), Some(0));
     server.backend.write(register("two")).await.expect("written");
@@ -197,8 +197,8 @@ async fn another_agent_gets_no_rows_while_it_knows_their_tag() {
     server.backend.write(register("one")).await.expect("written");
     let (has_rows, first) = read(&[]).await;
     assert!(has_rows);
-    assert_eq!(read(&[ETag::unique(), first]).await, (false, first));
-    assert_eq!(read(&[ETag::unique()]).await, (true, first));
+    assert_eq!(read(&[ETag(0), first]).await, (false, first));
+    assert_eq!(read(&[ETag(0)]).await, (true, first));
     server.backend.write(register("two")).await.expect("written");
     let (has_rows, second) = read(&[first]).await;
     assert!(has_rows && second != first);

@@ -202,7 +202,7 @@ impl AgentCache {
     }
 }
 
-/// Waits until a view has passed `min_index`. None if the view has ended, or may never reach that index.
+/// Waits until a view has passed `min_index`. None if the view is closed, or may never reach that index.
 async fn until_view_passes(states: &mut States, backend: &Backend, min_index: u64) -> Option<()> {
     let first = index_of_view(states).await?;
     if first < min_index && backend.older_state_wait().is_some() {

@@ -178,6 +178,8 @@ impl ReplyCache {
 mod tests {
     use agent_backend::calls::kv::KvKeys;
     use bytes::Bytes;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
 
     use super::*;
 
@@ -185,7 +187,7 @@ mod tests {
     type Version = (u64, Option<ETag>);
 
     fn at(index: u64) -> Version {
-        (index, Some(ETag::unique()))
+        (index, Some(ETag(SmallRng::from_os_rng().random())))
     }
 
     /// Renders `text`, followed by the first letter of the last rendering.

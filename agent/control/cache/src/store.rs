@@ -71,7 +71,7 @@ struct Query {
     readers_weight: usize,
 }
 
-/// What a conditional read can name.
+/// The cached rows and answers of a query, which a conditional read names.
 #[derive(Default)]
 struct Known {
     /// The rows that are in use, in the order of their IDs.

@@ -40,7 +40,7 @@ use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
 use crate::acl::permission::Permission;
-use crate::calls::reading::{Reading, Wishes};
+use crate::calls::reading::{Reading, RequestedReuse};
 use crate::consul::{ReplyError, Server};
 use crate::routing::route::Origin;
 use crate::routing::secondary::AnsweredBy;
@@ -177,7 +177,7 @@ pub(crate) struct Row {
 }
 
 /// Serves a call of another Quorate agent.
-type Handler = fn(Backend, Origin, Bytes, ReadOptions, Wishes) -> BoxFuture<'static, Result<Response, Error>>;
+type Handler = fn(Backend, Origin, Bytes, ReadOptions, RequestedReuse) -> BoxFuture<'static, Result<Response, Error>>;
 
 pub(crate) fn find(method: &str) -> Option<&'static Row> {
     FAMILIES.iter().copied().flatten().find(|row| row.method == method)
@@ -220,8 +220,8 @@ impl Row {
     const fn new<C: Call>() -> Self {
         Self {
             method: C::METHOD,
-            serve: |backend, origin, arguments, options, wishes| {
-                Box::pin(backend.serve::<C>(origin, arguments, options, wishes))
+            serve: |backend, origin, arguments, options, requested| {
+                Box::pin(backend.serve::<C>(origin, arguments, options, requested))
             },
         }
     }

@@ -75,17 +75,17 @@ impl Backend {
         origin: Origin,
         arguments: Bytes,
         options: ReadOptions,
-        wishes: Wishes,
+        requested: RequestedReuse,
     ) -> Result<Response, Error> {
         let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
         let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
         drop(arguments);
-        let reuse = Reuse { takes_pieces: wishes.takes_pieces, ..Reuse::of_cache(&wishes.known) };
+        let reuse = Reuse { takes_pieces: requested.takes_pieces, ..Reuse::of_cache(&requested.known) };
         let reading = Reading { reuse, ..Reading::new(&call, options) };
         let Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } =
             C::execute(&self, origin, reading).await?;
-        let is_known = etag.is_some_and(|etag| wishes.known.contains(&etag));
-        let (answer, rest) = if is_known { (Bytes::new(), None) } else { self.encode(answer, &wishes).await? };
+        let is_known = etag.is_some_and(|etag| requested.known.contains(&etag));
+        let (answer, rest) = if is_known { (Bytes::new(), None) } else { self.encode(answer, &requested).await? };
         Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag, rest })
     }
 
@@ -93,9 +93,9 @@ impl Backend {
     async fn encode<C: Call>(
         &self,
         answer: LazyAnswer<C>,
-        wishes: &Wishes,
+        requested: &RequestedReuse,
     ) -> Result<(Bytes, Option<Box<Rest>>), Error> {
-        match (answer, self.local.as_ref().zip(C::INTO_KEYS).filter(|_| wishes.takes_pieces)) {
+        match (answer, self.local.as_ref().zip(C::INTO_KEYS).filter(|_| requested.takes_pieces)) {
             (LazyAnswer::Partial { first, rest }, Some((server, _))) => {
                 Ok((first, Some(Box::new(Rest { via: server.id(), ..*rest }))))
             }
@@ -105,7 +105,7 @@ impl Backend {
             }
             (answer, _) => {
                 let whole = answer.encode().await?;
-                let Some(rows) = &wishes.rows else { return Ok((whole, None)) };
+                let Some(rows) = &requested.rows else { return Ok((whole, None)) };
                 Ok((bulk::run_now(whole.len(), || rows.leave_out(whole)), None))
             }
         }
@@ -113,13 +113,13 @@ impl Backend {
 }
 
 /// The [`Reuse`] of another agent's call.
-pub(crate) struct Wishes {
+pub(crate) struct RequestedReuse {
     pub(crate) known: Vec<ETag>,
     pub(crate) rows: Option<Box<KnownRows>>,
     pub(crate) takes_pieces: bool,
 }
 
-/// What a read may leave out or share, because its caller has it already or takes it later.
+/// The work that a read may skip, share or defer: cached answers and rows, a shared watch, and later pieces.
 #[derive(Clone, Copy)]
 pub struct Reuse<'a> {
     /// The tags of the answers that the caller has. Another server sends only the tag of such an answer, so the caller

@@ -21,7 +21,7 @@ use crate::{Backend, Consistency};
 
 const MODES: [Consistency; 2] = [Consistency::Default, Consistency::Consistent];
 /// Reads count as concurrent for this long after two have overlapped.
-const OVERLAP_MEMORY: Duration = Duration::from_millis(100);
+const CONCURRENCY_WINDOW: Duration = Duration::from_millis(100);
 /// How long a round waits for the leader's answer, on a quick network.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long a round waits for the log, unless the leader's answer took longer. It is a sync of an ordinary disk.
@@ -31,13 +31,13 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(crate) struct FollowerReads {
-    pace: Mutex<Pace>,
+    load: Mutex<Load>,
     /// The rounds of each of [`MODES`].
     rounds: [Rounds; 2],
 }
 
 #[derive(Default)]
-struct Pace {
+struct Load {
     /// The reads under way, without blocking queries.
     under_way: usize,
     concurrent_until: Moment,
@@ -50,8 +50,8 @@ struct Rounds {
     /// The number of the last round that a read waits for.
     wanted: AtomicU64,
     is_wanted: Notify,
-    /// The number of the last round that has ended, and whether it has succeeded.
-    ended: watch::Sender<(u64, bool)>,
+    /// The number of the last completed round, and whether it has succeeded.
+    completed: watch::Sender<(u64, bool)>,
 }
 
 /// A read at a follower, from its arrival to its reply.
@@ -65,14 +65,14 @@ impl FollowerReads {
     /// A blocking query always joins a round, so that it waits here and not at the leader.
     pub(super) fn begin(&self, is_blocking: bool) -> FollowerRead<'_> {
         let now = clock::now();
-        let mut pace = self.pace.lock();
+        let mut load = self.load.lock();
         if !is_blocking {
-            if pace.under_way > 0 {
-                pace.concurrent_until = now + OVERLAP_MEMORY;
+            if load.under_way > 0 {
+                load.concurrent_until = now + CONCURRENCY_WINDOW;
             }
-            pace.under_way += 1;
+            load.under_way += 1;
         }
-        let joins_round = (is_blocking || now < pace.concurrent_until) && now >= pace.paused_until;
+        let joins_round = (is_blocking || now < load.concurrent_until) && now >= load.paused_until;
         FollowerRead { reads: self, is_counted: !is_blocking, joins_round }
     }
 
@@ -92,14 +92,14 @@ impl FollowerRead<'_> {
         if rounds.wanted.fetch_max(next, Ordering::SeqCst) < next {
             rounds.is_wanted.notify_one();
         }
-        rounds.ended.subscribe().wait_for(|(number, _)| *number >= next).await.is_ok_and(|ended| ended.1)
+        rounds.completed.subscribe().wait_for(|(number, _)| *number >= next).await.is_ok_and(|round| round.1)
     }
 }
 
 impl Drop for FollowerRead<'_> {
     fn drop(&mut self) {
         if self.is_counted {
-            self.reads.pace.lock().under_way -= 1;
+            self.reads.load.lock().under_way -= 1;
         }
     }
 }
@@ -111,7 +111,7 @@ impl Backend {
             self.tasks().spawn("read index", async move {
                 let Some(server) = backend.local_server() else { return };
                 backend.tasks().token().run_until_cancelled(backend.run_rounds(server, consistency)).await;
-                server.follower_reads.rounds(consistency).ended.send_replace((u64::MAX, false));
+                server.follower_reads.rounds(consistency).completed.send_replace((u64::MAX, false));
             });
         }
     }
@@ -130,9 +130,9 @@ impl Backend {
                 metrics::counter!("quorate.backend.read_rounds").increment(1);
             } else {
                 metrics::counter!("quorate.backend.failed_read_rounds").increment(1);
-                server.follower_reads.pace.lock().paused_until = clock::now() + FAILURE_PAUSE;
+                server.follower_reads.load.lock().paused_until = clock::now() + FAILURE_PAUSE;
             }
-            rounds.ended.send_replace((number, is_confirmed));
+            rounds.completed.send_replace((number, is_confirmed));
         }
     }
 

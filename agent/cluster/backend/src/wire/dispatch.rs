@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::acl::identity::Identity;
-use crate::calls::reading::Wishes;
+use crate::calls::reading::RequestedReuse;
 use crate::conditions::{ListConditions, Report};
 use crate::operations::Operation;
 use crate::operations::acl::{LogIn, ReplicationStatus};
@@ -111,8 +111,8 @@ impl Backend {
                     return refusal(format!("a server runs an earlier version without {method}: upgrade it"));
                 };
                 let options = super::options(consistency, min_index, wait_ms);
-                let wishes = Wishes { known, rows, takes_pieces };
-                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options, wishes))
+                let requested = RequestedReuse { known, rows, takes_pieces };
+                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options, requested))
             }
             Request::Read { query, consistency, min_index, wait_ms } => {
                 let options = super::options(consistency, min_index, wait_ms);
