@@ -1,4 +1,4 @@
-"""Measures one build beside Consul 1.8.7 and etcd for at most 40 minutes, and writes the tables of performance.md."""
+"""Measures one build beside Consul 1.8.7 and etcd for at most 40 minutes, and writes the tables of results."""
 
 import argparse
 import contextlib
@@ -18,7 +18,7 @@ from bench.agents import now, proc_number
 from lab import programs
 
 HERE = Path(__file__).resolve().parent
-PAGE = HERE.parent / "docs/performance.md"
+PAGES = (HERE.parent / "docs/performance.md", HERE / "results.md")
 RUN_LIMIT_S = 40 * 60
 BENCH_LIMIT_S = 12 * 60
 STOP_LIMIT_S = 10
@@ -76,8 +76,13 @@ def main() -> int:
         for marker, table in tables.render(medians, nodes).items()
         if measured & set(chosen.get(marker, ()))
     }
-    PAGE.write_text(tables.fill(PAGE.read_text(), blocks))
-    print(f"Wrote these tables of {PAGE}: {', '.join(blocks) or 'none'}.")
+    for page in PAGES:
+        text = page.read_text()
+        own = {marker: blocks.pop(marker) for marker in list(blocks) if f"<!-- begin {marker} -->\n" in text}
+        page.write_text(tables.fill(text, own))
+        print(f"Wrote these tables of {page}: {', '.join(own) or 'none'}.")
+    if blocks:
+        sys.exit(f"no page has `<!-- begin NAME -->` for {', '.join(blocks)}: put it where the table belongs")
     if unfinished:
         print(f"Failed or out of time: {', '.join(unfinished)}. The same command repeats only these.")
     return 1 if unfinished else 0

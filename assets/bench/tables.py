@@ -1,4 +1,4 @@
-"""The tables of performance.md: the sample for each cell, and its format."""
+"""The tables of performance.md and results.md: the sample for each cell, and its format."""
 
 import json
 import statistics
@@ -160,8 +160,6 @@ def fill(page: str, blocks: Mapping[str, str]) -> str:
     """Replaces the text between `<!-- begin NAME -->` and `<!-- end -->` for each name in `blocks`."""
     for name, block in blocks.items():
         before, marker, rest = page.partition(f"<!-- begin {name} -->\n")
-        if not marker:
-            raise LookupError(f"performance.md has no marker `<!-- begin {name} -->`: put it where the table belongs")
         page = f"{before}{marker}{block}\n{rest[rest.index('<!-- end -->') :]}"
     return page
 
@@ -181,4 +179,5 @@ def figure(value: float | None) -> str:
 
 
 def markdown(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
+    title, *body = (f"| {' | '.join(row)} |" for row in (head, *rows))
+    return "\n".join([title, "|---" * len(head) + "|", *body])

@@ -1,7 +1,7 @@
 //! The experiment of the Lifeguard paper (arXiv 1707.00788): the effect of slow members on the others, with and without
 //! each part of Lifeguard.
 //!
-//! The test runs one small configuration. `SLOW_TESTS=1` runs all and prints the tables of `assets/docs/gossip.md`.
+//! The test runs one small configuration. `SLOW_TESTS=1` runs all and prints the tables of the package's README.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Deterministic simulation of `swim` on a virtual clock and network. Each run follows from a seed; see
-//! `assets/docs/gossip.md`.
+//! `agent/cluster/swim/README.md`.
 //!
 //! `world` owns the nodes and the clock, `network` delays and loses messages, `invariants` checks every step,
 //! `injected_bug` tests the checker, and `schedule` is a list of faults. `chaos` runs random schedules, `scenarios`
