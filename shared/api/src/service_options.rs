@@ -1,5 +1,5 @@
 //! The fields of a service that the agent passes on unchanged: from a request, a configuration file or an archive to
-//! the state, and from there to every response. Each is one row here; `extending.md` has the other steps to add one.
+//! the state, and from there to every response. Each is one row here; `.github/extending.md` has the other steps.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Operators' procedures and faults on whole simulated clusters, while programs use the clients.
 //!
 //! `draw` makes a sequence of `steps` from a seed, `perform` takes them on a `site`, `recovery` demands that the
-//! cluster serves again, and `judge` checks what the `programs` were told. `assets/docs/testing.md` has the steps and
+//! cluster serves again, and `judge` checks what the `programs` were told. `agent/testing/README.md` has the steps and
 //! the verdicts.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that reports its runs")]

@@ -36,7 +36,7 @@ pub(crate) enum Action {
 }
 use Action::{Each, Onto, Pair, Whole};
 
-/// `assets/docs/testing.md` explains each verb.
+/// `agent/testing/README.md` explains each verb.
 pub(crate) const VERBS: &[(&str, Action)] = &[
     ("form", Whole(Run::form)),
     ("wait", Whole(|_, step| sleep(Duration::from_secs_f64(step.number())))),

@@ -1,5 +1,5 @@
 //! A deterministic kernel for tests. It runs unchanged programs in one process, with time, threads, network, disks and
-//! random numbers that all follow from a seed. `assets/docs/testing.md` has its use and its limits.
+//! random numbers that all follow from a seed. `agent/testing/README.md` has its use and its limits.
 //!
 //! A test binary that links this package gets its `libc_calls` in place of the C library's. Threads outside a
 //! simulation pass through them. Simulated threads are real ones that run one at a time, each until it blocks; when all

@@ -2,7 +2,7 @@
 //! checker verifies from the responses that no acknowledged write is lost or applied twice, `?consistent` reads are
 //! linearizable, a lock has one holder, each term has at most one leader, and all replicas are equal.
 //! Trials also demand progress during faults that leave a majority connected.
-//! `assets/docs/testing.md` explains longer runs.
+//! `agent/testing/README.md` explains longer runs.
 
 mod checker;
 mod client;
