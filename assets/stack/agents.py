@@ -1,6 +1,7 @@
 """A server and a client agent on Consul's default ports. The programs talk to the client agent."""
 
 import base64
+from pathlib import Path
 from typing import Any
 
 from lab.credentials import acl
@@ -35,6 +36,11 @@ def put_key(key: str, value: str) -> None:
 
 def read_key(key: str) -> str:
     return base64.b64decode(api("GET", f"kv/{key}")[0]["Value"]).decode()
+
+
+def logged_in_services(sink: str) -> list[str]:
+    token = api("GET", "acl/token/self", token=Path(sink).read_text())
+    return [identity["ServiceName"] for identity in token["ServiceIdentities"]]
 
 
 def healthy_ports(service: str, query: str = "") -> list[int]:

@@ -18,8 +18,10 @@ PACKAGES = {
     "terraform": ["terraform=1.15.5"],
     "prometheus": ["prometheus=2.34.0"],
     "ansible": ["ansible=13.4.0", "requests", "pip"],
+    "kubernetes": ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16"],
+    "aws": ["python=3.12", "pip"],
 }
-PIP_PACKAGES = {"ansible": ["py-consul==1.8.0"]}
+PIP_PACKAGES = {"ansible": ["py-consul==1.8.0"], "aws": ["moto[ec2,ecs,iam,sts]==5.2.5", "flask", "flask-cors"]}
 DEBIAN_PACKAGES = [
     "golang-1.15-go",
     "golang-1.15-src",

@@ -27,10 +27,11 @@ exec "$@"
 
 
 def passes(name: str, prefix: Path, agent: str, directory: Path) -> bool:
-    """Runs the steps of the module `name` in `directory`. The path has the program, and the agent as `consul`."""
+    """Runs the steps of the module `name` in `directory`. The path has the program and the agent, also as `consul`."""
     for folder in "bin", "tmp":
         (directory / folder).mkdir(parents=True)
-    (directory / "bin/consul").symlink_to(agent)
+    for program in "agent", "consul":
+        (directory / "bin" / program).symlink_to(agent)
     # The user's tokens, proxies and settings stay outside.
     env = {
         "PATH": f"{directory}/bin:{prefix}/bin:{os.environ['PATH']}",

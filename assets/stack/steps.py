@@ -59,6 +59,11 @@ def expect(actual: object, expected: object) -> None:
         raise StepError(f"expected {expected!r}, got {actual!r:.600}")
 
 
+def expect_in(text: str, part: str) -> None:
+    if part not in text:
+        raise StepError(f"expected {part!r} in {text!r:.600}")
+
+
 def wait(read: Callable[[], object], expected: object) -> None:
     """Repeats `read`, which may fail meanwhile, until it returns `expected`."""
     transient = (StepError, OSError, LookupError, ValueError)
