@@ -1,4 +1,4 @@
-//! Servers that find each other by the API of a cloud, with the configuration that `install.md` recommends. All
+//! Servers that find each other by the API of a cloud, with the configuration that `cloud.md` recommends. All
 //! requests go to a server of the test.
 
 use std::process::Command;
@@ -7,12 +7,7 @@ use crate::support::cloud::{CLOUDS, Cloud, Mock};
 use crate::support::namespaces::Namespaces;
 use crate::support::{Agent, eventually, own_address, scratch};
 
-const PAGE: &str = include_str!("../../../assets/docs/install.md");
-
-/// Returns the cloud's `retry_join` entry as a line of a configuration file.
-fn setting(cloud: &Cloud<'_>) -> String {
-    format!("retry_join = [{:?}]", cloud.entry)
-}
+const PAGE: &str = include_str!("../../../assets/docs/cloud.md");
 
 #[track_caller]
 fn elects(cloud: &Cloud<'_>) {
@@ -30,7 +25,7 @@ fn elects_at(addresses: [String; 3], cloud: &Cloud<'_>) {
         let more = [
             format!("-node={address}"),
             format!("-data-dir={}/data", folder.display()),
-            format!("-hcl={}", setting(cloud)),
+            format!("-hcl=retry_join = [{:?}]", cloud.entry),
         ];
         let more: Vec<_> =
             ["-server", "-bootstrap-expect=3"].into_iter().chain(more.iter().map(String::as_str)).collect();
@@ -56,16 +51,6 @@ fn elects_at(addresses: [String; 3], cloud: &Cloud<'_>) {
 fn of(provider: &str) -> &'static Cloud<'static> {
     let start = format!("provider={provider} ");
     CLOUDS.iter().find(|cloud| cloud.entry.starts_with(&start)).expect("each provider has a mock")
-}
-
-#[test]
-fn servers_find_each_other_in_aws() {
-    elects(of("aws"));
-}
-
-#[test]
-fn servers_find_each_other_in_kubernetes() {
-    elects(of("k8s"));
 }
 
 /// Runs a test in a network namespace with three addresses on a link that carries multicast. This is for the discovery
@@ -105,14 +90,13 @@ fn servers_find_each_other_by_multicast_dns() {
 }
 
 #[test]
-fn servers_find_each_other_in_every_other_cloud() {
-    // Other tests of this file cover these providers.
-    let others = ["aws", "k8s", "vsphere"].map(|name| of(name).entry);
-    CLOUDS.iter().filter(|cloud| !others.contains(&cloud.entry)).for_each(elects);
+fn servers_find_each_other_in_every_other_mocked_cloud() {
+    CLOUDS.iter().filter(|cloud| cloud.entry != of("vsphere").entry).for_each(elects);
 }
 
 #[test]
 fn recommended_configurations_are_those_that_are_tested() {
-    let missing: Vec<_> = CLOUDS.iter().map(setting).filter(|line| !PAGE.contains(line.as_str())).collect();
-    assert!(missing.is_empty(), "assets/docs/install.md lacks these lines:\n{}", missing.join("\n"));
+    let missing: Vec<_> =
+        CLOUDS.iter().map(|cloud| format!("`{}`", cloud.entry)).filter(|entry| !PAGE.contains(entry)).collect();
+    assert!(missing.is_empty(), "assets/docs/cloud.md lacks these entries:\n{}", missing.join("\n"));
 }

@@ -1,6 +1,6 @@
 //! Commands that Consul added or changed after 1.8, most of them on a server whose ACLs deny by default.
 
-use agent_login::testing::{Issuer, MockAws};
+use agent_login::testing::Issuer;
 use base64::Engine;
 use serde_json::json;
 use tempfile::TempDir;
@@ -57,35 +57,6 @@ fn keys_are_created_by_check_and_set_and_listed_recursively() {
     shell.check("kv get -keys -recurse a/", 0, "a/b/c\n");
     assert!(!shell.check("kv get -keys -recurse -detailed a/", 0, "ModifyIndex").contains("Value"));
     shell.check(r#"kv import -prefix=p [{"key":"/k"}]"#, 0, "Imported: p/k");
-}
-
-#[test]
-fn an_aws_role_logs_in() {
-    simulate!();
-    let shell = Shell::start();
-    let aws = MockAws::start().expect("a port");
-    let url = aws.url();
-    let config = json!({
-        "BoundIAMPrincipalARNs": ["arn:aws:iam::123:role/apps/*"], "EnableIAMEntityDetails": true,
-        "IAMEntityTags": ["team"], "ServerIDHeaderValue": "prod", "STSEndpoint": url, "IAMEndpoint": url,
-    });
-    shell.check(&format!("acl auth-method create -name=aws -type=aws-iam -config={config}"), 0, "aws-iam");
-    let rule = "acl binding-rule create -method=aws -bind-type=service -selector=entity_tags.team==shop -bind-name=";
-    shell.check(&[rule, "${entity_tags.cost}"].concat(), 1, "unknown variable");
-    shell.check(&[rule, "${entity_tags.team}-${entity_name}"].concat(), 0, "entity_name");
-
-    let login = format!(
-        "login -method=aws -token-sink-file=sink -aws-region=eu-west-1 -aws-access-key-id=AKID \
-         -aws-secret-access-key=secret -aws-sts-endpoint={url} -aws-iam-endpoint={url} -aws-include-entity"
-    );
-    shell.check(&login, 1, "Missing '-aws-auto-bearer-token' flag");
-    shell.check(&format!("{login} -aws-auto-bearer-token"), 1, "X-Consul-IAM-ServerID");
-    shell.check(&format!("{login} -aws-auto-bearer-token -aws-server-id-header-value=prod"), 0, "");
-    shell.check("acl token read -self -token-file=sink", 0, "shop-web");
-    let sent = aws.requests().concat();
-    for expected in ["Credential=AKID/", "/eu-west-1/sts/", "/us-east-1/iam/", "\nAction=GetRole&RoleName=web&"] {
-        assert!(sent.contains(expected), "{expected}: {sent}");
-    }
 }
 
 #[test]

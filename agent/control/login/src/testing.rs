@@ -8,8 +8,6 @@ use rustls::pki_types::alg_id;
 use serde_json::{Value, json};
 use shared_x509::encode;
 
-pub use crate::aws_iam::mock::MockAws;
-
 pub struct Issuer {
     id: String,
     key: EcdsaKeyPair,

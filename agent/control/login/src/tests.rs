@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agent_runtime::tasks::Tasks;
 use axum::extract::Request;
+use axum::http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::json;
 use shared_api::login::BindingRule;
@@ -32,27 +33,29 @@ async fn refusal(validator: &Validator, token: &str) -> String {
     validator.verify(token).await.err().map(|error| error.to_string()).unwrap_or_default()
 }
 
-/// A provider that answers each path with a configured text. The text `hang` makes it never answer, and `forbid` makes
-/// it answer 403.
+/// A provider that answers each path with a configured text. The text `hang` makes it never answer, and a number
+/// is the status of an empty answer.
 #[derive(Clone, Default)]
-struct Server {
+pub(crate) struct Server {
     answers: Arc<Mutex<Value>>,
-    requests: Arc<Mutex<Vec<String>>>,
+    /// The path and the headers of each request.
+    pub requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Server {
-    async fn start() -> (Self, String) {
+    pub(crate) async fn start() -> (Self, String) {
         let server = Self::default();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         let shared = server.clone();
         let answer = async move |request: Request| {
-            let token = request.headers().get("authorization").and_then(|it| it.to_str().ok()).unwrap_or_default();
-            shared.requests.lock().push(format!("{} {token}", request.uri()));
+            shared.requests.lock().push(format!("{} {:?}", request.uri(), request.headers()));
             let answer = shared.answers.lock()[request.uri().path()].clone();
             match answer {
                 Value::String(text) if text == "hang" => std::future::pending().await,
-                Value::String(text) if text == "forbid" => Err(axum::http::StatusCode::FORBIDDEN),
+                Value::Number(status) => {
+                    Err((status.to_string().parse::<StatusCode>().expect("a status"), [("location", "/moved")]))
+                }
                 Value::String(text) => Ok(text),
                 other => Ok(other.to_string()),
             }
@@ -62,7 +65,7 @@ impl Server {
         (server, url)
     }
 
-    fn set(&self, path: &str, answer: Value) {
+    pub(crate) fn set(&self, path: &str, answer: Value) {
         self.answers.lock()[path] = answer;
     }
 }
@@ -200,35 +203,24 @@ async fn a_provider_that_hangs_or_answers_garbage_stops_no_login_with_a_known_ke
     }
 }
 
+/// `assets/stack` has the logins with a real API server, which does not give these answers.
 #[tokio::test]
-async fn kubernetes_names_the_service_account() {
+async fn a_token_review_that_proves_no_service_account_is_refused() {
     let (server, url) = Server::start().await;
-    let issuer = Issuer::new("a");
-    let reviewer = issuer.sign(json!({"sub": "reviewer"}));
-    let token = issuer.sign(json!({}));
+    let token = Issuer::new("a").sign(json!({}));
+    let reviewer = Issuer::new("b").sign(json!({}));
     let validator =
         validator("kubernetes", &json!({"Host": url, "CACert": CA, "ServiceAccountJWT": reviewer})).expect("valid");
-    let review = |status| server.set("/apis/authentication.k8s.io/v1/tokenreviews", json!({"status": status}));
-    review(json!({"user": {"username": "system:serviceaccount:shop:app"}}));
-    assert!(refusal(&validator, &token).await.ends_with("not valid"));
-    for is_authenticated in [true, false] {
-        let user = json!({"username": "system:serviceaccount:shop:app"});
-        review(json!({"authenticated": is_authenticated, "user": user, "error": format!("revoked:\n{token}")}));
-        assert_eq!(refusal(&validator, &token).await, "lookup failed: revoked: <hidden>.<hidden>.<hidden>");
+    let user = json!({"username": "system:serviceaccount:shop:app"});
+    let revoked = json!({"authenticated": true, "user": user, "error": format!("revoked:\n{token}")});
+    for (status, expected) in [
+        (json!({"user": user}), "not valid"),
+        (revoked, "lookup failed: revoked: <hidden>.<hidden>.<hidden>"),
+        (json!({"authenticated": true, "user": {"username": "admin"}}), "not a service account"),
+    ] {
+        server.set("/apis/authentication.k8s.io/v1/tokenreviews", json!({"status": status}));
+        assert!(refusal(&validator, &token).await.ends_with(expected), "{expected}");
     }
-    review(json!({"authenticated": true, "user": {"username": "admin"}}));
-    assert!(refusal(&validator, &token).await.ends_with("not a service account"));
-    review(json!({"authenticated": true, "user": {"username": "system:serviceaccount:shop:app", "uid": "1"}}));
-    server.set("/api/v1/namespaces/shop/serviceaccounts/app", json!("forbid"));
-    let unread = refusal(&validator, &token).await;
-    assert!(unread.contains("GET /api/v1/namespaces/shop/serviceaccounts/app with the method's"), "{unread}");
-    assert!(unread.ends_with("status 403"), "{unread}");
-    let annotations = json!({"metadata": {"annotations": {"consul.hashicorp.com/service-name": "web"}}});
-    server.set("/api/v1/namespaces/shop/serviceaccounts/app", annotations);
-    let claims = validator.verify(&token).await.expect("verified");
-    let bound = validator.bind(&rule("serviceaccount.namespace == shop", "service", "${serviceaccount.name}"), &claims);
-    assert_eq!(bound.expect("valid"), Some(Binding::Service("web".into())));
-    assert!(server.requests.lock().iter().all(|line| line.ends_with(&format!("Bearer {reviewer}"))));
 }
 
 #[test]

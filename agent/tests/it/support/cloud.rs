@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// A provider whose API leads to three members.
 pub(crate) struct Cloud<'a> {
-    /// The entry of `retry_join` for this cloud, as `install.md` recommends it.
+    /// The entry of `retry_join` for this cloud, as `cloud.md` recommends it.
     pub entry: &'a str,
     /// Environment variables that replace every endpoint, and the credentials of this host. `$URL` is the mock, and
     /// `$DIR` a folder with `file`.
@@ -187,20 +187,13 @@ pub(crate) const CLOUDS: &[Cloud] = &[
                 "<Response><Errors><Error><Code>RequestLimitExceeded</Code><Message>Slow down.</Message></Error></Errors></Response>",
             ),
             ok(
-                "POST / Action=DescribeInstances NextToken=more Credential=ASIA1/ x-amz-security-token: temp0rary",
-                r#"<?xml version="1.0" encoding="UTF-8"?>
-<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><reservationSet><item><instancesSet><item>
-<instanceId>i-4</instanceId><privateIpAddress>$C</privateIpAddress></item></instancesSet></item></reservationSet>
-</DescribeInstancesResponse>"#,
-            ),
-            ok(
-                "POST / Action=DescribeInstances Filter.1.Name=tag%3Aconsul Filter.1.Value.1=server /eu-west-1/ec2/",
+                "POST / Action=DescribeInstances Credential=ASIA1/ /eu-west-1/ec2/ x-amz-security-token: temp0rary",
                 r#"<?xml version="1.0" encoding="UTF-8"?>
 <DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><reservationSet>
 <item><instancesSet><item><instanceId>i-1</instanceId><privateIpAddress>$A</privateIpAddress></item>
 <item><instanceId>i-2</instanceId></item></instancesSet></item>
-<item><instancesSet><item><instanceId>i-3</instanceId><privateIpAddress>$B</privateIpAddress></item></instancesSet></item>
-</reservationSet><nextToken>more</nextToken></DescribeInstancesResponse>"#,
+<item><instancesSet><item><instanceId>i-3</instanceId><privateIpAddress>$B</privateIpAddress></item>
+<item><privateIpAddress>$C</privateIpAddress></item></instancesSet></item></reservationSet></DescribeInstancesResponse>"#,
             ),
         ],
     },
@@ -270,26 +263,6 @@ pub(crate) const CLOUDS: &[Cloud] = &[
                     {"properties":{}},
                     {"tags":{"consul":"server"},"properties":{"ipConfigurations":[{"properties":{"privateIPAddress":"$B"}}]}}
                   ],"nextLink":"$URL/subscriptions/0b1f6471-1bf0-4dda-aec3-111122223333/more?api-version=2015-06-15"}"#,
-            ),
-        ],
-    },
-    Cloud {
-        entry: r#"provider=k8s namespace=consul label_selector="app=consul,component=server""#,
-        environment: &[("KUBECONFIG", "$DIR/file")],
-        file: "current-context: c\ncontexts: [{ name: c, context: { cluster: c, user: u } }]\n\
-               clusters: [{ name: c, cluster: { server: $URL } }]\nusers: [{ name: u, user: { token: t0ken } }]\n",
-        exchanges: &[
-            ok(
-                "GET /api/v1/namespaces/consul/pods continue=more Bearer t0ken",
-                r#"{"kind":"PodList","metadata":{},"items":[{"status":{"phase":"Running","podIP":"$C"}}]}"#,
-            ),
-            ok(
-                "GET /api/v1/namespaces/consul/pods labelSelector=app%3Dconsul%2Ccomponent%3Dserver Bearer t0ken",
-                r#"{"kind":"PodList","metadata":{"continue":"more"},"items":[
-                    {"status":{"phase":"Running","podIP":"$A","conditions":[{"type":"Ready","status":"True"}]}},
-                    {"status":{"phase":"Running","podIP":"192.0.2.1","conditions":[{"type":"Ready","status":"False"}]}},
-                    {"status":{"phase":"Pending"}},{"status":{"phase":"Running"}},
-                    {"status":{"phase":"Running","podIP":"$B"}}]}"#,
             ),
         ],
     },

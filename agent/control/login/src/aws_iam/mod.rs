@@ -1,7 +1,5 @@
 //! The auth method `aws-iam`: the bearer token is a signed request, and AWS answers it with the identity of its signer.
 
-#[cfg(any(test, feature = "testing"))]
-pub(crate) mod mock;
 mod request;
 mod response;
 #[cfg(test)]

@@ -1,22 +1,29 @@
-//! Logins against a mock on loopback, which is both endpoints of each method and the URL of each token.
+//! Tokens that `agent login` does not make, and answers that moto does not give. `assets/stack` has the other logins.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::mock::{CALLER, MockAws, ROLE};
 use super::*;
+use crate::tests::Server;
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+const CALLER: &str = "<GetCallerIdentityResponse xmlns=\"urn:sts\"><GetCallerIdentityResult>\
+    <Arn>arn:aws:sts::123:assumed-role/web/i-1</Arn><UserId>AROA1:i-1</UserId><Account>123</Account>\
+    </GetCallerIdentityResult></GetCallerIdentityResponse>";
+const ROLE: &str = "<GetRoleResponse><GetRoleResult><Role>\
+    <Arn>arn:aws:iam::123:role/apps/web</Arn><RoleId>AROA1</RoleId><Path>/apps/</Path><Tags>\
+    <member><Key>team</Key><Value>shop</Value></member><member><Key>cost</Key><Value>7</Value></member>\
+    </Tags></Role></GetRoleResult></GetRoleResponse>";
 
 fn merged(mut base: Value, changes: &Value) -> Value {
     base.as_object_mut().expect("a map").extend(changes.as_object().expect("a map").clone());
     base
 }
 
-fn method(aws: &MockAws, changes: &Value) -> Result<AwsIam, MethodError> {
+fn method(url: &str, changes: &Value) -> Result<AwsIam, MethodError> {
     let config = json!({
         "BoundIAMPrincipalARNs": ["arn:aws:iam::123:role/apps/*"], "EnableIAMEntityDetails": true,
-        "ServerIDHeaderValue": "prod", "STSEndpoint": aws.url(), "IAMEndpoint": aws.url(),
+        "ServerIDHeaderValue": "prod", "STSEndpoint": format!("{url}/sts"), "IAMEndpoint": format!("{url}/iam"),
     });
     AwsIam::new(&serde_json::from_value(merged(config, changes)).expect("options"))
 }
@@ -25,59 +32,49 @@ fn authorization(signed: &str) -> Value {
     json!({"Authorization": [format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={signed}, Signature=0")]})
 }
 
-fn token(aws: &MockAws, body: &str, headers: &Value) -> String {
+fn token(url: &str, body: &str, headers: &Value) -> String {
     let common = json!({"Content-Type": ["application/x-www-form-urlencoded"], "X-Consul-Iam-Serverid": ["prod"]});
     let common = merged(common, &authorization("host;x-consul-iam-serverid"));
     let entity = json!({
         "X-Consul-Iam-Getentity-Method": ["POST"],
-        "X-Consul-Iam-Getentity-Url": [aws.url()],
+        "X-Consul-Iam-Getentity-Url": [format!("{url}/iam")],
         "X-Consul-Iam-Getentity-Headers": [common.to_string()],
         "X-Consul-Iam-Getentity-Body": ["Action=GetRole&RoleName=web"],
     });
     let headers = merged(merged(common, &entity), headers).to_string();
     let token = json!({
-        "iam_http_request_method": "POST", "iam_request_url": STANDARD.encode(aws.url()),
+        "iam_http_request_method": "POST", "iam_request_url": STANDARD.encode(format!("{url}/sts")),
         "iam_request_headers": STANDARD.encode(headers), "iam_request_body": STANDARD.encode(body),
     });
     token.to_string()
 }
 
-async fn log_in(aws: &MockAws, config: &Value, body: &str, headers: &Value) -> Result<Value, LoginError> {
-    method(aws, config).expect("valid").verify(&token(aws, body, headers)).await
+/// Logs in while STS answers with `caller`. Returns the result, and the requests to STS and IAM.
+async fn log_in(
+    caller: Value,
+    config: &Value,
+    body: &str,
+    headers: &Value,
+) -> (Result<Value, LoginError>, Vec<String>) {
+    let (server, url) = Server::start().await;
+    server.set("/sts", caller);
+    server.set("/iam", ROLE.into());
+    let claims = method(&url, config).expect("valid").verify(&token(&url, body, headers)).await;
+    (claims, server.requests.lock().clone())
 }
 
 #[tokio::test]
 async fn only_listed_tags_and_headers_are_passed_on() {
-    let aws = MockAws::start().expect("a port");
     let config = json!({"IAMEntityTags": ["team", "absent"], "AllowedSTSHeaderValues": ["X-Amz-Extra"]});
     let headers = json!({"X-Amz-Extra": ["kept"], "Host": ["dropped"], "X-Forwarded-Host": ["dropped"]});
     let expected = json!({
         "entity_name": "web", "entity_id": "AROA1", "account_id": "123", "entity_path": "/apps/",
         "entity_tags": {"team": "shop", "absent": ""},
     });
-    assert_eq!(log_in(&aws, &config, BODY, &headers).await.expect("trusted"), expected);
-    let sent = aws.requests().concat();
+    let (claims, sent) = log_in(CALLER.into(), &config, BODY, &headers).await;
+    assert_eq!(claims.expect("trusted"), expected);
+    let sent = sent.concat();
     assert!(sent.contains("kept") && !sent.contains("dropped"), "{sent}");
-}
-
-#[tokio::test]
-async fn a_user_has_a_path_only_with_entity_details() {
-    let caller = CALLER.replace("sts::123:assumed-role/web/i-1", "iam::123:user/apps/web");
-    let aws = MockAws::answering(200, caller, ROLE.replace("Role", "User").replace("role", "user")).expect("a port");
-    let headers = json!({"X-Consul-Iam-Getentity-Body": ["Action=GetUser&UserName=web"]});
-    for (bound, has_details, is_trusted) in [
-        ("123:user/web", false, true),
-        ("123:user/we", false, false),
-        ("123:role/web", false, false),
-        ("124:user/web", false, false),
-        ("123:user/web", true, false),
-        ("123:user/apps/web", true, true),
-        ("123:user/ops/*", true, false),
-    ] {
-        let arn = format!("arn:aws:iam::{bound}");
-        let config = json!({"BoundIAMPrincipalARNs": [arn], "EnableIAMEntityDetails": has_details});
-        assert_eq!(log_in(&aws, &config, BODY, &headers).await.is_ok(), is_trusted, "{config}");
-    }
 }
 
 #[tokio::test]
@@ -97,33 +94,32 @@ async fn a_request_that_breaks_a_rule_is_not_sent() {
         (BODY, json!({"X-Consul-Iam-Getentity-Url": ["data:,"]}), "the URL for iam", 1),
         (BODY, json!({"X-Consul-Iam-Getentity-Body": ["Action=GetRole&UserName=web"]}), "nothing else", 1),
     ] {
-        let aws = MockAws::start().expect("a port");
-        let error = log_in(&aws, &json!({}), body, &headers).await.expect_err(expected).to_string();
+        let (claims, sent) = log_in(CALLER.into(), &json!({}), body, &headers).await;
+        let error = claims.expect_err(expected).to_string();
         assert!(error.contains(expected), "{body} {headers}: {error}");
-        assert_eq!(aws.requests().len(), requests, "{body} {headers}");
+        assert_eq!(sent.len(), requests, "{body} {headers}");
     }
 }
 
 #[tokio::test]
 async fn an_answer_that_proves_nothing_is_refused() {
-    for (status, caller, expected, requests) in [
-        (307, CALLER.to_owned(), "status 307", 1),
-        (403, CALLER.to_owned(), "status 403", 1),
-        (503, CALLER.to_owned(), "status 503", 3),
-        (200, format!("<Other>{CALLER}</Other>"), "parsing STS", 1),
-        (200, CALLER.replace("assumed-role", "federated-user"), "parsing STS", 1),
-        (200, CALLER.replace("AROA1", "AROA2"), "id mismatch", 2),
+    for (caller, expected, requests) in [
+        (json!(307), "status 307", 1),
+        (json!(403), "status 403", 1),
+        (json!(503), "status 503", 3),
+        (json!(format!("<Other>{CALLER}</Other>")), "parsing STS", 1),
+        (json!(CALLER.replace("assumed-role", "federated-user")), "parsing STS", 1),
+        (json!(CALLER.replace("AROA1", "AROA2")), "id mismatch", 2),
     ] {
-        let aws = MockAws::answering(status, caller, ROLE.to_owned()).expect("a port");
-        let error = log_in(&aws, &json!({"MaxRetries": 2}), BODY, &json!({})).await.expect_err(expected).to_string();
+        let (claims, sent) = log_in(caller, &json!({"MaxRetries": 2}), BODY, &json!({})).await;
+        let error = claims.expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
-        assert_eq!(aws.requests().len(), requests, "{error}");
+        assert_eq!(sent.len(), requests, "{error}");
     }
 }
 
 #[test]
 fn a_method_is_refused_with_its_fault() {
-    let aws = MockAws::start().expect("a port");
     for (changes, expected) in [
         (json!({"BoundIAMPrincipalARNs": []}), "is required"),
         (json!({"BoundIAMPrincipalARNs": ["*"]}), "invalid principal ARN"),
@@ -132,7 +128,7 @@ fn a_method_is_refused_with_its_fault() {
         (json!({"STSEndpoint": "sts"}), "STSEndpoint"),
         (json!({"STSRegion": "eu-west-1"}), "no key"),
     ] {
-        let error = method(&aws, &changes).err().expect(expected).to_string();
+        let error = method("http://127.0.0.1:1", &changes).err().expect(expected).to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -9,6 +9,7 @@ use ring::hmac;
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, string};
@@ -24,7 +25,7 @@ const ROLES: RoleService = RoleService {
     advice: "give this instance a RAM role, or set access_key_id and access_key_secret",
 };
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let endpoint = context.url("endpoint", "https")?;
     let region = context.need("region")?;
     let key = context.need("tag_key")?;
@@ -80,13 +81,13 @@ fn signed(credentials: &Credentials, pairs: &[(&str, &str)]) -> String {
     format!("{query}&Signature={}", escape(&STANDARD.encode(signature)))
 }
 
-fn read_instances(json: &Value) -> Vec<String> {
+fn read_instances(json: &Value) -> Vec<Candidate> {
     let addresses = |instance| match string(instance, "/InstanceNetworkType").as_deref() {
         Some("classic") => items(instance, "/InnerIpAddress/IpAddress"),
         _ => items(instance, "/VpcAttributes/PrivateIpAddress/IpAddress"),
     };
-    let instances = items(json, "/Instances/Instance").iter();
-    instances.flat_map(addresses).filter_map(Value::as_str).map(str::to_owned).collect()
+    let candidate = |instance| Candidate::at(addresses(instance).iter().filter_map(|address| string(address, "")));
+    items(json, "/Instances/Instance").iter().map(candidate).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use reqwest::Url;
 use serde_json::Value;
 
+use super::candidate::{Candidate, Skip};
 use super::context::{Context, with_scheme};
 use super::error::Error;
 use super::file;
@@ -17,7 +18,7 @@ const CLOUDS: &[(&str, &str, &str)] = &[
 /// The version of Azure's network API to request: the oldest, which all Azure clouds support.
 const NETWORK_API: &str = "2015-06-15";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let name = context.variable("AZURE_ENVIRONMENT").unwrap_or(CLOUDS[0].0);
     let cloud = CLOUDS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
     let cloud = cloud.ok_or_else(|| Error::AzureUnknownCloud {
@@ -44,12 +45,12 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let first = format!("{manager}/subscriptions/{subscription}/{path}?api-version={NETWORK_API}");
     let request = |url: &String| Request::get("azure networkInterfaces", url.clone()).bearer(&token).advice(advice);
     let read = |_: &String, answer: &Answer| {
-        let (addresses, next) = read_interfaces(&answer.json()?, tag);
+        let (interfaces, next) = read_interfaces(&answer.json()?, tag);
         // Refuse a next page on another host, because the token must only be sent to the Resource Manager.
         if next.as_ref().is_some_and(|next| !has_same_origin(next, &manager)) {
             return Err(Error::AzureForeignPage);
         }
-        Ok((addresses, next))
+        Ok((interfaces, next))
     };
     context.http.pages(first, request, read).await
 }
@@ -62,11 +63,14 @@ fn has_same_origin(one: &str, other: &str) -> bool {
 
 /// Returns the private addresses of the network interfaces on one page, and the URL of the next page. With a `tag`,
 /// only the interfaces that have it count.
-fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<String>, Option<String>) {
-    let has_tag = |interface: &&Value| tag.is_none_or(|(name, value)| interface["tags"][name] == value);
-    let interfaces = items(json, "/value").iter().filter(has_tag);
-    let addresses = interfaces.flat_map(|interface| items(interface, "/properties/ipConfigurations"));
-    (addresses.filter_map(|it| string(it, "/properties/privateIPAddress")).collect(), string(json, "/nextLink"))
+fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<Candidate>, Option<String>) {
+    let candidate = |interface: &Value| {
+        let has_tag = tag.is_none_or(|(name, value)| interface["tags"][name] == value);
+        let configurations = items(interface, "/properties/ipConfigurations").iter();
+        let addresses = configurations.filter_map(|it| string(it, "/properties/privateIPAddress"));
+        Candidate::at(addresses).only_if(has_tag, Skip::OtherTag)
+    };
+    (items(json, "/value").iter().map(candidate).collect(), string(json, "/nextLink"))
 }
 
 /// Gets an Azure access token: with the application's secret, with the pod's service account (AKS), or else from the

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
@@ -9,7 +10,7 @@ use super::http::{Request, items, query, string};
 /// The page size to request. The API allows at most 200.
 const PAGE: &str = "200";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let endpoint = context.url("endpoint", "https")?;
     let token = context.need("api_token")?;
     let tag = context.need("tag_name")?;
@@ -30,11 +31,11 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         .await
 }
 
-fn read_droplets(json: &Value, region: Option<&str>) -> Vec<String> {
-    let is_there = |droplet: &&Value| region.is_none_or(|region| droplet["region"]["slug"] == region);
-    let address = |droplet: &Value| {
-        let mut networks = items(droplet, "/networks/v4").iter();
-        networks.find(|network| network["type"] == "private").and_then(|network| string(network, "/ip_address"))
+fn read_droplets(json: &Value, region: Option<&str>) -> Vec<Candidate> {
+    let candidate = |droplet: &Value| {
+        let is_there = region.is_none_or(|region| droplet["region"]["slug"] == region);
+        let private = items(droplet, "/networks/v4").iter().find(|network| network["type"] == "private");
+        Candidate::at(private.and_then(|network| string(network, "/ip_address"))).only_if(is_there, Skip::Elsewhere)
     };
-    items(json, "/droplets").iter().filter(is_there).filter_map(address).collect()
+    items(json, "/droplets").iter().map(candidate).collect()
 }

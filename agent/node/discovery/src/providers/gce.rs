@@ -9,6 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 use shared_go::quote::Quoted;
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
 use super::file;
@@ -35,7 +36,7 @@ enum KeyError {
     Sign,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let token = token(context).await?;
     let project = match context.get("project_name") {
         Some(project) => project.to_owned(),
@@ -65,17 +66,19 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         .advice("the service account needs compute.instances.list")
     };
     let is_wanted = |zone: &str| zones.as_ref().is_none_or(|zones| zones.is_match(zone));
-    context.http.pages(String::new(), request, |_, answer| Ok(read_instances(&answer.json()?, tag, is_wanted))).await
+    let read = |json: &Value| (read_instances(json, tag, is_wanted), string(json, "/nextPageToken"));
+    context.http.pages(String::new(), request, |_, answer| Ok(read(&answer.json()?))).await
 }
 
-fn read_instances(json: &Value, tag: Option<&str>, is_wanted: impl Fn(&str) -> bool) -> (Vec<String>, Option<String>) {
+fn read_instances(json: &Value, tag: Option<&str>, is_wanted: impl Fn(&str) -> bool) -> Vec<Candidate> {
+    let candidate = |zone: &str, instance: &Value| {
+        let has_tag = tag.is_none_or(|tag| items(instance, "/tags/items").iter().any(|known| known == tag));
+        Candidate::at(string(instance, "/networkInterfaces/0/networkIP"))
+            .only_if(is_wanted(zone.trim_start_matches("zones/")), Skip::Elsewhere)
+            .only_if(has_tag, Skip::OtherTag)
+    };
     let zones = json["items"].as_object().into_iter().flatten();
-    let zones = zones.filter(|(name, _)| is_wanted(name.trim_start_matches("zones/")));
-    let instances = zones.flat_map(|(_, zone)| items(zone, "/instances"));
-    let tagged = instances
-        .filter(|instance| tag.is_none_or(|tag| items(instance, "/tags/items").iter().any(|known| known == tag)));
-    let addresses = tagged.filter_map(|instance| string(instance, "/networkInterfaces/0/networkIP")).collect();
-    (addresses, string(json, "/nextPageToken"))
+    zones.flat_map(|(name, zone)| items(zone, "/instances").iter().map(|instance| candidate(name, instance))).collect()
 }
 
 fn metadata(context: &Context<'_>, path: &str) -> Request {

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
@@ -10,7 +11,7 @@ use super::http::{Request, items, query, string};
 const PAGE: &str = "200";
 const ADVICE: &str = "the token needs the scope linodes:read_only";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let endpoint = context.url("endpoint", "https")?;
     let token = context.need("api_token")?;
     let filter: Map<String, Value> = [("region", "region"), ("tags", "tag_name")]
@@ -28,14 +29,15 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         let ids: Vec<_> = items(&json, "/data").iter().filter_map(|instance| instance["id"].as_u64()).collect();
         Ok((ids, json["pages"].as_u64().filter(|pages| page < pages).map(|_| page + 1)))
     });
-    let mut addresses = Vec::new();
+    let mut candidates = Vec::new();
     // Each instance needs a request of its own, because only its list of addresses says which are private.
     for id in ids.await? {
         let url = format!("{endpoint}/v4/linode/instances/{id}/ips");
         let request = || Request::get("linode list addresses", url.clone()).bearer(token).advice(ADVICE);
-        addresses.extend(read_address(&context.http.send(request).await?.json()?, context.text("address_type")));
+        let addresses = context.http.send(request).await?.json()?;
+        candidates.push(Candidate::at(read_address(&addresses, context.text("address_type"))));
     }
-    Ok(addresses)
+    Ok(candidates)
 }
 
 fn read_address(json: &Value, kind: &str) -> Option<String> {

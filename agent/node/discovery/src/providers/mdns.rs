@@ -1,8 +1,10 @@
 //! `provider=mdns`: services announced by multicast DNS.
 
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
 
@@ -13,7 +15,7 @@ const ADDRESSES_MAX: usize = 4_096;
 
 /// Finds the addresses of a service by multicast DNS. The daemon of `mdns_sd`, a thread with a few sockets, runs only
 /// for the duration of this query.
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let service = context.need("service")?;
     let domain = context.need("domain")?;
     let limit = context.duration("timeout")?;
@@ -24,18 +26,19 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let name = format!("{}.{}.", service.trim_matches('.'), domain.trim_matches('.'));
     let outcome = match daemon.browse(&name) {
         Ok(events) => {
-            let mut found: Vec<SocketAddr> = Vec::new();
+            let mut found = BTreeSet::new();
             let listen = async {
                 while let Ok(event) = events.recv_async().await {
                     if let mdns_sd::ServiceEvent::ServiceResolved(service) = event {
-                        let addresses = service.addresses.iter().map(mdns_sd::ScopedIp::to_ip_addr);
-                        add_addresses(&mut found, addresses, service.port, v4, v6);
+                        let addresses =
+                            service.addresses.iter().map(|ip| SocketAddr::new(ip.to_ip_addr(), service.port));
+                        found.extend(addresses.take(ADDRESSES_MAX - found.len()));
                     }
                 }
             };
             // Multicast responses may keep arriving, so the timeout is the normal end of the query.
             let _ = tokio::time::timeout(limit.min(TIME_MAX), listen).await;
-            Ok(found.iter().map(ToString::to_string).collect())
+            Ok(found.into_iter().map(|address| candidate(address, v4, v6)).collect())
         }
         Err(error) => Err(failed(error)),
     };
@@ -45,28 +48,21 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     outcome
 }
 
-fn add_addresses(found: &mut Vec<SocketAddr>, addresses: impl Iterator<Item = IpAddr>, port: u16, v4: bool, v6: bool) {
-    for ip in addresses.filter(|ip| if ip.is_ipv4() { v4 } else { v6 }) {
-        let address = SocketAddr::new(ip, port);
-        if !found.contains(&address) && found.len() < ADDRESSES_MAX {
-            found.push(address);
-        }
-    }
-    found.sort_unstable();
+fn candidate(address: SocketAddr, v4: bool, v6: bool) -> Candidate {
+    let is_requested = if address.is_ipv4() { v4 } else { v6 };
+    Candidate::at([address.to_string()]).only_if(is_requested, Skip::NoAddress)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::providers::candidate::Found;
 
     #[test]
-    fn only_requested_address_families_are_added_without_duplicates() {
-        let mut found = Vec::new();
-        let all: Vec<IpAddr> = vec!["10.0.0.1".parse().expect("v4"), "fd00::7".parse().expect("v6")];
-        add_addresses(&mut found, all.iter().copied().chain(all.iter().copied()), 8301, true, true);
-        assert_eq!(found.len(), 2);
-        found.clear();
-        add_addresses(&mut found, all.into_iter(), 8301, true, false);
-        assert_eq!(found, ["10.0.0.1:8301".parse().expect("an address")]);
+    fn only_requested_address_families_are_joined() {
+        let addresses = ["10.0.0.1:8301", "[fd00::7]:8301"].map(|text| text.parse().expect("an address"));
+        let found = |v4, v6| Found::of(addresses.map(|address| candidate(address, v4, v6)).into()).addresses;
+        assert_eq!(found(true, false), ["10.0.0.1:8301"]);
+        assert_eq!(found(false, true), ["[fd00::7]:8301"]);
     }
 }

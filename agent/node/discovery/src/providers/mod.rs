@@ -5,6 +5,7 @@
 mod aliyun;
 mod aws;
 mod azure;
+mod candidate;
 mod context;
 mod digitalocean;
 mod error;
@@ -37,6 +38,7 @@ use shared_time::Moment;
 use tokio::time::timeout;
 
 pub use self::aws::{AwsLogin, AwsLoginError};
+use self::candidate::{Candidate, Found};
 use self::context::{Context, Environment};
 use self::error::Error;
 
@@ -93,14 +95,16 @@ async fn ask(
     // The future is boxed because it is large, and would otherwise be part of the long-lived task that joins.
     let found = find(entry, &context).boxed().await;
     let addresses = match found {
-        Ok(mut found) => {
+        Ok(found) => {
             let provider = entry.provider.name;
+            let skipped = found.skipped();
+            let mut found = found.addresses;
             if found.len() > ADDRESSES_MAX {
                 tracing::warn!(target: "agent", cluster, address = %entry, taken = ADDRESSES_MAX, named = found.len(), "too many addresses, the rest is ignored");
                 found.truncate(ADDRESSES_MAX);
             }
             let servers = found.join(" ");
-            tracing::info!(target: "agent", cluster, provider, found = found.len(), servers = %servers, "Discovered servers");
+            tracing::info!(target: "agent", cluster, provider, found = found.len(), servers = %servers, skipped, "Discovered servers");
             found
         }
         Err(error) => {
@@ -112,15 +116,16 @@ async fn ask(
     addresses
 }
 
-async fn find(entry: &ProviderEntry, context: &Context<'_>) -> Result<Vec<String>, Error> {
+async fn find(entry: &ProviderEntry, context: &Context<'_>) -> Result<Found, Error> {
     let limit = if entry.provider.name == "vsphere" { context.duration("timeout")? } else { TIME_MAX };
+    let candidates = |addresses: Vec<String>| addresses.into_iter().map(|address| Candidate::at([address])).collect();
     let find = async {
         match entry.provider.name {
             "aliyun" => aliyun::find(context).await,
             "aws" => aws::find(context).await,
             "azure" => azure::find(context).await,
             "digitalocean" => digitalocean::find(context).await,
-            "file" => file::find(context).await,
+            "file" => file::find(context).await.map(candidates),
             "gce" => gce::find(context).await,
             "k8s" => k8s::find(context).await,
             "linode" => linode::find(context).await,
@@ -129,12 +134,12 @@ async fn find(entry: &ProviderEntry, context: &Context<'_>) -> Result<Vec<String
             "packet" => packet::find(context).await,
             "scaleway" => scaleway::find(context).await,
             "softlayer" => softlayer::find(context).await,
-            "srv" => srv::find(context).await,
+            "srv" => srv::find(context).await.map(candidates),
             "tencentcloud" => tencentcloud::find(context).await,
             "triton" => triton::find(context).await,
             "vsphere" => vsphere::find(context).await,
             other => Err(Error::UnknownProvider(other)),
         }
     };
-    timeout(limit, find).await.map_err(|_| Error::Timeout(limit))?
+    timeout(limit, find).await.map_err(|_| Error::Timeout(limit))?.map(Found::of)
 }

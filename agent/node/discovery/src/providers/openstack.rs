@@ -2,13 +2,14 @@
 
 use serde_json::{Value, json};
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, Tls, items, query, string};
 
 const PAGE: &str = "200";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let is_insecure = context.get("insecure").is_some_and(|text| shared_go::strconv::to_bool(text) != Some(false));
     let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
     // A `project_name` in the entry takes precedence over a project ID from the environment.
@@ -89,13 +90,16 @@ fn compute_url(json: &Value, region: &str) -> Option<String> {
 
 /// Returns the fixed addresses of the servers on one page whose metadata has `key` set to `value`. If more pages
 /// follow, also returns the ID of the last server, after which the next page begins.
-fn read_servers(json: &Value, key: &str, value: &str) -> (Vec<String>, Option<String>) {
+fn read_servers(json: &Value, key: &str, value: &str) -> (Vec<Candidate>, Option<String>) {
     let servers = items(json, "/servers");
-    let tagged = servers.iter().filter(|server| server["metadata"][key] == value);
-    let networks = tagged.filter_map(|server| server["addresses"].as_object()).flat_map(|networks| networks.values());
-    let addresses = networks.filter_map(Value::as_array).flatten();
-    let fixed = addresses.filter(|address| address["OS-EXT-IPS:type"] == "fixed");
+    let candidate = |server: &Value| {
+        let networks = server["addresses"].as_object().into_iter().flat_map(|networks| networks.values());
+        let addresses = networks.filter_map(Value::as_array).flatten();
+        let fixed = addresses.filter(|address| address["OS-EXT-IPS:type"] == "fixed");
+        let has_tag = server["metadata"][key] == value;
+        Candidate::at(fixed.filter_map(|address| string(address, "/addr"))).only_if(has_tag, Skip::OtherTag)
+    };
     let has_more = items(json, "/servers_links").iter().any(|link| link["rel"] == "next");
     let last = if has_more { servers.last().and_then(|server| string(server, "/id")) } else { None };
-    (fixed.filter_map(|address| string(address, "/addr")).collect(), last)
+    (servers.iter().map(candidate).collect(), last)
 }

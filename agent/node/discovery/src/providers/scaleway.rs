@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
@@ -9,7 +10,7 @@ use super::http::{Request, items, query, string};
 /// The page size to request. The API allows at most 100.
 const PAGE: usize = 100;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let endpoint = context.url("endpoint", "https")?;
     let token = context.need("token")?;
     let zone = match context.need("region")? {
@@ -27,18 +28,22 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let servers = context.http.pages(1, request, |page, answer| {
         let json = answer.json()?;
         let servers = items(&json, "/servers");
-        let has_tag = |server: &&Value| items(server, "/tags").iter().any(|known| known == tag);
         let next = (servers.len() == PAGE).then_some(page + 1);
-        Ok((servers.iter().filter(has_tag).cloned().collect(), next))
+        Ok((servers.to_vec(), next))
     });
     let region = zone.rsplit_once('-').map_or(zone, |(region, _)| region);
-    let mut addresses = Vec::new();
+    let mut candidates = Vec::new();
     for server in servers.await? {
+        if !items(&server, "/tags").iter().any(|known| known == tag) {
+            candidates.push(Candidate::skipped(Skip::OtherTag));
+            continue;
+        }
         if let Some(address) = string(&server, "/private_ip") {
-            addresses.push(address);
+            candidates.push(Candidate::at([address]));
             continue;
         }
         // Newer instances have private addresses only in private networks.
+        let mut addresses = Vec::new();
         for nic in items(&server, "/private_nics").iter().filter_map(|nic| string(nic, "/id")) {
             let url = format!(
                 "{endpoint}/ipam/v1/regions/{region}/ips?{}",
@@ -51,8 +56,9 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
             };
             addresses.extend(read_addresses(&context.http.send(request).await?.json()?));
         }
+        candidates.push(Candidate::at(addresses));
     }
-    Ok(addresses)
+    Ok(candidates)
 }
 
 /// Returns the IP addresses in the response, without their prefix lengths such as `/24`.

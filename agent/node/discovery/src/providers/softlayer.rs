@@ -4,13 +4,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
 
 const PAGE: usize = 100;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let endpoint = context.url("endpoint", "https")?;
     let user = context.need("username")?;
     let key = context.need("api_key")?;
@@ -41,7 +42,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
             let json: Value = answer.json()?;
             let guests = items(&json, "");
             let next = (guests.len() == PAGE).then_some(offset + PAGE);
-            Ok((guests.iter().filter_map(|guest| string(guest, "/primaryBackendIpAddress")).collect(), next))
+            Ok((guests.iter().map(|guest| Candidate::at(string(guest, "/primaryBackendIpAddress"))).collect(), next))
         })
         .await
 }

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use shared_time::WallTime;
 
+use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, string};
@@ -20,7 +21,7 @@ const ROLES: RoleService = RoleService {
     advice: "give this instance a CAM role, or set access_key_id and access_key_secret",
 };
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let endpoint = context.url("endpoint", "https")?;
     let region = context.need("region")?;
     let tag = format!("tag:{}", context.need("tag_key")?);
@@ -49,7 +50,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
             if let Some(code) = string(&json, "/Response/Error/Code") {
                 return Err(refusal(&code, &string(&json, "/Response/Error/Message").unwrap_or_default()));
             }
-            let found = items(&json, "/Response/InstanceSet").iter().filter_map(|instance| string(instance, addresses));
+            let instances = items(&json, "/Response/InstanceSet").iter();
+            let found = instances.map(|instance| Candidate::at(string(instance, addresses)));
             let has_more = json["Response"]["TotalCount"].as_u64().is_some_and(|total| total > offset + PAGE);
             Ok((found.collect(), has_more.then_some(offset + PAGE)))
         })

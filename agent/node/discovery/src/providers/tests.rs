@@ -1,4 +1,6 @@
-//! All providers against a server on loopback that answers as their API references say.
+//! The providers against a server on loopback that answers as their API references say.
+//!
+//! `assets/stack` runs `k8s` against a real API server, and `aws` against moto.
 
 #[path = "../../../../tests/it/support/cloud.rs"]
 mod cloud;
@@ -18,7 +20,7 @@ fn parse(entry: &str) -> ProviderEntry {
 /// The addresses, or the error as the log shows it.
 async fn discover(entry: &ProviderEntry, environment: &Environment) -> Result<Vec<String>, String> {
     let context = Context::new(entry, environment);
-    find(entry, &context).await.map_err(|error| context.describe(&error))
+    find(entry, &context).await.map(|found| found.addresses).map_err(|error| context.describe(&error))
 }
 
 /// Runs the provider of `entry` against a mock of `cloud`, in which the exchanges in `first` precede the cloud's usual
@@ -35,12 +37,23 @@ fn cloud(provider: &str) -> &'static Cloud<'static> {
 }
 
 #[tokio::test]
-async fn every_provider_finds_the_members() {
-    let mut names = vec!["file", "mdns", "srv"];
+async fn every_provider_finds_the_members_and_counts_what_it_skips() {
+    let mut names = vec!["file", "k8s", "mdns", "srv"];
     for cloud in CLOUDS {
-        let (found, requests) = ask_mock(cloud.entry, cloud, &[]).await;
-        assert_eq!(found, Ok(MEMBERS.map(str::to_owned).to_vec()), "{}\n{}", cloud.entry, requests.join("\n"));
-        names.push(parse(cloud.entry).provider.name);
+        let mock = Mock::start(cloud, &MEMBERS.map(str::to_owned), &[]);
+        let entry = parse(cloud.entry);
+        let environment = Environment::of(&mock.environment(cloud));
+        let found = find(&entry, &Context::new(&entry, &environment)).await.expect(cloud.entry);
+        assert_eq!(found.addresses, MEMBERS, "{}\n{}", cloud.entry, mock.requests().join("\n"));
+        let expected = match entry.provider.name {
+            "azure" => "2 without the tag, 1 without an address of the requested type",
+            "digitalocean" => "1 in another region or zone, 1 without an address of the requested type",
+            "gce" | "os" | "scaleway" => "1 without the tag, 1 without an address of the requested type",
+            "vsphere" => "1 off or without VMware Tools",
+            _ => "1 without an address of the requested type",
+        };
+        assert_eq!(found.skipped().as_deref(), Some(expected), "{}", cloud.entry);
+        names.push(entry.provider.name);
     }
     names.sort_unstable();
     assert_eq!(names.join(" "), JoinTarget::provider_names());
@@ -52,15 +65,6 @@ const fn error(request: &'static str, head: &'static str, body: &'static str) ->
 
 /// Each row has a provider, a response of its API that refuses the request, and the expected error.
 const REFUSALS: &[(&str, Exchange, &str)] = &[
-    (
-        "aws",
-        error(
-            "POST /",
-            "403",
-            "<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>Not you.</Message></Error></Errors></Response>",
-        ),
-        "403 from ec2 DescribeInstances: the role needs ec2:DescribeInstances (UnauthorizedOperation: Not you.)",
-    ),
     (
         "aws",
         error(
@@ -88,11 +92,6 @@ const REFUSALS: &[(&str, Exchange, &str)] = &[
         "azure",
         error("GET /subscriptions", "403", r#"{"error":{"code":"AuthorizationFailed","message":"No rights"}}"#),
         "the identity needs Microsoft.Network/networkInterfaces/read (AuthorizationFailed: No rights)",
-    ),
-    (
-        "k8s",
-        error("GET /api", "403", r#"{"kind":"Status","message":"pods is forbidden","reason":"Forbidden"}"#),
-        "403 from k8s list pods: the service account needs permission to list pods in this namespace (pods is forbidden)",
     ),
     (
         "digitalocean",
@@ -138,10 +137,8 @@ async fn refusals_name_the_call_and_what_to_change() {
 #[tokio::test]
 async fn empty_lists_are_no_error() {
     let cases = [
-        ("aws", error("POST /", "200", "<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>")),
         ("gce", error("GET /compute/", "200", r#"{"kind":"compute#instanceAggregatedList"}"#)),
         ("azure", error("GET /subscriptions", "200", r#"{"value":[]}"#)),
-        ("k8s", error("GET /api", "200", r#"{"metadata":{},"items":null}"#)),
         ("digitalocean", error("GET /v2", "200", r#"{"droplets":[],"links":{},"meta":{"total":0}}"#)),
         ("linode", error("GET /v4", "200", r#"{"data":[],"page":1,"pages":1,"results":0}"#)),
         ("os", error("GET /compute/", "200", r#"{"servers":[]}"#)),
@@ -187,7 +184,6 @@ const CREDENTIALS: &[Credentials] = &[
             list("POST / Credential=ARG1/ /cn-north-1/ec2/aws4_request"),
         ],
     ),
-    (AWS, &[("AWS_ACCESS_KEY_ID", "ENV1"), ("AWS_SECRET_ACCESS_KEY", "s")], &[list("POST / Credential=ENV1/")]),
     (
         AWS,
         &[
@@ -373,36 +369,14 @@ async fn project_of_openstack_may_be_named() {
 }
 
 #[tokio::test]
-async fn tasks_of_ecs_are_found_in_all_clusters() {
-    let cloud = Cloud {
-        entry: "provider=aws service=ecs region=eu-west-1 tag_key=consul tag_value=server access_key_id=a secret_access_key=b",
-        environment: cloud("aws").environment,
-        file: "",
-        exchanges: &[
-            error("POST / .ListClusters nextToken", "200", r#"{"clusterArns":["two"]}"#),
-            error("POST / .ListClusters", "200", r#"{"clusterArns":["one"],"nextToken":"more"}"#),
-            error(
-                r#"POST / .ListTasks "cluster":"one" "desiredStatus":"RUNNING""#,
-                "200",
-                r#"{"taskArns":["t1","t2"]}"#,
-            ),
-            error("POST / .ListTasks", "200", r#"{"taskArns":["t3"]}"#),
-            error(
-                r#"POST / .DescribeTasks "tasks":["t1","t2"] "include":["TAGS"]"#,
-                "200",
-                r#"{"tasks":[{"tags":[{"key":"consul","value":"server"}],"attachments":[{"details":[
-                    {"name":"macAddress","value":"x"},{"name":"privateIPv4Address","value":"$A"}]}]},{"tags":[]}]}"#,
-            ),
-            error(
-                "POST / .DescribeTasks",
-                "200",
-                r#"{"tasks":[{"tags":[{"key":"consul","value":"server"}],"attachments":[{"details":[
-                    {"name":"privateIPv4Address","value":"$B"}]}]}]}"#,
-            ),
-        ],
-    };
-    let (found, requests) = ask_mock(cloud.entry, &cloud, &[]).await;
-    assert_eq!(found, Ok(vec![MEMBERS[0].to_owned(), MEMBERS[1].to_owned()]), "{}", requests.join("\n"));
+async fn clusters_of_ecs_are_listed_in_pages() {
+    let exchanges = [
+        error(r#"POST / .ListClusters "nextToken":"more""#, "200", r#"{"clusterArns":["two"]}"#),
+        error("POST / .ListClusters", "200", r#"{"clusterArns":[],"nextToken":"more"}"#),
+        error(r#"POST / .ListTasks "cluster":"two""#, "200", "{}"),
+    ];
+    let (found, requests) = ask_mock(&format!("{AWS} service=ecs"), cloud("aws"), &exchanges).await;
+    assert!(found.is_ok() && requests.concat().contains(".ListTasks"), "{found:?} {requests:?}");
 }
 
 #[tokio::test]

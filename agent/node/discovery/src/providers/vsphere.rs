@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::{Error, HttpError};
 use super::http::{Request, Tls, items, string};
@@ -18,7 +19,7 @@ struct Session<'a> {
     id: String,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let context = &context.with_tls(Tls { is_insecure: context.is_on("insecure_ssl"), ..Tls::default() });
     let url = context.url("host", "https")?;
     let login =
@@ -37,7 +38,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
 }
 
 impl Session<'_> {
-    async fn find(&self) -> Result<Vec<String>, Error> {
+    async fn find(&self) -> Result<Vec<Candidate>, Error> {
         let category = self.context.need("category_name")?;
         let tag = self.context.need("tag_name")?;
         let categories = self.get("list categories", "/cis/tagging/category").await?;
@@ -52,17 +53,16 @@ impl Session<'_> {
         let path = format!("/cis/tagging/tag-association/{tag_id}?action=list-attached-objects");
         let objects = self.request(Method::POST, "list attached objects", &path, None).await?;
         let machines = items(&objects, "").iter().filter(|object| object["type"] == "VirtualMachine");
-        let mut addresses = Vec::new();
+        let mut candidates = Vec::new();
         for id in machines.filter_map(|machine| string(machine, "/id")) {
             let path = format!("/vcenter/vm/{id}/guest/networking/interfaces");
-            match self.request(Method::GET, "list guest interfaces", &path, None).await {
-                Ok(interfaces) => addresses.extend(read_interfaces(&interfaces)),
-                // The machine is off, or VMware Tools do not run there.
-                Err(error) if matches!(error.status(), Some(404 | 503)) => {}
+            candidates.push(match self.request(Method::GET, "list guest interfaces", &path, None).await {
+                Ok(interfaces) => Candidate::at(read_interfaces(&interfaces)),
+                Err(error) if matches!(error.status(), Some(404 | 503)) => Candidate::skipped(Skip::NoGuestTools),
                 Err(error) => return Err(error.into()),
-            }
+            });
         }
-        Ok(addresses)
+        Ok(candidates)
     }
 
     /// Finds the object with this name among a list of IDs.

@@ -4,6 +4,7 @@ use agent_runtime::clock;
 use serde_json::{Value, json};
 
 use super::{Signer, endpoint};
+use crate::providers::candidate::{Candidate, Skip};
 use crate::providers::context::Context;
 use crate::providers::error::Error;
 use crate::providers::http::{Answer, Request, items, string};
@@ -11,7 +12,7 @@ use crate::providers::http::{Answer, Request, items, string};
 /// The most tasks that one DescribeTasks request may name.
 const TASKS_MAX: usize = 100;
 
-pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<Candidate>, Error> {
     let url = endpoint(context, "ecs", &signer.region);
     let call = |operation: &'static Operation, body: Value| {
         let request = Request::post(operation.call, url.clone(), "application/x-amz-json-1.1", body.to_string());
@@ -24,7 +25,7 @@ pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<S
             context.http.pages(String::new(), request, |_, answer| read_names(answer, "/clusterArns")).await?
         }
     };
-    let mut addresses = Vec::new();
+    let mut candidates = Vec::new();
     for cluster in clusters {
         let mut filter = json!({ "cluster": cluster, "desiredStatus": "RUNNING" });
         if let Some(family) = context.get("ecs_family") {
@@ -35,10 +36,10 @@ pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<S
         for tasks in tasks.chunks(TASKS_MAX) {
             let body = json!({ "cluster": cluster, "include": ["TAGS"], "tasks": tasks });
             let answer = context.http.send(|| call(&DESCRIBE_TASKS, body.clone())).await?.json()?;
-            addresses.extend(read_tasks(&answer, context.need("tag_key")?, context.need("tag_value")?));
+            candidates.extend(read_tasks(&answer, context.need("tag_key")?, context.need("tag_value")?));
         }
     }
-    Ok(addresses)
+    Ok(candidates)
 }
 
 struct Operation {
@@ -77,12 +78,13 @@ fn read_names(answer: &Answer, list: &str) -> Result<(Vec<String>, Option<String
 }
 
 /// The private address of each task with the tag.
-fn read_tasks(json: &Value, key: &str, value: &str) -> Vec<String> {
-    let has_tag = |task: &&Value| items(task, "/tags").iter().any(|tag| tag["key"] == key && tag["value"] == value);
+fn read_tasks(json: &Value, key: &str, value: &str) -> Vec<Candidate> {
+    let has_tag = |task: &Value| items(task, "/tags").iter().any(|tag| tag["key"] == key && tag["value"] == value);
     let address = |task: &Value| {
         let details = items(task, "/attachments").iter().flat_map(|attachment| items(attachment, "/details"));
         let mut addresses = details.filter(|detail| detail["name"] == "privateIPv4Address");
         addresses.next().and_then(|detail| string(detail, "/value"))
     };
-    items(json, "/tasks").iter().filter(has_tag).filter_map(address).collect()
+    let candidate = |task| Candidate::at(address(task)).only_if(has_tag(task), Skip::OtherTag);
+    items(json, "/tasks").iter().map(candidate).collect()
 }

@@ -136,3 +136,19 @@ fn headers_json(request: &Request) -> String {
 fn capitalized(name: &str) -> String {
     name.split_inclusive('-').map(|word| word[..1].to_ascii_uppercase() + &word[1..]).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::providers::instance_role::Credentials;
+
+    /// AWS refuses another region in the signature, but moto does not. The test sends nothing.
+    #[test]
+    fn requests_to_iam_are_signed_for_the_region_of_the_partition() {
+        let credentials = Credentials { key_id: "a".to_owned(), secret: "b".to_owned(), token: None };
+        let signer = Signer { credentials, region: "eu-west-1".to_owned() };
+        let caller = "<R><GetCallerIdentityResult><Arn>arn:aws:iam::1:user/a</Arn></GetCallerIdentityResult></R>";
+        let headers = headers_json(&AwsLogin::default().entity_request(&signer, caller).expect("a user"));
+        assert!(headers.contains("/us-east-1/iam/"), "{headers}");
+    }
+}

@@ -10,6 +10,7 @@ use roxmltree::{Document, Node};
 use shared_time::WallTime;
 
 pub use self::login::{AwsLogin, AwsLoginError};
+use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, string};
@@ -25,7 +26,7 @@ struct Signer {
     region: String,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     const ADVICE: &str = "attach a role with ec2:DescribeInstances, or set access_key_id and secret_access_key";
     let region = region(context).await?;
     let signer = Signer { credentials: credentials::find(context, &region, ADVICE).await?, region };
@@ -91,8 +92,8 @@ fn describe_instances(url: &str, tag_key: &str, tag_value: &str, token: &str) ->
     Request::form("ec2 DescribeInstances", url.to_owned(), &pairs).advice("the role needs ec2:DescribeInstances")
 }
 
-/// Returns the addresses on a page of instances and the token of the next page.
-fn read_instances(xml: &str, kind: &str) -> Result<(Vec<String>, Option<String>), Error> {
+/// Returns the instances on a page and the token of the next page.
+fn read_instances(xml: &str, kind: &str) -> Result<(Vec<Candidate>, Option<String>), Error> {
     let document = Document::parse(xml).map_err(Error::AwsInvalidXml)?;
     let root = document.root_element();
     let instances = children(root, &["reservationSet", "item", "instancesSet", "item"]);
@@ -101,9 +102,9 @@ fn read_instances(xml: &str, kind: &str) -> Result<(Vec<String>, Option<String>)
         "public_v6" => &["networkInterfaceSet", "item", "ipv6AddressesSet", "item", "ipv6Address"],
         _ => &["privateIpAddress"],
     };
-    let addresses = instances.into_iter().flat_map(|instance| children(instance, path)).filter_map(|node| node.text());
+    let candidate = |instance| Candidate::at(children(instance, path).iter().filter_map(Node::text).map(str::to_owned));
     let next = children(root, &["nextToken"]).first().and_then(Node::text).filter(|token| !token.is_empty());
-    Ok((addresses.map(str::to_owned).collect(), next.map(str::to_owned)))
+    Ok((instances.into_iter().map(candidate).collect(), next.map(str::to_owned)))
 }
 
 /// All elements at a path below a node.

@@ -40,16 +40,17 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Access, Error> {
     let default = context.in_home(".kube/config").filter(|path| path.is_file());
     match listed.or(default.as_deref()) {
         Some(path) => from_file(path).await,
-        None => from_pod(context, Path::new(SERVICE_ACCOUNT)).await,
+        None => from_pod(context).await,
     }
 }
 
-async fn from_pod(context: &Context<'_>, folder: &Path) -> Result<Access, Error> {
+async fn from_pod(context: &Context<'_>) -> Result<Access, Error> {
     let variables = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(|name| context.variable(name));
     let [Some(host), Some(port)] = variables else {
         return Err(Error::K8sNoConfig);
     };
     let port = port.parse().map_err(|_| Error::K8sInvalidPort(port.to_owned()))?;
+    let folder = Path::new(SERVICE_ACCOUNT);
     let token = file::read(folder.join("token")).await?;
     let ca_certificates = Some(file::read(folder.join("ca.crt")).await?.into_bytes());
     Ok(Access {
@@ -126,30 +127,7 @@ async fn run(plugin: &Plugin, folder: &Path) -> Result<Value, PluginError> {
 
 #[cfg(test)]
 mod tests {
-    use agent_config::JoinTarget;
-
     use super::*;
-    use crate::providers::context::Environment;
-
-    #[tokio::test]
-    async fn pod_uses_its_service_account() {
-        let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("token"), "abc\n").expect("written");
-        std::fs::write(dir.path().join("ca.crt"), "pem").expect("written");
-        let Ok(JoinTarget::Provider(entry)) = JoinTarget::parse("provider=k8s") else { panic!("a valid entry") };
-        let pod = [("KUBERNETES_SERVICE_HOST", "fd00::1".to_owned()), ("KUBERNETES_SERVICE_PORT", "443".to_owned())];
-        let environment = Environment::of(&pod);
-        let access = from_pod(&Context::new(&entry, &environment), dir.path()).await.expect("a pod");
-        assert_eq!(
-            (access.server.as_str(), access.authorization.as_deref()),
-            ("https://[fd00::1]:443", Some("Bearer abc"))
-        );
-        assert_eq!(access.tls.ca_certificates.as_deref(), Some(&b"pem"[..]));
-        let environment = Environment::of(&[]);
-        let outside =
-            from_pod(&Context::new(&entry, &environment), dir.path()).await.err().expect("no pod").to_string();
-        assert!(outside.contains("this is not a pod: set kubeconfig="), "{outside}");
-    }
 
     #[tokio::test]
     async fn program_of_the_kubeconfig_gets_the_token() {

@@ -6,6 +6,7 @@ mod kubeconfig;
 use serde_json::Value;
 use shared_go::addr;
 
+use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
@@ -14,7 +15,7 @@ use super::http::{Request, items, query, string};
 const PORT_ANNOTATION: &str = "consul.hashicorp.com/auto-join-port";
 const PAGE: &str = "100";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let access = access::find(context).await?;
     let context = context.with_tls(access.tls);
     let is_host = context.is_on("host_network");
@@ -31,23 +32,25 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         access.authorization.iter().fold(request, |request, value| request.header("authorization", value))
     };
     let read = |json: &Value| {
-        let pods = items(json, "/items").iter().filter(|pod| is_ready(pod));
-        (pods.filter_map(|pod| address(pod, is_host)).collect(), string(json, "/metadata/continue"))
+        let pods = items(json, "/items").iter().map(|pod| candidate(pod, is_host));
+        (pods.collect(), string(json, "/metadata/continue"))
     };
     context.http.pages(String::new(), request, |_, answer| Ok(read(&answer.json()?))).await
 }
 
-/// Whether a pod is ready. Consul: a pod without the condition `Ready` counts as ready.
-fn is_ready(pod: &Value) -> bool {
+/// Consul: a running pod without the condition `Ready` counts as ready.
+fn candidate(pod: &Value, is_host: bool) -> Candidate {
     let is_unready = |condition: &Value| condition["type"] == "Ready" && condition["status"] != "True";
-    pod["status"]["phase"] == "Running" && !items(pod, "/status/conditions").iter().any(is_unready)
+    let is_ready = !items(pod, "/status/conditions").iter().any(is_unready);
+    let is_running = pod["status"]["phase"] == "Running";
+    with_port(pod, is_host).only_if(is_ready, Skip::NotReady).only_if(is_running, Skip::NotRunning)
 }
 
-/// The address to join, with a port if the pod names one. None if the pod has no such address or port.
-fn address(pod: &Value, is_host: bool) -> Option<String> {
-    let ip = string(pod, if is_host { "/status/hostIP" } else { "/status/podIP" })?;
+/// The address to join, with a port if the pod names one.
+fn with_port(pod: &Value, is_host: bool) -> Candidate {
+    let ip = string(pod, if is_host { "/status/hostIP" } else { "/status/podIP" });
     let Some(name) = pod["metadata"]["annotations"][PORT_ANNOTATION].as_str().filter(|name| !name.is_empty()) else {
-        return Some(ip);
+        return Candidate::at(ip);
     };
     let mut ports = items(pod, "/spec/containers").iter().flat_map(|container| items(container, "/ports"));
     let named = ports.find(|port| port["name"] == name);
@@ -57,34 +60,8 @@ fn address(pod: &Value, is_host: bool) -> Option<String> {
         }
         None => name.parse().ok(),
     };
-    port.filter(|port| *port > 0).map(|port| addr::host_port(&ip, port))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn pods_name_their_port() {
-        let check = |annotation: &str, is_host: bool, expected: Option<&str>| {
-            let pod = json!({
-                "metadata": { "annotations": { PORT_ANNOTATION: annotation } },
-                "spec": { "containers": [{ "ports": [
-                    { "name": "serf", "containerPort": 8301, "hostPort": 9301 },
-                    { "name": "inner", "containerPort": 8302 },
-                ] }] },
-                "status": { "podIP": "10.1.0.1", "hostIP": "10.0.0.1" },
-            });
-            assert_eq!(address(&pod, is_host).as_deref(), expected, "{annotation}");
-        };
-        check("", false, Some("10.1.0.1"));
-        check("", true, Some("10.0.0.1"));
-        check("8400", false, Some("10.1.0.1:8400"));
-        check("serf", false, Some("10.1.0.1:8301"));
-        check("serf", true, Some("10.0.0.1:9301"));
-        check("inner", true, None);
-        check("none", false, None);
+    match port.filter(|port| *port > 0) {
+        Some(port) => Candidate::at(ip.map(|ip| addr::host_port(&ip, port))),
+        None => Candidate::skipped(Skip::NoPort),
     }
 }

@@ -5,6 +5,7 @@ mod ssh_agent;
 use agent_runtime::clock;
 use serde_json::Value;
 
+use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, query, string};
@@ -12,7 +13,7 @@ use super::http::{Request, items, query, string};
 /// The page size to request. The API allows at most 1,000.
 const PAGE: usize = 200;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let url = context.url("url", "https")?;
     let account = context.need("account")?;
     let socket = context.variable("SSH_AUTH_SOCK").ok_or(Error::TritonNoSshAgent)?;
@@ -40,7 +41,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
             let json: Value = answer.json()?;
             let machines = items(&json, "");
             let next = (machines.len() == PAGE).then_some(offset + PAGE);
-            Ok((machines.iter().filter_map(|machine| string(machine, "/primaryIp")).collect(), next))
+            Ok((machines.iter().map(|machine| Candidate::at(string(machine, "/primaryIp"))).collect(), next))
         })
         .await
 }
