@@ -1,12 +1,15 @@
 # A lab of five machines: servers n1, n2 and n3, clients n4 and n5, on 172.20.20.10 to .14.
 #
 #   cargo build --release        # on this machine; the lab uses these programs
+#   assets/lab/box libvirt       # or virtualbox; builds the box, once
 #   vagrant up                   # all five, or: vagrant up n1 n2
 #   vagrant ssh n1               # `agent`, `consul` (a link to it) and `console` are on the PATH
 #   vagrant rsync && vagrant provision      # after a new build
 #
 # No agent is started, so that a cluster can be set up by hand. To run them as services:
 #   vagrant ssh n1 -c 'sudo systemctl start quorate'
+#
+# assets/lab/README.md has a walk through two hosts, and says what has been tested.
 
 require "ipaddr"
 
@@ -29,17 +32,22 @@ if ARGV.include?("up") && !network_allowed?
   warn "  sudo mkdir -p /etc/vbox && echo '* #{NETWORK} 192.168.56.0/21' | sudo tee -a #{ALLOWED_RANGES}"
 end
 
+BOXES = File.join(__dir__, "target", "lab")
+if ARGV.include?("up") && Dir.glob("*.box", base: BOXES).empty?
+  abort "No box in #{BOXES}. Run assets/lab/box libvirt, or assets/lab/box virtualbox, then vagrant up again."
+end
+
 Vagrant.configure("2") do |config|
-  # From the distribution itself, since HashiCorp is closing its catalog of boxes. It runs programs that were built
-  # with glibc 2.39 or older.
-  config.vm.box = "rocky-10"
-  { "virtualbox" => "Vbox", "libvirt" => "Libvirt" }.each do |provider, variant|
+  # Built on this machine, since HashiCorp's catalog of boxes has closed. It runs programs that need glibc 2.41 or older.
+  config.vm.box = "quorate-lab"
+  ["virtualbox", "libvirt"].each do |provider|
     config.vm.provider provider do |box, override|
       box.memory = 1024
-      file = "Rocky-10-Vagrant-#{variant}.latest.x86_64.vagrant.#{provider}.box"
-      override.vm.box_url = "https://dl.rockylinux.org/pub/rocky/10/images/x86_64/#{file}"
+      override.vm.box_url = File.join(BOXES, "#{provider}.box")
     end
   end
+  # The box's kernel has no driver for VirtualBox's default network card.
+  config.vm.provider("virtualbox") { |box| box.default_nic_type = "virtio" }
   # Copied, since the box has no guest additions.
   config.vm.synced_folder ".", "/vagrant", disabled: true
   config.vm.synced_folder "target/release", "/opt/quorate", create: true, type: "rsync", rsync__exclude: ["*/"]

@@ -17,7 +17,7 @@ set -eu
 root=$1 agent=$2 assets=$3 role=$4 address=$5
 mkdir -p "$root/opt/quorate" "$root/opt/quorate-assets" "$root/bin" "$root/lib"
 cp -a /etc "$root/etc"
-for program in bin/systemctl bin/dig opt/quorate/console; do
+for program in bin/systemctl opt/quorate/console; do
     printf '#!/bin/sh\n' >"$root/$program"
     chmod 755 "$root/$program"
 done
