@@ -1,140 +1,55 @@
-//! Keeps `assets/docs/configuration.md` equal to the tables of keys and flags.
+//! Keeps the tables of `assets/docs/configuration.md` equal to those of keys, flags and providers.
+//!
+//! Each stands between `<!-- generated: NAME -->` and `<!-- end -->`. `UPDATE_DOCS=1` rewrites them.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::agent_flags::{OTHER_FLAGS, SETTING_FLAGS};
 use super::definition_schema::{CHECK, LOCALITY, NAMED_PORT, SERVICE, TAGGED_ADDRESS, WEIGHTS};
-use super::join_provider::{self, PROVIDERS, Provider};
+use super::join_provider::{self, Argument, PROVIDERS, Provider};
 use super::key::{Key, Kind, Support};
 use super::table::KEYS;
 
-const PAGE: &str = include_str!("../../../../assets/docs/configuration.md");
+const PAGE: &str = "assets/docs/configuration.md";
+const KEY_HEAD: &str = "| key | type or default | meaning |\n|---|---|---|\n";
 
-fn type_name(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Bool => "boolean",
-        Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Uint64 => "integer",
-        Kind::Float => "number",
-        Kind::Text => "string",
-        Kind::Duration => "duration",
-        Kind::Address => "address",
-        Kind::Addresses => "addresses",
-        Kind::Hosts => "list of addresses",
-        Kind::TextList => "list of strings",
-        Kind::TextMap => "map of strings",
-        Kind::Block => "block",
-        Kind::Blocks => "list of blocks",
-    }
-}
+/// The tables of a service definition, each with the prefix of its keys.
+const SERVICE_TABLES: &[(&str, &[Key])] = &[
+    ("", SERVICE),
+    ("locality.", LOCALITY),
+    ("ports[].", NAMED_PORT),
+    ("tagged_addresses.TAG.", TAGGED_ADDRESS),
+    ("weights.", WEIGHTS),
+];
 
-fn default_cell(key: &Key) -> String {
-    let cell = |text: &str| match text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
-        Some(description) => description.to_owned(),
-        None if text.is_empty() => String::new(),
-        None => format!("`{text}`"),
-    };
-    match key.dev_default {
-        Some(with_dev) => format!("{}, with `-dev` {}", cell(key.default), cell(with_dev)),
-        None => cell(key.default),
-    }
-}
-
-fn meaning(key: &Key) -> String {
-    match key.support {
-        Support::Full => key.meaning.to_owned(),
-        Support::Unneeded(why) | Support::Ignored(why) => format!("No effect: {why}."),
-        Support::Enterprise => "No effect: it belongs to Consul Enterprise.".to_owned(),
-        Support::Deprecated => "No effect: it is deprecated in Consul.".to_owned(),
-        Support::Refused(why) => format!("Refused: {why}."),
-    }
-}
-
-fn key_row(prefix: &str, key: &Key) -> String {
-    format!("| `{prefix}{}` | {} | {} | {} |", key.path, type_name(key.kind), default_cell(key), meaning(key))
-}
-
-fn flag_rows() -> Vec<String> {
-    let setting = SETTING_FLAGS.iter().map(|(name, path)| (*name, format!("| `-{name}` | `{path}` | |")));
-    let other = OTHER_FLAGS.iter().map(|flag| (flag.name, format!("| `-{}` | | {} |", flag.name, flag.help)));
-    let rows: BTreeMap<_, _> = setting.chain(other).collect();
-    rows.into_values().collect()
-}
-
-/// The rows of a provider of `retry_join`.
-fn provider_rows(provider: &Provider) -> impl Iterator<Item = String> {
-    provider.arguments.iter().map(|argument| {
-        let default = match (argument.is_required, argument.default) {
-            (true, _) => "required".to_owned(),
-            (false, "") => String::new(),
-            (false, default) => format!("`{default}`"),
-        };
-        let values = match argument.kind {
-            join_provider::Kind::OneOf(values) => format!(" `{}`.", values.join("`, `")),
-            _ => String::new(),
-        };
-        let names = [argument.name, argument.alias]
-            .iter()
-            .filter(|name| !name.is_empty())
-            .map(|name| format!("`{name}`"))
-            .collect::<Vec<_>>();
-        let variables: Vec<_> = argument.variables.iter().map(|name| format!("`{name}`")).collect();
-        format!("| {} | {default} | {} | {}{values} |", names.join(" or "), variables.join(", "), argument.meaning)
-    })
-}
-
-/// The rows of all tables, in the order of the page.
-fn expected_rows() -> Vec<String> {
-    let of = |is_wanted: fn(Support) -> bool| KEYS.iter().filter(move |key| is_wanted(key.support));
-    let works = of(|support| matches!(support, Support::Full));
-    let refused = of(|support| matches!(support, Support::Refused(_)));
-    let without_effect = of(|support| {
-        matches!(support, Support::Unneeded(_) | Support::Enterprise | Support::Deprecated | Support::Ignored(_))
-    });
-    let mut rows: Vec<String> = works.map(|key| key_row("", key)).collect();
-    let definitions = [
-        ("", SERVICE),
-        ("locality.", LOCALITY),
-        ("ports[].", NAMED_PORT),
-        ("tagged_addresses.TAG.", TAGGED_ADDRESS),
-        ("weights.", WEIGHTS),
-        ("", CHECK),
+#[test]
+fn the_page_has_each_key_flag_and_provider() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(PAGE);
+    let page = std::fs::read_to_string(&path).expect("read the page");
+    let sections = [
+        ("reload", reloadable_keys()),
+        ("keys", agent_keys()),
+        ("tls", tls_blocks()),
+        ("service", definition_keys(SERVICE_TABLES)),
+        ("check", definition_keys(&[("", CHECK)])),
+        ("providers", PROVIDERS.iter().map(provider).collect::<Vec<_>>().join("\n")),
+        ("flags", grouped("flags", "meaning", OTHER_FLAGS.iter().map(|it| (code(&format!("-{}", it.name)), it.help)))),
+        ("without effect", grouped("keys", "reason", KEYS.iter().filter_map(|it| Some((names(it), no_effect(it)?))))),
+        ("refused", grouped("keys", "reason", KEYS.iter().filter_map(|it| Some((names(it), refusal(it)?))))),
     ];
-    rows.extend(definitions.iter().flat_map(|(prefix, table)| table.iter().map(move |key| key_row(prefix, key))));
-    rows.extend(PROVIDERS.iter().flat_map(provider_rows));
-    rows.extend(flag_rows());
-    rows.extend(without_effect.chain(refused).map(|key| key_row("", key)));
-    rows
-}
-
-#[test]
-fn the_page_has_a_row_for_each_key_and_flag() {
-    let expected = expected_rows();
-    let page: Vec<&str> = PAGE.lines().filter(|line| line.starts_with("| `")).collect();
-    let missing: Vec<_> = expected.iter().filter(|row| !page.contains(&row.as_str())).cloned().collect();
-    let surplus: Vec<_> = page.iter().filter(|row| !expected.iter().any(|known| known == *row)).copied().collect();
-    assert!(
-        missing.is_empty() && surplus.is_empty(),
-        "assets/docs/configuration.md differs from the tables in agent/node/config/src.\n\nAdd these rows to the page:\n{}\n\n\
-         Remove these rows from the page, or add their keys to table.rs:\n{}\n",
-        missing.join("\n"),
-        surplus.join("\n"),
-    );
-    let misplaced = expected.iter().zip(&page).find(|(expected, row)| expected != *row);
-    assert!(misplaced.is_none(), "move this row of assets/docs/configuration.md to its place: {misplaced:?}");
-}
-
-#[test]
-fn the_page_has_a_section_for_each_provider() {
-    let title = |provider: &Provider| format!("### `provider={}`: {}", provider.name, provider.title);
-    let missing: Vec<_> = PROVIDERS.iter().map(title).filter(|title| !PAGE.lines().any(|line| line == title)).collect();
-    assert!(missing.is_empty(), "assets/docs/configuration.md lacks these titles:\n{}", missing.join("\n"));
-}
-
-#[test]
-fn the_page_lists_the_keys_that_a_reload_applies() {
-    let keys: Vec<_> = KEYS.iter().filter(|key| key.is_reloadable).map(|key| format!("`{}`", key.path)).collect();
-    let line = keys.join(", ");
-    assert!(PAGE.lines().any(|known| known == line), "write this line into assets/docs/configuration.md:\n{line}");
+    let mut current = page.clone();
+    for (name, text) in sections {
+        let marker = format!("<!-- generated: {name} -->");
+        let start = current.find(&marker).unwrap_or_else(|| panic!("{PAGE} lacks {marker}")) + marker.len();
+        let length = current[start..].find("<!-- end -->").expect("the end of the section");
+        current.replace_range(start..start + length, &format!("\n\n{text}\n"));
+    }
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        return std::fs::write(&path, current).expect("write the page");
+    }
+    let difference = page.lines().zip(current.lines()).find(|(old, new)| old != new);
+    assert!(page == current, "{PAGE} is stale at {difference:?}; run UPDATE_DOCS=1 cargo test -p agent-config");
 }
 
 #[test]
@@ -154,4 +69,155 @@ fn keys_are_sorted_and_their_defaults_have_their_type() {
             assert!(is_valid, "{}: {default} is not a default for {:?}", key.path, key.kind);
         }
     }
+}
+
+fn working_keys() -> impl Iterator<Item = &'static Key> {
+    KEYS.iter().filter(|key| key.support == Support::Full)
+}
+
+/// Lists a block of several keys that are all reloadable as `block.*`, and leaves old names out.
+fn reloadable_keys() -> String {
+    let is_reloadable = |block: &&str| {
+        let keys: Vec<_> = working_keys().filter(|key| key.path.starts_with(block)).collect();
+        keys.len() > 1 && keys.iter().all(|key| key.is_reloadable)
+    };
+    let name = |key: &Key| {
+        let mut blocks = key.path.match_indices('.').map(|(dot, _)| &key.path[..=dot]);
+        blocks.find(is_reloadable).map_or_else(|| code(key.path), |block| code(&format!("{block}*")))
+    };
+    let mut names: Vec<_> = KEYS.iter().filter(|key| key.is_reloadable && new_name(key).is_none()).map(name).collect();
+    names.dedup();
+    names.join(", ") + "\n"
+}
+
+fn agent_keys() -> String {
+    let row = |key: &Key| {
+        let old_keys = working_keys().filter(|old| new_name(old) == Some(key.path));
+        let old_names: String = old_keys.map(|old| format!(" Old name: {}.", names(old))).collect();
+        format!("| {} | {} | {}{old_names} |\n", names(key), type_or_default(key), key.meaning)
+    };
+    let keys = working_keys().filter(|key| new_name(key).is_none() && tls_block(key).is_none());
+    KEY_HEAD.to_owned() + &keys.map(row).collect::<String>()
+}
+
+/// Returns the path of the key for which `key` is only an old name.
+fn new_name(key: &Key) -> Option<&'static str> {
+    let name = key.meaning.strip_prefix("Old name of ")?.strip_suffix('.')?;
+    working_keys().map(|key| key.path).find(|path| *path == name)
+}
+
+/// Returns the block and the name of a key in `tls` that overrides a more general key of that name.
+fn tls_block(key: &Key) -> Option<(&'static str, &'static str)> {
+    let (block, name) = key.path.rsplit_once('.').filter(|(block, _)| block.starts_with("tls."))?;
+    let general = [name.to_owned(), format!("tls.defaults.{name}")];
+    let overrides = |other: &Key| other.path != key.path && general.iter().any(|path| path == other.path);
+    working_keys().any(overrides).then_some((block, name))
+}
+
+fn tls_blocks() -> String {
+    grouped("keys", "block", working_keys().filter_map(tls_block).map(|(block, name)| (code(name), code(block))))
+}
+
+fn definition_keys(tables: &[(&str, &[Key])]) -> String {
+    let mut rows = KEY_HEAD.to_owned();
+    let mut unsupported = Vec::new();
+    for (prefix, key) in tables.iter().flat_map(|(prefix, table)| table.iter().map(move |key| (prefix, key))) {
+        let name = code(&format!("{prefix}{}", key.path));
+        match (no_effect(key), refusal(key)) {
+            (Some(why), _) => unsupported.push((name, format!("no effect: {why}"))),
+            (_, Some(why)) => unsupported.push((name, format!("refused: {why}"))),
+            _ => rows += &format!("| {name} | {} | {} |\n", type_or_default(key), key.meaning),
+        }
+    }
+    format!("{rows}\n{}", grouped("unsupported keys", "result", unsupported.into_iter()))
+}
+
+fn no_effect(key: &Key) -> Option<&'static str> {
+    match key.support {
+        Support::Unneeded(why) | Support::Ignored(why) => Some(why),
+        Support::Enterprise => Some("it belongs to Consul Enterprise"),
+        Support::Deprecated => Some("it is deprecated in Consul"),
+        Support::Full | Support::Refused(_) => None,
+    }
+}
+
+fn refusal(key: &Key) -> Option<&'static str> {
+    if let Support::Refused(why) = key.support { Some(why) } else { None }
+}
+
+/// Returns the path of a key, followed by its flag.
+fn names(key: &Key) -> String {
+    match SETTING_FLAGS.iter().find(|(_, path)| *path == key.path) {
+        Some((flag, _)) => format!("`{}` (`-{flag}`)", key.path),
+        None => code(key.path),
+    }
+}
+
+/// Names the type unless the default shows it, as `false` or `30s` does.
+fn type_or_default(key: &Key) -> String {
+    let value = |text: &str| match text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+        Some(description) => description.to_owned(),
+        None => code(text),
+    };
+    let shows_type = !key.default_value(false).is_empty() && !key.kind.depends_on_interfaces();
+    let parts = [
+        (!shows_type).then(|| type_name(key.kind).to_owned()),
+        (!key.default.is_empty()).then(|| value(key.default)),
+        key.dev_default.map(|default| format!("with `-dev` {}", value(default))),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+fn type_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Bool => "boolean",
+        Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Uint64 => "integer",
+        Kind::Float => "number",
+        Kind::Text => "string",
+        Kind::Duration => "duration",
+        Kind::Address => "address",
+        Kind::Addresses => "addresses",
+        Kind::Hosts => "list of addresses",
+        Kind::TextList => "list of strings",
+        Kind::TextMap => "map of strings",
+        Kind::Block => "block",
+        Kind::Blocks => "list of blocks",
+    }
+}
+
+fn provider(provider: &Provider) -> String {
+    let arguments: String = provider.arguments.iter().map(argument).collect();
+    format!("### `provider={}`: {}\n\n{arguments}", provider.name, provider.title)
+}
+
+fn argument(argument: &Argument) -> String {
+    let names: Vec<_> = [argument.name, argument.alias].into_iter().filter(|name| !name.is_empty()).map(code).collect();
+    let mut notes: Vec<_> = argument.variables.iter().map(|name| code(&format!("${name}"))).collect();
+    notes.extend(argument.is_required.then(|| "required".to_owned()));
+    notes.extend((!argument.default.is_empty()).then(|| code(argument.default)));
+    let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
+    let values = match argument.kind {
+        join_provider::Kind::OneOf(values) => format!(" One of `{}`.", values.join("`, `")),
+        _ => String::new(),
+    };
+    format!("- {}{notes}: {}{values}\n", names.join(" or "), argument.meaning)
+}
+
+/// Returns a table with one row for all names that have the same text.
+fn grouped<Text: Ord + std::fmt::Display>(
+    left: &str,
+    right: &str,
+    rows: impl Iterator<Item = (String, Text)>,
+) -> String {
+    let mut groups: BTreeMap<Text, Vec<String>> = BTreeMap::new();
+    for (name, text) in rows {
+        groups.entry(text).or_default().push(name);
+    }
+    let mut lines: Vec<_> = groups.iter().map(|(text, names)| format!("| {} | {text} |\n", names.join(", "))).collect();
+    lines.sort();
+    format!("| {left} | {right} |\n|---|---|\n{}", lines.concat())
+}
+
+fn code(text: &str) -> String {
+    format!("`{text}`")
 }
