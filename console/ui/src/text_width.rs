@@ -50,11 +50,45 @@ pub fn wrap(text: &str, columns: usize) -> Vec<String> {
         if kept.is_empty() {
             break;
         }
-        let cut = kept.rfind(' ').filter(|at| *at * 2 >= kept.len()).map_or(kept.len(), |at| at + 1);
+        // An early space is passed over only for a word that needs more than a line anyway, such as Chinese text.
+        let word_fits = |at: usize| rest[at + 1..].split(' ').next().is_some_and(|word| of(word) <= columns);
+        let cut = kept.rfind(' ').filter(|at| *at * 2 >= kept.len() || word_fits(*at)).map_or(kept.len(), |at| at + 1);
         lines.push(rest[..cut].trim_end().to_owned());
         rest = &rest[cut..];
     }
     lines.push(rest.to_owned());
+    lines
+}
+
+/// Wraps a shell command with line continuations, so that a shell reads the same words from the lines. A word is split
+/// only if it is longer than a line, and a quotation is closed for that.
+pub fn wrap_command(command: &str, columns: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut rest = command.to_owned();
+    while of(&rest) > columns {
+        // Leave room for a closing quote and the backslash.
+        let (kept, _) = head(&rest, columns.saturating_sub(2));
+        let mut is_quoted = false;
+        let mut is_escaped = false;
+        let mut next_word = None;
+        for (at, c) in kept.char_indices() {
+            match c {
+                _ if is_escaped => is_escaped = false,
+                '\'' => is_quoted = !is_quoted,
+                '\\' if !is_quoted => is_escaped = true,
+                ' ' if !is_quoted && at > 0 => next_word = Some(at + 1),
+                _ => {}
+            }
+        }
+        let cut = next_word.unwrap_or(kept.len() - usize::from(is_escaped));
+        let quote = if is_quoted && next_word.is_none() { "'" } else { "" };
+        if cut <= quote.len() {
+            break;
+        }
+        lines.push(format!("{}{quote}\\", &rest[..cut]));
+        rest = format!("{quote}{}", &rest[cut..]);
+    }
+    lines.push(rest);
     lines
 }
 
@@ -77,5 +111,20 @@ mod tests {
         assert_eq!(wrap("one two three", 8), ["one two", "three"]);
         assert_eq!(wrap("unbreakable", 4), ["unbr", "eaka", "ble"]);
         assert_eq!(wrap("北", 1), ["北"]);
+        assert_eq!(wrap("a 1234567", 8), ["a", "1234567"]);
+    }
+
+    #[test]
+    fn wrapped_command_has_the_same_words() {
+        for (command, expected) in [
+            ("kv get a", &["kv get a"][..]),
+            ("kv 1234567", &[r"kv \", "1234567"]),
+            ("kv 1234567890", &[r"kv \", r"123456\", "7890"]),
+            ("kv 'a b c'", &[r"kv \", "'a b c'"]),
+            ("'one two three'", &[r"'one t'\", r"'wo th'\", "'ree'"]),
+            (r"'abc'\''defg'", &[r"'abc'\", r"\''defg'"]),
+        ] {
+            assert_eq!(wrap_command(command, 8), expected);
+        }
     }
 }

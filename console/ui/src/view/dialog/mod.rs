@@ -145,12 +145,7 @@ impl<'a> DialogView<'a> {
     /// Wraps a shell command so that no line of it runs if it is copied alone: `kv delete -recurse` without its prefix
     /// would delete all keys.
     fn command(&self, text: &str) -> Vec<Line> {
-        const CONTINUATION: &str = " \\";
-        let columns = self.columns.saturating_sub(9);
-        let fits = text_width::of(text) <= columns;
-        let mut parts = text_width::wrap(text, if fits { columns } else { columns.saturating_sub(CONTINUATION.len()) });
-        parts.iter_mut().rev().skip(1).for_each(|part| part.push_str(CONTINUATION));
-        self.hanging(t!("command"), parts)
+        self.hanging(t!("command"), text_width::wrap_command(text, self.columns.saturating_sub(9)))
     }
 
     fn hanging(&self, label: &str, parts: Vec<String>) -> Vec<Line> {
