@@ -146,7 +146,9 @@ fn policy_is_validated_created_and_deleted() {
     operator.press("enter");
     assert!(operator.editor.contains("raed"), "{}", operator.editor);
     operator.save_in_editor(READ);
-    operator.fill("ops", "up y esc");
+    operator.fill("ops", "enter enter enter enter");
+    assert!(operator.editor.contains("raed"), "enter has opened the editor again");
+    operator.press("y esc");
     assert_eq!(operator.get("acl/policy/name/ops")["Rules"], READ);
     operator.put("acl/token", &json!({"Description": "pager", "Policies": [{"Name": "ops"}]}));
     operator.open(&POLICIES, "name=ops");

@@ -41,9 +41,10 @@ pub fn render(object: ObjectType, document: &Fields) -> String {
 /// Parses an edited text into the fields of a document.
 pub fn parse(object: ObjectType, text: &str) -> Result<Fields, TextError> {
     if object == ObjectType::Policy {
-        let rules = text.replace(EXAMPLE, "");
-        shared_acl::validate(&rules).map_err(|error| TextError::Rules(error.to_string()))?;
-        return Ok(fields(json!({ "Rules": rules })));
+        // Blank lines stand for the example, so that an error names the line of the editor.
+        let numbered = text.replace(EXAMPLE, &"\n".repeat(EXAMPLE.lines().count()));
+        shared_acl::validate(&numbered).map_err(|error| TextError::Rules(error.to_string()))?;
+        return Ok(fields(json!({ "Rules": text.replace(EXAMPLE, "") })));
     }
     // Editors on Windows may add a byte order mark.
     let value = serde_json::from_str(text.trim_start_matches('\u{feff}'));
@@ -82,6 +83,13 @@ pub fn merge(object: ObjectType, base: &str, mine: &str, theirs: &str) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_in_rules_counts_the_lines_of_the_example() {
+        let error = |text: &str| parse(ObjectType::Policy, text).expect_err("invalid rules");
+        assert_eq!(error(&format!("{EXAMPLE}key = = 1")), error("#\n#\n#\nkey = = 1"));
+        assert_ne!(error(&format!("{EXAMPLE}key = = 1")), error("key = = 1"));
+    }
 
     #[test]
     fn changes_of_different_fields_merge_and_those_of_one_field_conflict() {

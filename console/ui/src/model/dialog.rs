@@ -184,7 +184,12 @@ impl Form {
     pub(crate) fn leave_field(&mut self, now: WallTime) {
         // Enter in the remark field moves to a harmless button, not to the action's button. Text that was meant for
         // another window lands in the remark, and its line breaks must not confirm the action.
-        self.focus = if self.focus == Field::Remark { self.harmless_button() } else { self.neighbour(1) };
+        self.focus = match self.neighbour(1) {
+            _ if self.focus == Field::Remark => self.harmless_button(),
+            // The text is already edited, so one enter too many must not open the editor again.
+            Field::Edit if !self.needs_words() => Field::Do,
+            next => next,
+        };
         self.is_typing = false;
         self.typed_at = now;
     }
