@@ -259,6 +259,34 @@ fn closed_raft_ports_tell_stopped_servers_from_a_partition() {
 }
 
 #[test]
+fn consul_client_brings_a_lost_leader_back_only_with_evidence() {
+    let health = || {
+        let server = json!({"ID": IDS[2], "Name": "srv-3", "Leader": true, "SerfStatus": "alive", "Healthy": true});
+        Polled::Autopilot(answer(json!({"Servers": [server]})))
+    };
+    let lost_leader = || {
+        let mut scenario = fixture::hashicorp_three();
+        scenario.model.cluster.agents.truncate(1);
+        let client = Identity { node: "web-1".into(), datacenter: "dc1".into(), ..Identity::default() };
+        scenario.polled(10_000, Polled::Identity(client));
+        scenario.polled(10_000, health());
+        scenario.polled(11_000, Polled::Leader(None));
+        scenario.polled(12_000, Polled::Leader(Some("172.20.20.12:8300".into())));
+        check_first_line(&mut scenario, "LEADER ?");
+        scenario
+    };
+    let mut elected = lost_leader();
+    elected.polled(13_000, Polled::Leader(Some("172.20.20.11:8300".into())));
+    check_first_line(&mut elected, "★ srv-2");
+    let mut answering = lost_leader();
+    answering.polled(13_000, health());
+    check_first_line(&mut answering, "★ srv-3");
+    let mut named_for_long = lost_leader();
+    named_for_long.tick(27_000);
+    check_first_line(&mut named_for_long, "★ srv-3");
+}
+
+#[test]
 fn servers_are_searched_for_without_a_key_and_without_the_token() {
     let searches = |scenario: &mut Scenario| -> Vec<(String, bool)> {
         let search = |effect| match effect {

@@ -130,7 +130,8 @@ fn current_reports(model: &Model) -> Vec<Report> {
             report.node.clone_from(&identity.node);
             report.id = if identity.server { identity.node_id.clone() } else { String::new() };
         }
-        if agent.leader_view.as_ref().is_some_and(|leader_view| leader_view.is_doubted(model.now)) {
+        let is_doubted = agent.leader_view.as_ref().is_some_and(|leader_view| leader_view.is_doubted(model.now));
+        if is_doubted || repeats_lost_leader(model, &report) {
             report.leader = None;
         }
         (report.is_active || is_of_this_cluster(model, agent, &report)).then_some(report)
@@ -146,6 +147,19 @@ fn current_reports(model: &Model) -> Vec<Report> {
         }
     }
     reports
+}
+
+/// Whether a polled client names the lost leader again, which has not answered for autopilot since. Such a client asks
+/// one server after the other, and some may still follow a dead leader.
+fn repeats_lost_leader(model: &Model, report: &Report) -> bool {
+    let raft = &model.cluster.raft;
+    let Some((period, leader)) = raft.leaderless.as_ref().zip(raft.leader_of(report)) else { return false };
+    let is_polled_client = report.id.is_empty() && leader.confirmed.is_none();
+    let progress = leader.id.as_ref().and_then(|id| raft.progress.get(id));
+    let is_silent = progress.is_some_and(|progress| progress.seen <= period.noticed);
+    // Consul: a follower names its leader for up to three election timeouts after the last contact.
+    let is_recent = model.now.micros_since(period.noticed) / 1_000 < 3 * raft.election_timeout_ms();
+    is_polled_client && period.was_led_by(&leader) && is_silent && is_recent
 }
 
 /// Whether an agent's report is about the displayed cluster. A given address may belong to another cluster, and the
