@@ -62,6 +62,15 @@ fn movement_keys_and_twins_are_unlisted_and_can_be_typed() {
     check_first("half-d", "half-down");
 }
 
+#[test]
+fn commands_of_the_pane_in_focus_lead() {
+    for (screen, text, expected) in [("2", "", "log"), ("2", "X", "force-leave"), ("8", "E", "create-key")] {
+        let mut scenario = fixture::three();
+        scenario.press(screen);
+        assert_eq!(commands::find(&scenario.model, text)[0].name, expected, "{screen} {text}");
+    }
+}
+
 /// The names of commands must be stable, because configuration files use them too.
 #[test]
 fn every_key_and_screen_is_a_command_with_its_own_name() {

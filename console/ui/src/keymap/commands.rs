@@ -10,7 +10,7 @@ use shared_events::MemberStatus;
 use shared_i18n::{t, translate};
 
 use super::operations::without_keys;
-use super::{Binding, Group, TABLE, Valid, key_name};
+use super::{Binding, Group, Scope, TABLE, Valid, key_name};
 use crate::actions::{self, target};
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
@@ -166,7 +166,7 @@ impl Command {
             }
             Run::Action(Action::Show(screen @ (Screen::Metrics | Screen::Access))) => {
                 let verbs: Vec<&str> = ObjectKind::on(screen).filter_map(|kind| Some(kind.verb?.name)).collect();
-                return Some(format!("console {}", verbs.join(", ")));
+                return Some(format!("console get {}", verbs.join(", ")));
             }
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
             Run::Ask(question) => {
@@ -174,7 +174,7 @@ impl Command {
                     self.argument.as_deref().unwrap_or(question.example()).split(' ').map(quoted).collect();
                 return Some(format!("console {} {}", question.name(), words.join(" ")));
             }
-            Run::List(kind) => return Some(format!("console {}", kind.verb?.name)),
+            Run::List(kind) => return Some(format!("console get {}", kind.verb?.name)),
             _ => return None,
         };
         Some(format!("{program} {command}"))
@@ -364,8 +364,8 @@ pub fn find(model: &Model, text: &str) -> Vec<Command> {
     let places = places.into_iter().map(|place| (if is_exact(&place) { 3 } else { 6 }, place));
     let mut found: Vec<(u8, Command)> =
         commands.into_iter().filter_map(|command| Some((rank(&command, text)?, command))).chain(places).collect();
-    // The sort is stable, so that commands of equal rank keep the order of the tables.
-    found.sort_by_key(|(rank, _)| *rank);
+    // Among equal matches, the commands of the pane in focus lead. The others keep the order of the tables.
+    found.sort_by_cached_key(|(rank, command)| (*rank, !is_offered_here(model, command)));
     // Show an unlisted command only if it is the best match, because Enter would then run it.
     let is_shown = |(at, (_, command)): &(usize, (u8, Command))| *at == 0 || is_listed(model, command);
     found.into_iter().enumerate().filter(is_shown).map(|(_, (_, command))| command).collect()
@@ -381,8 +381,18 @@ fn is_listed(model: &Model, command: &Command) -> bool {
         let is_other_freeze = matches!(binding.valid, Valid::Moving | Valid::Following) && !binding.is_valid(model);
         binding.group == Group::Move || is_other_freeze || binding.is_overridden(model)
     };
-    let mut bindings = TABLE.iter().filter(|binding| binding.presses.iter().any(|(_, _, it)| *it == action));
-    !matches!(action, Action::Palette | Action::Close) && !bindings.any(is_unlisted)
+    !matches!(action, Action::Palette | Action::Close) && !bindings_of(action).any(is_unlisted)
+}
+
+/// Whether a listed command applies to the pane in focus and its selected row.
+fn is_offered_here(model: &Model, command: &Command) -> bool {
+    let Run::Action(action) = command.run else { return false };
+    let is_offered = |binding: &Binding| binding.scope(model) == Scope::Focus && binding.is_offered(model);
+    bindings_of(action).any(is_offered) && is_listed(model, command)
+}
+
+pub(crate) fn bindings_of(action: Action) -> impl Iterator<Item = &'static Binding> {
+    TABLE.iter().filter(move |binding| binding.presses.iter().any(|(_, _, it)| *it == action))
 }
 
 /// Whether the text of the palette has reached the name of a datacenter.

@@ -116,8 +116,7 @@ fn is_valid_here(model: &Model, action: Action) -> bool {
 }
 
 fn screen_for(model: &Model, action: Action) -> Option<Screen> {
-    let has_action = |binding: &&keymap::Binding| binding.presses.iter().any(|(_, _, it)| *it == action);
-    TABLE.iter().filter(has_action).find_map(|binding| commands::screen_for(model, binding))
+    commands::bindings_of(action).find_map(|binding| commands::screen_for(model, binding))
 }
 
 /// Why no command matches: a command of this name may be unavailable now.
