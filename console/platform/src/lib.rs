@@ -13,6 +13,17 @@ pub use unix::*;
 #[cfg(windows)]
 pub use windows::*;
 
+/// The answers of the terminal to a [`Probe`].
+#[derive(Debug, Default)]
+pub struct ProbeResult {
+    /// Whether ★ takes two columns, which misaligns every line that contains it.
+    pub is_star_wide: bool,
+    /// Whether the background is light; `None` if the terminal does not say.
+    pub is_light: Option<bool>,
+    /// The keys that were pressed while the answers were awaited.
+    pub keys: Vec<crossterm::event::KeyEvent>,
+}
+
 pub enum SignalAction {
     End,
     #[cfg(unix)]

@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use crossterm::cursor::{self, MoveTo};
-use crossterm::event::{self, DisableMouseCapture, EnableMouseCapture, KeyEvent};
+use crossterm::event::{self, DisableMouseCapture, EnableMouseCapture};
 use crossterm::execute;
 use crossterm::style::Print;
 use crossterm::terminal::{Clear, ClearType};
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 
-use crate::SignalAction;
+use crate::{ProbeResult, SignalAction};
 
 pub const EDITOR_DEFAULT: &str = "notepad";
 pub const MOUSE_ON: EnableMouseCapture = EnableMouseCapture;
@@ -57,22 +57,24 @@ impl Signals {
 }
 
 /// The width of ★. The console's API reports the cursor position at once, so no key arrives meanwhile.
-pub struct StarReport {
+pub struct Probe {
     columns: u16,
 }
 
-impl StarReport {
-    /// Measures the width of ★. Returns `None` if the console cannot be asked.
-    pub fn request() -> Option<Self> {
+impl Probe {
+    /// Measures the width of ★. The background is not asked for, since the report would arrive as keys.
+    pub fn request(_asks_background: bool, asks_star: bool) -> Option<Self> {
+        if !asks_star {
+            return None;
+        }
         execute!(io::stdout(), MoveTo(0, 0), Print("★")).ok()?;
         let position = cursor::position();
         execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0)).ok()?;
         Some(Self { columns: position.ok()?.0 })
     }
 
-    /// Returns whether ★ takes two columns, and no keys.
-    pub async fn receive(&mut self) -> (bool, Vec<KeyEvent>) {
-        (self.columns > 1, Vec::new())
+    pub async fn receive(&mut self) -> ProbeResult {
+        ProbeResult { is_star_wide: self.columns > 1, ..ProbeResult::default() }
     }
 }
 

@@ -15,20 +15,20 @@ use console_client::{Client, Contexts, Periods, QUEUE_CAPACITY};
 use console_config::configuration::Configuration;
 use console_config::options::Options;
 use console_doctor::{Examination, examine};
-use console_platform::{SignalAction, Signals, StarReport, clock};
+use console_platform::{Probe, ProbeResult, SignalAction, Signals, clock};
 use console_ui::alerts::Alerts;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::lookup::Lookup;
 use console_ui::model::cluster::Cluster;
 use console_ui::model::discovery::Discover;
 use console_ui::model::history::LoadedSegment;
-use console_ui::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
+use console_ui::model::{Colors, Model, Preferences, Recording, Setup, TerminalCapabilities};
 use console_ui::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::keys::backup::contents::Backup;
 use console_ui::update::user_command::Invocation;
 use console_ui::{keymap, update, view, visit};
-use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, MouseButton, MouseEventKind};
+use crossterm::event::{Event as Input, EventStream, KeyEventKind, MouseButton, MouseEventKind};
 use futures_util::StreamExt;
 use shared_client::Settings;
 use shared_i18n::Language;
@@ -202,12 +202,11 @@ struct Console<'s> {
     migration: console_migration::Options,
     migrator: Option<Migrator>,
     messages: mpsc::Receiver<Msg>,
-    /// The stream of keys. It is `None` while another program has the terminal, and until the terminal has reported the
-    /// width of ★.
+    /// The stream of keys. It is `None` while another program has the terminal, and until the terminal has answered the
+    /// probe.
     keys: Option<EventStream>,
-    /// The pending report of the terminal on the width of ★.
-    star: Option<StarReport>,
-    /// Whether the prompt for a token is waiting until the terminal has reported the width of ★.
+    probe: Option<Probe>,
+    /// Whether the prompt for a token is waiting until the terminal has answered the probe.
     is_token_due: bool,
     signals: Signals,
     has_drawn_data: bool,
@@ -231,8 +230,8 @@ async fn run_screen(
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let capabilities = launch.capabilities;
-    // The ASCII glyphs have no ★, so its width need not be measured.
-    let star = if capabilities.ascii { None } else { StarReport::request() };
+    // Only the palette of 256 colours has a light variant, and the ASCII glyphs have no ★.
+    let probe = Probe::request(capabilities.colors == Colors::Indexed, !capabilities.ascii);
     let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
     let mut model = Model::new(Setup {
         is_headless: false,
@@ -274,8 +273,8 @@ async fn run_screen(
         migration: launch.migration,
         migrator: None,
         messages,
-        keys: star.is_none().then(EventStream::new),
-        star,
+        keys: probe.is_none().then(EventStream::new),
+        probe,
         is_token_due: false,
         signals,
         has_drawn_data: false,
@@ -324,7 +323,7 @@ impl Console<'_> {
                 // Keys come first: they must not wait for network data.
                 biased;
                 input = poll_fn(|context| poll_input(&mut self.keys, context)) => self.inputs(input).await?,
-                (is_wide, keys) = reported(&mut self.star) => self.use_report(is_wide, keys)?,
+                result = probed(&mut self.probe) => self.use_probe(result)?,
                 signal = self.signals.next() => match signal {
                     SignalAction::End => self.is_closed = true,
                     #[cfg(unix)]
@@ -350,13 +349,16 @@ impl Console<'_> {
         Ok(())
     }
 
-    /// Applies the terminal's report on the width of ★, and opens the key stream, which had to wait for that report.
-    fn use_report(&mut self, has_wide_star: bool, keys: Vec<KeyEvent>) -> Result<()> {
-        self.star = None;
+    /// Applies the terminal's answers, and opens the key stream, which had to wait for them.
+    fn use_probe(&mut self, ProbeResult { is_star_wide, is_light, keys }: ProbeResult) -> Result<()> {
+        self.probe = None;
         self.keys = Some(EventStream::new());
-        if has_wide_star {
-            self.model.setup.capabilities.ascii = true;
-            self.model.shown_mut().setup.capabilities.ascii = true;
+        let guessed = self.model.setup.capabilities;
+        let light = is_light.unwrap_or(guessed.light);
+        if is_star_wide || light != guessed.light {
+            let capabilities = TerminalCapabilities { ascii: guessed.ascii || is_star_wide, light, ..guessed };
+            self.model.setup.capabilities = capabilities;
+            self.model.shown_mut().setup.capabilities = capabilities;
             self.resize()?;
         }
         let is_burst = keys.len() >= BURST_MIN;
@@ -593,16 +595,18 @@ impl Console<'_> {
 
     /// Lets the operator type a token. Meanwhile nothing is drawn, and messages wait in the queue.
     fn ask_token(&mut self) -> Result<()> {
-        if self.star.is_some() {
-            // Postpone the prompt until the terminal has reported the width of ★, since the report would become part of
+        if self.probe.is_some() {
+            // Postpone the prompt until the terminal has answered the probe, since the answer would become part of
             // the token.
             self.is_token_due = true;
             return Ok(());
         }
         // Dropping the key stream ends its thread, which would otherwise take keys from the prompt.
         self.keys = None;
-        let agent = self.model.cluster.agent().cloned().unwrap_or_default();
-        let token = self.guard.outside(|| token_prompt::ask(&agent));
+        let agents = self.client.agents_starting_with(self.model.cluster.active);
+        let has_token = agents.first().is_some_and(|agent| agent.token.is_some() || agent.token_file.is_some());
+        let reason = token_prompt::reason(&self.model.cluster, has_token);
+        let token = self.guard.outside(|| token_prompt::ask(&reason));
         self.keys = Some(EventStream::new());
         self.handle(Msg::Tick { now: clock::now() })?;
         if let Some(Err(error)) = token.map(|token| self.client.authenticate(&token, self.model.cluster.active)) {
@@ -633,10 +637,10 @@ fn poll_input(keys: &mut Option<EventStream>, context: &mut Context<'_>) -> Poll
     keys.as_mut().map_or(Poll::Pending, |keys| keys.poll_next_unpin(context))
 }
 
-/// Waits for the terminal's report on the width of ★. Never completes if no report is pending.
-async fn reported(star: &mut Option<StarReport>) -> (bool, Vec<KeyEvent>) {
-    match star {
-        Some(star) => star.receive().await,
+/// Waits for the terminal's answers. Never completes without a probe.
+async fn probed(probe: &mut Option<Probe>) -> ProbeResult {
+    match probe {
+        Some(probe) => probe.receive().await,
         None => std::future::pending().await,
     }
 }

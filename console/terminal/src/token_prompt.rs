@@ -1,31 +1,55 @@
 //! Asks for a token at the terminal, while the console has left its screen. The token is not shown.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 
 use console_client::secret::Secret;
 use console_ui::connection::{ConnectionError, ConnectionState};
-use console_ui::model::agent::Agent;
+use console_ui::model::cluster::Cluster;
+use console_ui::msg::Source;
+use console_ui::text_width;
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_i18n::t;
 use shared_text::format;
 
 /// The most bytes that the prompt accepts. Longer input cannot be a token.
 const BYTES_MAX: usize = 4_096;
+const COLUMNS: usize = 80;
 
-/// Prompts for the token of this agent, and blocks until it is entered. `None` if the operator gives none.
-pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
+/// Says why a token is asked for, and which permissions it needs, a sentence on each line.
+pub(crate) fn reason(cluster: &Cluster, has_token: bool) -> String {
+    let Some(agent) = cluster.agent() else { return String::new() };
+    let address = format::clean(&agent.address);
+    let lacking = lacking_permissions(cluster).join(", ");
+    let why = match &agent.connection {
+        ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. } => {
+            format!("{address} {}", format::clean(&error.text()))
+        }
+        _ if lacking.is_empty() => return t!("The token that you enter goes to {address}.", address),
+        _ if has_token && agent.gets_token() => t!("At {address}, your token lacks {lacking}.", address, lacking),
+        _ => t!("{address} has ACLs, so the console needs a token.", address),
+    };
+    let why = text_width::wrap(&why, COLUMNS).join("\n");
+    format!("{why}\n{}", t!("The screens need agent:read, node:read, service:read and operator:read."))
+}
+
+/// The permissions that the agent in use has refused so far, or whose lists it has emptied.
+fn lacking_permissions(cluster: &Cluster) -> Vec<&'static str> {
+    let mut sources: Vec<Source> = cluster.poll_errors.keys().copied().filter(|it| cluster.is_forbidden(*it)).collect();
+    sources.extend(cluster.is_refused().then_some(Source::Identity));
+    sources.extend(cluster.sees_no_members().then_some(Source::Members));
+    sources.extend((cluster.services.known && cluster.sees_no_services()).then_some(Source::Services));
+    sources.into_iter().map(Source::permission).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Prints the reason, and blocks until a token is entered. `None` if the operator gives none.
+pub(crate) fn ask(reason: &str) -> Option<Secret> {
     let mut stdin = io::stdin().lock();
     let mut out = io::stdout();
     // Discard earlier keys, which were meant for the screen and are no part of the token.
     console_platform::discard_input();
-    let address = &agent.address;
-    let reason = match &agent.connection {
-        ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. } => error.text(),
-        ConnectionState::Lost { .. } => t!("refuses this console").to_owned(),
-        _ => t!("will get another token").to_owned(),
-    };
-    let text = t!("{address} {reason}. Token (not shown; enter alone: as before): ", address, reason);
-    let text = format::clean(&text);
+    let _ = writeln!(out, "{reason}");
+    let text = t!("Token (not shown; enter alone skips this): ");
     // Enter raw mode before the prompt is printed, so that no key of the answer is echoed. This fails without a
     // terminal, where nobody could answer.
     enable_raw_mode().ok()?;

@@ -315,7 +315,7 @@ fn forbidden_instances_affect_their_pane_only() {
         source: Source::Instances,
         error: PollError::Forbidden,
     });
-    assert_shows(&mut scenario, &["your token may not read this; p: another token", "✖ redis"]);
+    assert_shows(&mut scenario, &["this needs service:read; p: another token", "✖ redis"]);
 }
 
 #[test]

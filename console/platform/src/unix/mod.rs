@@ -1,6 +1,6 @@
 //! Linux and macOS: signals, job control, terminal input, the editor and file modes.
 
-mod star_report;
+mod probe;
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -9,12 +9,12 @@ use std::process::Command;
 
 use crossterm::style::Print;
 use nix::unistd::{Pid, getpgid, getpgrp, getppid, getsid};
+pub use probe::Probe;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{self, Signal, WaitOptions, kill_process, waitpid};
 use rustix::termios::{
     OptionalActions, QueueSelector, Winsize, tcflush, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize,
 };
-pub use star_report::StarReport;
 use tokio::signal::unix::{self, SignalKind, signal};
 
 use super::SignalAction;

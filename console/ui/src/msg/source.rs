@@ -37,6 +37,23 @@ pub enum Source {
 }
 
 impl Source {
+    /// The permission that a token needs to read this endpoint.
+    pub fn permission(self) -> &'static str {
+        match self {
+            Self::Events | Self::Identity | Self::Stats | Self::Monitor | Self::Metrics | Self::Conditions => {
+                "agent:read"
+            }
+            Self::Leader | Self::Peers | Self::RaftConfiguration | Self::Autopilot | Self::AutopilotConfiguration => {
+                "operator:read"
+            }
+            Self::Members | Self::WanMembers | Self::Coordinates | Self::Checks | Self::Registrations => "node:read",
+            Self::Services | Self::Instances => "service:read",
+            Self::Keys | Self::KeyValue => "key:read",
+            Self::Session => "session:read",
+            Self::List(kind) => kind.request.map_or("node:read", |request| request.permission),
+        }
+    }
+
     /// The endpoint of a response, as [`Msg::PollFailed`] names it when it fails.
     pub fn of(polled: &Polled) -> Option<Self> {
         Some(match polled {

@@ -40,7 +40,9 @@ pub(crate) fn reason(scene: Scene<'_>, source: Source, is_known: bool, is_filter
         (Some(PollError::Forbidden), false) if gets_no_token => {
             t!("this agent gets no token without --send-token").to_owned()
         }
-        (Some(PollError::Forbidden), false) => t!("your token may not read this; p: another token").to_owned(),
+        (Some(PollError::Forbidden), false) => {
+            t!("this needs {permission}; p: another token", permission = source.permission())
+        }
         (Some(PollError::NotOffered), false) => t!("this agent does not support it").to_owned(),
         (_, true) if is_filtered => t!("no row matches the filter").to_owned(),
         (_, true) if scene.model.cluster.may_hide_catalog() => t!("{none}, or none that your token may read", none),

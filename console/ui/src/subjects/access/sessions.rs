@@ -89,7 +89,7 @@ impl Resource for Session {
     }
 
     fn title_and_hint() -> (&'static str, &'static str) {
-        (t!("Sessions"), t!("enter detail"))
+        (t!("Sessions and locks"), t!("enter detail  :locks lists the keys"))
     }
 
     fn id(&self) -> &str {
