@@ -46,6 +46,15 @@ def verbs(agent: str, words: tuple[str, ...] = ()) -> Iterator[tuple[str, list[s
         yield from verbs(agent, (*words, word))
 
 
+def console_verbs(console: str) -> Iterator[tuple[str, str]]:
+    """Yields every verb that the console accepts, with its help. The kinds of `get` are unlisted verbs too."""
+    listed = run(console, "--help")[1] + run(console, "get", "--help")[1]
+    for verb in re.findall(r"^  ([a-z][a-z-]*) ", listed, re.M):
+        code, text, _ = run(console, verb, "--help")
+        if code == 0:
+            yield verb, text
+
+
 def shape(value: Any, at: str = "") -> Iterator[str]:
     """Yields the paths of all fields, with [] for a list. The keys of a map count as fields."""
     if isinstance(value, dict):
@@ -112,11 +121,12 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
         export = cluster.directory / "export"
         run(console, "export", str(export), "--kind", "keys", "--addr", f"{ADDR}:8500")
         (export / "keys/key").write_text("edited")
+        helps = dict(console_verbs(console))
         return {
             "flags": dict(verbs(agent)),
             "paths": paths,
             "events": fields,
-            "console flags": sorted(set(re.findall(r"--[a-z][a-z-]*", run(console, "--help")[1]))),
+            "console flags": sorted(set(re.findall(r"^  (--[a-z][a-z-]*)", "".join(helps.values()), re.M))),
             "console status": sorted(
                 set(shape(json.loads(run(console, "status", "--json", "--addr", f"{ADDR}:8500")[1])))
             ),
@@ -129,9 +139,8 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
             "console plan": sorted(
                 set(shape(json.loads(run(console, "plan", str(export), "--json", "--addr", f"{ADDR}:8500")[1])))
             ),
-            "console verbs": sorted(
-                set(re.findall(r"^(?:usage:)? +console ([a-z]+)", run(console, "--help")[1], re.M))
-            ),
+            # Releases up to 0.5.0 recorded a verb only up to its first hyphen.
+            "console verbs": sorted({name for verb in helps for name in (verb, verb.split("-")[0])}),
             "console impact": sorted(
                 set(shape(json.loads(run(console, "impact", "one", "--json", "--addr", f"{ADDR}:8500")[1])))
             ),

@@ -53,8 +53,11 @@ macro_rules! sets {
     };
 }
 
-/// The verbs that obey the flags of a migration: `migrate`, and the screen (the empty verb) for its command `:migrate`.
-const MIGRATING: &[&str] = &["migrate", ""];
+/// The verb that opens the screen. It runs if no verb is given.
+pub const SCREEN: &str = "open";
+
+/// The verbs that obey the flags of a migration: `migrate`, and the screen for its command `:migrate`.
+const MIGRATING: &[&str] = &["migrate", SCREEN];
 
 const PLANNING: &[&str] = &["plan", "apply"];
 const WITH_FILES: &[&str] = &["export", "plan", "apply"];
@@ -64,9 +67,9 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "addr",
         "HOST:PORT",
-        "HTTP address of an agent  [$CONSUL_HTTP_ADDR, 127.0.0.1:8500]\n\
-         also https://HOST/PATH, unix://PATH, or ssh://USER@HOST[/https][/PORT]\n\
-         repeat it to name more agents, which take over if the first one fails",
+        "an agent  [$CONSUL_HTTP_ADDR, 127.0.0.1:8500]\n\
+         also https://HOST/PATH, unix://PATH, ssh://USER@HOST\n\
+         repeat it for agents that take over after a failure",
         |options, value| {
             options.addresses.push(parse_address(value)?);
             Ok(())
@@ -79,7 +82,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "token-file",
         "FILE",
-        "file with the token, which other users cannot see  [$CONSUL_HTTP_TOKEN_FILE]",
+        "file with the token  [$CONSUL_HTTP_TOKEN_FILE]",
         |options, value| {
             options.token_file = Some(value.into());
             Ok(())
@@ -88,7 +91,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "ca-file",
         "FILE",
-        "CA certificates that verify the agents, for https://  [$CONSUL_CACERT]",
+        "CA certificates for https://  [$CONSUL_CACERT]",
         |options, value| {
             options.ca_file = Some(value.into());
             Ok(())
@@ -102,7 +105,7 @@ pub const FLAGS: &[Flag] = &[
         options.client_cert = Some(value.into());
         Ok(())
     }),
-    flag("client-key", "FILE", "private key of that certificate  [$CONSUL_CLIENT_KEY]", |options, value| {
+    flag("client-key", "FILE", "key of that certificate  [$CONSUL_CLIENT_KEY]", |options, value| {
         options.client_key = Some(value.into());
         Ok(())
     }),
@@ -115,15 +118,15 @@ pub const FLAGS: &[Flag] = &[
             Ok(())
         },
     ),
-    flag("context", "NAME", "a cluster of console.toml, with its addresses and token", |options, value| {
+    flag("context", "NAME", "a cluster of console.toml, with addresses and token", |options, value| {
         options.context = Some(value.to_owned());
         Ok(())
     }),
-    flag("config", "FILE", "the configuration file  [~/.config/quorate/console.toml]", |options, value| {
+    flag("config", "FILE", "the settings  [~/.config/quorate/console.toml]", |options, value| {
         options.config = Some(value.into());
         Ok(())
     }),
-    flag("datacenter", "NAME", "show this datacenter, at its servers or through the agent", |options, value| {
+    flag("datacenter", "NAME", "this datacenter, at its servers or through the agent", |options, value| {
         options.datacenter = Some(value.to_owned());
         Ok(())
     }),
@@ -133,9 +136,9 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(&["demo"]),
-    switch("send-token", "also send the token to the agents that the member list names", sets!(send_token)),
+    switch("send-token", "also send the token to the agents of the member list", sets!(send_token)),
     switch("ssh-servers", "with ssh://, log in to the other servers too, and send them the token", sets!(ssh_servers)),
-    switch("no-discover", "connect to the given addresses only, not to the other servers", sets!(no_discover)),
+    switch("no-discover", "connect to the given addresses only", sets!(no_discover)),
     flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {
         options.colors = parse_colors(value)?;
         Ok(())
@@ -158,13 +161,13 @@ pub const FLAGS: &[Flag] = &[
         }
         Ok(())
     }),
-    switch("follow", "events: go on with new ones, one a line", sets!(follow)),
+    switch("follow", "go on with new events, one a line", sets!(follow)),
     flag("snapshot", "FILE", "browse a backup; with an address, compare it and restore keys", |options, value| {
         options.snapshot = Some(value.into());
         Ok(())
     })
-    .only(&[""]),
-    flag("recording", "DIR", "directory of the recording, to write or to step into with [", |options, value| {
+    .only(&[SCREEN]),
+    flag("recording", "DIR", "directory of the recording to write or to read", |options, value| {
         options.recording = Some(value.to_owned());
         Ok(())
     }),
@@ -216,7 +219,7 @@ pub const FLAGS: &[Flag] = &[
             Ok(())
         },
     )
-    .only(&["wait", "restart", "migrate", "backup", ""]),
+    .only(&["wait", "restart", "migrate", "backup", SCREEN]),
     flag(
         "exec",
         "COMMAND",
@@ -230,13 +233,13 @@ pub const FLAGS: &[Flag] = &[
             Ok(())
         },
     )
-    .only(&["restart", "backup", ""]),
+    .only(&["restart", "backup", SCREEN]),
     switch(
         "trust-command",
         "restart: if a restart cannot be observed, trust that the command has done it",
         sets!(trust_command),
     )
-    .only(&["restart", ""]),
+    .only(&["restart", SCREEN]),
     switch("check", "migrate: only rehearse, which changes nothing", sets!(check)).only(&["migrate"]),
     flag(
         "server-config",

@@ -116,13 +116,13 @@ static GO_FLAGS: LazyLock<Vec<flags::Flag>> = LazyLock::new(|| {
     rows.collect()
 });
 
-/// Replaces the error texts of Go's flag parser by the console's own, which name the next step.
+/// Replaces the error texts of Go's flag parser by the console's own.
 fn reword(error: flags::Error) -> Report {
     match error {
-        flags::Error::Undefined(name) => eyre!("unknown flag --{name}; see console --help"),
+        flags::Error::Undefined(name) => eyre!("unknown flag --{name}"),
         flags::Error::NeedsArgument(name) => eyre!("--{name} needs a value"),
         flags::Error::BadBool { name, value, .. } => eyre!("--{name} must be true or false, not {value:?}"),
-        other => eyre!("{other}; see console --help"),
+        other => eyre!("{other}"),
     }
 }
 
@@ -170,7 +170,7 @@ impl Options {
 
     pub(crate) fn set_command(&mut self, command: Command, template: &str) -> Result<()> {
         if template.trim().is_empty() {
-            bail!("needs a shell command; see console migrate --help");
+            bail!("needs a shell command");
         }
         self.migration.commands.insert(command, template.to_owned());
         Ok(())
@@ -185,11 +185,7 @@ impl Options {
     /// Fails if the verb would ignore a flag.
     pub fn check_verb(&self, verb: &str) -> Result<()> {
         match self.restricted.iter().find(|(_, verbs)| !verbs.contains(&verb)) {
-            Some((flag, [""])) => bail!("--{flag} is for console without a verb; see console --help"),
-            Some((flag, verbs)) => {
-                let verbs: Vec<&str> = verbs.iter().copied().filter(|verb| !verb.is_empty()).collect();
-                bail!("--{flag} is for console {}; see console --help", verbs.join(", "))
-            }
+            Some((flag, verbs)) => bail!("--{flag} is for console {}", verbs.join(", ")),
             None => Ok(()),
         }
     }

@@ -246,12 +246,13 @@ fn no_verb_sends_the_token_to_a_bystander() {
                 "--undo-start=true",
                 "--undo-stop=true",
             ],
-            "" | "[flags]" => &[],
+            "" => &[],
+            "KIND" => &["members"],
             "NODE..." | "[NODE...]" => &[SERVER],
             "ACCESSOR WHAT" => &["anonymous", "key:read", "a"],
             _ => &[SERVICE],
         };
-        let words: Vec<&str> = verb.name.split_whitespace().chain(arguments.iter().copied()).collect();
+        let words: Vec<&str> = std::iter::once(verb.name).chain(arguments.iter().copied()).collect();
         let mut console = cluster.launch(&words);
         let end = Instant::now() + VERB_LIMIT;
         while Instant::now() < end && matches!(console.child.try_wait(), Ok(None)) {

@@ -1,6 +1,6 @@
 //! The two forms of confirmation, the keys of release 0.4.0, and what all dialogs have in common.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use console_ui::keymap::TABLE;
@@ -269,15 +269,14 @@ fn token_in_use_is_refused_before_its_deletion_is_confirmed() {
     assert!(scenario.model.form().is_some());
 }
 
-/// The cells that the reference must have for each action, as the program defines them: the command, its key, and the
-/// keys that confirm it.
+/// The command of each action and the keys that confirm it, as the program defines them.
 fn reference_rows() -> BTreeSet<String> {
     let of_palette = commands::all(&fixture::three().model).into_iter().filter_map(|command| match command.run {
-        Run::Action(action) => Some((action, "")),
+        Run::Action(action) => Some(action),
         _ => None,
     });
-    let of_keys = TABLE.iter().flat_map(|binding| binding.presses.iter().map(|(.., action)| (*action, binding.keys)));
-    let row = |kind: OperationKind, key: &str| {
+    let of_keys = TABLE.iter().flat_map(|binding| binding.presses.iter().map(|(.., action)| *action));
+    let row = |kind: OperationKind| {
         let client = Target { name: "", is_server: false, impact: None, has_leader: true };
         let small = match Confirmation::required(kind, client) {
             // These actions are never confirmed by a single key, because their forecast always names an affected token:
@@ -288,28 +287,22 @@ fn reference_rows() -> BTreeSet<String> {
             Confirmation::Yes => "`y`",
             Confirmation::Words(_) => "-",
         };
-        let key = if key.is_empty() { "-".to_owned() } else { format!("`{key}`") };
-        let name = commands::name(Action::OpenDialog(kind));
-        (name.clone(), format!("| `:{name}` | {key} | {small} |"))
+        format!("`:{}` {small}", commands::name(Action::OpenDialog(kind)))
     };
-    // Keys come last, so that an action's row with its key replaces the row of its palette command.
-    let rows: BTreeMap<String, String> = of_palette
-        .chain(of_keys)
-        .filter_map(|(action, key)| if let Action::OpenDialog(kind) = action { Some(row(kind, key)) } else { None })
-        .collect();
-    rows.into_values().collect()
+    let actions = of_palette.chain(of_keys);
+    actions.filter_map(|action| if let Action::OpenDialog(kind) = action { Some(row(kind)) } else { None }).collect()
 }
 
 #[test]
 fn reference_has_the_confirmation_of_every_action() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets/docs/console-reference.md");
     let page = std::fs::read_to_string(path).expect("read the page");
-    let table = page.lines().skip_while(|line| !line.starts_with("| action | key | small effect |")).skip(2);
+    let table = page.lines().skip_while(|line| !line.starts_with("| action | small effect |")).skip(2);
     let mut documented = BTreeSet::new();
     for row in table.take_while(|line| line.starts_with('|')) {
-        let cells: Vec<&str> = row.split_inclusive('|').collect();
-        assert!(cells.len() == 6 && cells[1..].iter().all(|cell| cell.len() > 3), "not five filled cells: {row}");
-        documented.insert(cells[..4].concat());
+        let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
+        assert!(cells.len() == 4 && !cells.contains(&""), "not four filled cells: {row}");
+        documented.extend(cells[0].split(", ").map(|action| format!("{action} {}", cells[1])));
     }
     let differing: Vec<String> = reference_rows().symmetric_difference(&documented).cloned().collect();
     assert!(differing.is_empty(), "only in the program, or only in the table:\n{}", differing.join("\n"));

@@ -213,11 +213,12 @@ fn contents(path: &Path) -> String {
 /// The arguments with which a verb does its work. `None` for verbs that need a terminal or never end.
 fn arguments(verb: &Verb, backup: &str) -> Option<Vec<String>> {
     let arguments = match (verb.name, verb.arguments) {
-        ("" | "demo" | "agent" | "record" | "replay", _) => return None,
+        ("open" | "demo" | "agent" | "record" | "replay", _) => return None,
         ("wait", _) => vec!["--leader"],
         ("migrate", _) => vec!["--check"],
         ("restart", _) => vec!["--exec", "false"],
-        (_, "" | "[flags]" | "[FILE]") => Vec::new(),
+        (_, "" | "[FILE]") => Vec::new(),
+        (_, "KIND") => vec!["members"],
         (_, "DIR") => vec!["backups"],
         (_, "[SERVICE]") => vec!["shop"],
         (_, "ACCESSOR WHAT") => vec![LIMITED_ACCESSOR, "key:read", "app/url"],

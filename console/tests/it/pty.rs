@@ -64,7 +64,8 @@ fn refused_console_asks_for_a_token_and_does_not_show_it() {
         _ => status(403, "Permission denied"),
     });
     let mut console = console(&["--addr", &fake.address]);
-    console.wait_for_text("Token (not shown; enter alone: as before):");
+    console.wait_for_text("has ACLs, so the console needs a token");
+    console.wait_for_text("Token (not shown");
     console.press("my-secret");
     console.press("\r");
     console.wait_for_text("srv-1");
@@ -78,6 +79,12 @@ fn refused_console_asks_for_a_token_and_does_not_show_it() {
     console.wait_for_text("srv-1");
     console.press("q");
     assert_eq!(console.wait_for_exit(), 0);
+}
+
+#[test]
+fn refused_token_is_told_its_missing_permission() {
+    let fake = FakeAgent::new(|_| status(403, "Permission denied"));
+    console(&["--addr", &fake.address, "--token", "weak"]).wait_for_text("your token lacks agent:read");
 }
 
 #[test]
@@ -349,7 +356,7 @@ fn informational_flags_need_no_terminal() {
     let (code, text) = run_without_terminal(&[], &["--help"]);
     assert_eq!((code, text.contains("--addr HOST:PORT")), (Some(0), true), "{text}");
     let (code, text) = run_without_terminal(&[], &["--adr", "x"]);
-    assert_eq!((code, text.as_str()), (Some(1), "console: unknown flag --adr; see console --help\n"));
+    assert_eq!((code, text.as_str()), (Some(1), "console: unknown flag --adr; see console open --help\n"));
 }
 
 #[test]

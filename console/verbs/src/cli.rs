@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use color_eyre::eyre::{Result, bail};
+use color_eyre::eyre::{Result, bail, eyre};
 use console_client::headless::Target;
 use console_client::inquiry::backup_file;
 use console_config::configuration::{self, Configuration};
+use console_config::flags::SCREEN;
 use console_config::options::Options;
 use console_platform::executor::Executor;
 use console_terminal::main_loop::{Closed, Launch, Next};
@@ -25,8 +26,8 @@ use crate::{
 
 #[derive(Clone, Copy)]
 pub struct Verb {
-    /// The name of the verb; empty for the screen itself.
     pub name: &'static str,
+    pub(crate) group: Group,
     /// The placeholder of the verb's arguments in the help; empty if it takes none.
     pub arguments: &'static str,
     /// The lines of the verb's help. The first one also stands in the list of verbs.
@@ -47,53 +48,113 @@ impl Verb {
     pub fn summary(&self) -> &'static str {
         self.help.lines().next().unwrap_or_default()
     }
+
+    /// Fails if the verb would ignore an argument or a flag.
+    fn check(&self, options: &Options) -> Result<()> {
+        if let ("", Some(argument)) = (self.arguments, options.arguments.first()) {
+            bail!("unexpected argument {argument:?}");
+        }
+        if options.filter.is_some() && !self.flags.contains(&"filter") {
+            bail!("--filter is for the lists of console get");
+        }
+        options.check_verb(self.name)
+    }
+}
+
+/// The purpose of a verb. The variant's name is its heading in the help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Group {
+    Screen,
+    State,
+    Questions,
+    Servers,
+    Files,
+    Setup,
+    /// The kinds of `console get`. Each also runs without `get`, as in earlier releases.
+    Lists,
+}
+
+impl Group {
+    pub(crate) const LISTED: [Self; 6] =
+        [Self::Screen, Self::State, Self::Questions, Self::Servers, Self::Files, Self::Setup];
+
+    pub(crate) fn verbs(self) -> impl Iterator<Item = Verb> {
+        verbs().filter(move |verb| verb.group == self)
+    }
+}
+
+/// The verbs that the help, the completions and the reference list, in their order.
+pub(crate) fn listed_verbs() -> impl Iterator<Item = Verb> {
+    Group::LISTED.into_iter().flat_map(Group::verbs)
 }
 
 const SCRIPT: &[&str] = &["addr", "json"];
 const SCRIPT_WITH_HISTORY: &[&str] = &["addr", "json", "recording"];
+#[rustfmt::skip]
+const SCREEN_FLAGS: &[&str] = &[
+    "addr", "token", "token-file", "ca-file", "ca-path", "client-cert", "client-key", "tls-server-name", "context",
+    "config", "datacenter", "send-token", "ssh-servers", "no-discover", "color", "read-only", "mouse", "ascii",
+    "language", "snapshot", "recording", "version", "help",
+];
 
-/// All verbs, in the order of the help. Help and completions use them too.
+/// All verbs, for the dispatch, the help and the completions.
 pub fn verbs() -> impl Iterator<Item = Verb> {
-    let lists = ObjectKind::all().filter_map(|kind| {
-        let verb = kind.verb?;
-        let flags = match (kind.list, verb.past) {
-            (None, _) => SCRIPT,
-            (Some(_), None) => &["addr", "json", "filter"],
-            (Some(_), Some(_)) => &["addr", "json", "filter", "recording"],
-        };
-        Some(Verb { name: verb.name, arguments: "[flags]", help: verb.help, flags, run: Run::List(kind, verb) })
-    });
     let questions = Question::ALL.map(|question| Verb {
         name: question.name(),
+        group: Group::Questions,
         arguments: question.usage(),
         help: inquiry::help(question),
         flags: SCRIPT,
         run: Run::Question(question),
     });
-    BEFORE_LISTS.iter().copied().chain(questions).chain(lists).chain(AFTER_LISTS.iter().copied())
+    let lists = ObjectKind::all().filter_map(|kind| {
+        let verb = kind.verb?;
+        let flags = match (kind.list, verb.past) {
+            (None, _) => SCRIPT,
+            (Some(_), None) => &["addr", "json", "filter"],
+            (Some(_), Some(PastRows::Recording)) => &["addr", "json", "filter", "recording"],
+            (Some(_), Some(PastRows::EventLog)) => &["addr", "json", "filter", "recording", "follow"],
+        };
+        let run = Run::List(kind, verb);
+        Some(Verb { name: verb.name, group: Group::Lists, arguments: "", help: verb.help, flags, run })
+    });
+    VERBS.iter().copied().chain(questions).chain(lists)
 }
 
-/// The verbs that the help lists before the questions and the lists. To add a verb, add a row here or to
-/// [`AFTER_LISTS`]. Its flags are rows of `flags::FLAGS`.
-const BEFORE_LISTS: &[Verb] = &[
+/// To add a verb, add a row here. Its flags are rows of `flags::FLAGS`.
+const VERBS: &[Verb] = &[
     Verb {
-        name: "",
-        arguments: "[flags]",
-        help: "connect to an agent and show its cluster",
-        flags: &[],
+        name: SCREEN,
+        group: Group::Screen,
+        arguments: "",
+        help: "show a cluster on the screen; the default verb\n\
+               The key ? lists its keys. Closing it does not affect the cluster.\n\
+               For :restart and :migrate, it also takes the flags of those verbs.\n\
+               CONSUL_HTTP_SSL, CONSUL_HTTP_SSL_VERIFY and CONSUL_HTTP_AUTH work as with consul.",
+        flags: SCREEN_FLAGS,
         run: Run::Function(run_screen),
     },
     Verb {
         name: "demo",
-        arguments: "[flags]",
+        group: Group::Screen,
+        arguments: "",
         help: "run a cluster on this machine and show it\n\
                Keys kill, pause, isolate and restart its three servers and two clients.",
         flags: &["color", "ascii", "language", "mouse"],
         run: Run::Function(refuse_demo),
     },
     Verb {
+        name: "replay",
+        group: Group::Screen,
+        arguments: "FILE",
+        help: "show a recording: a directory or one of its files",
+        flags: &["color", "ascii", "language", "mouse"],
+        run: Run::Function(replay::replay),
+    },
+    Verb {
         name: "status",
-        arguments: "[flags]",
+        group: Group::State,
+        arguments: "",
         help: "print quorum, leader and members\n\
                Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
         flags: SCRIPT,
@@ -101,7 +162,8 @@ const BEFORE_LISTS: &[Verb] = &[
     },
     Verb {
         name: "doctor",
-        arguments: "[flags]",
+        group: Group::State,
+        arguments: "",
         help: "find what is wrong, with evidence and fix; only reads\n\
                Exit code: 0 with advice at most, 2 with a warning, 3 with a critical finding, 1 on an error.",
         flags: SCRIPT_WITH_HISTORY,
@@ -110,85 +172,27 @@ const BEFORE_LISTS: &[Verb] = &[
         }),
     },
     Verb {
+        name: "get",
+        group: Group::State,
+        arguments: "KIND",
+        help: "list members, services, events, tokens and more",
+        flags: &["addr", "json", "filter"],
+        run: Run::Function(|_| bail!("get needs the kind of list, such as members; see console get --help")),
+    },
+    Verb {
         name: "top",
-        arguments: "[flags]",
+        group: Group::State,
+        arguments: "",
         help: "print who writes and reads most\n\
                Exit code: 0, 2 if nothing could be measured, 1 on an error.",
         flags: SCRIPT,
         run: Run::Function(|options| Ok(print_report(top::report(&target(options)?, options.json)?))),
     },
     Verb {
-        name: "wait",
-        arguments: "[flags]",
-        help: "wait for a spare server, a leader or a service\n\
-               Only evidence that is newer than the question counts.\n\
-               Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
-        flags: SCRIPT,
-        run: Run::Function(|options| Ok(print_report(wait::report(&target(options)?, options)?))),
-    },
-    Verb {
-        name: "restart",
-        arguments: "[NODE...]",
-        help: "restart the servers one by one\n\
-               The next one goes when the last has a new process and the cluster can lose a server.\n\
-               Exit code: 0 when all are done, 2 if it has stopped, 1 if it could not begin.",
-        flags: &["addr", "send-token", "ssh-servers", "json"],
-        run: Run::Function(|options| restart::run(&target_to_change(options, "restart")?, options)),
-    },
-    Verb {
-        name: "migrate",
-        arguments: "[flags]",
-        help: "replace the servers of Consul by those of Quorate, or go back\n\
-               Exit code: 0 when done, 2 if undone or no go, 3 if unfinished, 4 if different, 1 if it could not begin.\n\
-               It needs a management token. console --help has the flags for address, token and TLS.",
-        flags: &["send-token", "ssh-servers", "json", "yes"],
-        run: Run::Function(|options| {
-            if options.check {
-                return Ok(print_report(rehearsal::report(&target(options)?, options)?));
-            }
-            migrate::run(target_to_change(options, "migrate")?, options)
-        }),
-    },
-    Verb {
-        name: "backup",
-        arguments: "DIR",
-        help: "save a verified snapshot, once or on a schedule\n\
-               It prints the path of each, and needs a token with acl:write.\n\
-               Exit code: 0, 2 if only the command of --exec has failed, 1 on an error.",
-        flags: SCRIPT,
-        run: Run::Function(|options| backup::run(&target(options)?.agents, options)),
-    },
-    Verb {
-        name: "export",
-        arguments: "DIR",
-        help: "write keys, policies, roles, binding rules and queries as files\n\
-               A later export refreshes what DIR claims, and keeps the edits that are not applied.\n\
-               Tokens and auth methods are not exported.",
-        flags: &["addr", "json", "kind", "folder", "only", "exclude"],
-        run: Run::Function(|options| files::export(&target(options)?, options)),
-    },
-    Verb {
-        name: "plan",
-        arguments: "DIR",
-        help: "print what apply would change; only reads\n\
-               DIR is a directory of console export, the file of kv export, or with --into any tree of files.\n\
-               Exit code: 0 if nothing would change, 2 if something would, 1 on an error.",
-        flags: &["addr", "json", "kind", "folder", "exclude", "into", "prune", "strict", "reveal"],
-        run: Run::Function(|options| files::plan(&target(options)?, options)),
-    },
-    Verb {
-        name: "apply",
-        arguments: "DIR",
-        help: "show the plan, ask, and write the files to the cluster\n\
-               DIR is a directory of console export, the file of kv export, or with --into any tree of files.\n\
-               Exit code: 0 when done, 2 if declined or outdated before the first write, 1 on an error.",
-        flags: &["addr", "json", "yes", "kind", "folder", "exclude", "into", "prune", "strict", "reveal"],
-        run: Run::Function(|options| files::apply(&target_to_change(options, "apply")?, options)),
-    },
-    Verb {
         name: "datacenters",
+        group: Group::State,
         arguments: "[SERVICE]",
-        help: "print the state of each datacenter, and a service in each\n\
+        help: "print the state of each datacenter, or of a service\n\
                Exit code: 0 if all are well, 2 if not, 1 on an error.",
         flags: SCRIPT,
         run: Run::Function(|options| {
@@ -196,7 +200,39 @@ const BEFORE_LISTS: &[Verb] = &[
         }),
     },
     Verb {
+        name: "discover",
+        group: Group::State,
+        arguments: "",
+        help: "print the HTTP addresses of all servers, for --addr\n\
+               Exit code: 0 if all have answered, 2 if not, 1 on an error.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
+        run: Run::Function(|options| Ok(print_report(discover::report(&target(options)?, options.json)?))),
+    },
+    Verb {
+        name: "wait",
+        group: Group::State,
+        arguments: "",
+        help: "wait for a spare server, a leader or a service\n\
+               Only evidence that is newer than the question counts.\n\
+               Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
+        flags: SCRIPT,
+        run: Run::Function(|options| Ok(print_report(wait::report(&target(options)?, options)?))),
+    },
+    Verb {
+        name: "impact",
+        group: Group::Questions,
+        arguments: "NODE...",
+        help: "print quorum, services and locks without these nodes\n\
+               Exit code after a crash: 0 if one more server may fail, 2 if none may, \
+               3 if the quorum is lost; 1 on an error. For services and locks, --json has Severe.",
+        flags: SCRIPT,
+        run: Run::Function(|options| {
+            Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?))
+        }),
+    },
+    Verb {
         name: "why",
+        group: Group::Questions,
         arguments: "ACCESSOR WHAT",
         help: "explain whether a token has a permission\n\
                WHAT is a permission such as key:write app/db, or the error that names it.\n\
@@ -207,21 +243,81 @@ const BEFORE_LISTS: &[Verb] = &[
         }),
     },
     Verb {
-        name: "impact",
-        arguments: "NODE...",
-        help: "print quorum, services and locks after these nodes are lost\n\
-               Exit code after a crash: 0 if one more server may fail, 2 if none may,\n\
-               3 if the quorum is lost; 1 on an error. For services and locks, --json has Severe.",
-        flags: SCRIPT,
+        name: "restart",
+        group: Group::Servers,
+        arguments: "[NODE...]",
+        help: "restart the servers one by one\n\
+               The next one goes when the last has a new process and the cluster can lose a server.\n\
+               Exit code: 0 when all are done, 2 if it has stopped, 1 if it could not begin.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
+        run: Run::Function(|options| restart::run(&target_to_change(options, "restart")?, options)),
+    },
+    Verb {
+        name: "migrate",
+        group: Group::Servers,
+        arguments: "",
+        help: "replace Consul servers by Quorate servers, or go back\n\
+               Exit code: 0 when done, 2 if undone or no go, 3 if unfinished, 4 if different, 1 if it could not begin.\n\
+               It needs a management token.",
+        flags: &["addr", "send-token", "ssh-servers", "json", "yes"],
         run: Run::Function(|options| {
-            Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?))
+            if options.check {
+                return Ok(print_report(rehearsal::report(&target(options)?, options)?));
+            }
+            migrate::run(target_to_change(options, "migrate")?, options)
         }),
     },
-];
-
-const AFTER_LISTS: &[Verb] = &[
+    Verb {
+        name: "backup",
+        group: Group::Files,
+        arguments: "DIR",
+        help: "save a verified snapshot, once or on a schedule\n\
+               It prints the path of each, and needs a token with acl:write.\n\
+               Exit code: 0, 2 if only the command of --exec has failed, 1 on an error.",
+        flags: SCRIPT,
+        run: Run::Function(|options| backup::run(&target(options)?.agents, options)),
+    },
+    Verb {
+        name: "export",
+        group: Group::Files,
+        arguments: "DIR",
+        help: "write keys, ACL objects and queries as files\n\
+               A later export refreshes what DIR claims, and keeps the edits that are not applied.\n\
+               Tokens and auth methods are not exported.",
+        flags: &["addr", "json", "kind", "folder", "only", "exclude"],
+        run: Run::Function(|options| files::export(&target(options)?, options)),
+    },
+    Verb {
+        name: "plan",
+        group: Group::Files,
+        arguments: "DIR",
+        help: "print what apply would change; only reads\n\
+               DIR is a directory of console export, the file of kv export, or with --into any tree of files.\n\
+               Exit code: 0 if nothing would change, 2 if something would, 1 on an error.",
+        flags: &["addr", "json", "kind", "folder", "exclude", "into", "prune", "strict", "reveal"],
+        run: Run::Function(|options| files::plan(&target(options)?, options)),
+    },
+    Verb {
+        name: "apply",
+        group: Group::Files,
+        arguments: "DIR",
+        help: "show the plan, ask, and write the files to the cluster\n\
+               DIR is a directory of console export, the file of kv export, or with --into any tree of files.\n\
+               Exit code: 0 when done, 2 if declined or outdated before the first write, 1 on an error.",
+        flags: &["addr", "json", "yes", "kind", "folder", "exclude", "into", "prune", "strict", "reveal"],
+        run: Run::Function(|options| files::apply(&target_to_change(options, "apply")?, options)),
+    },
+    Verb {
+        name: "record",
+        group: Group::Files,
+        arguments: "",
+        help: "record the cluster without a screen, until stopped",
+        flags: &["addr", "recording"],
+        run: Run::Function(|options| replay::record(&target(options)?.agents, options)),
+    },
     Verb {
         name: "report",
+        group: Group::Files,
         arguments: "[FILE]",
         help: "write timeline, elections, findings and events as HTML\n\
                An existing file is not overwritten; - is standard output.",
@@ -231,31 +327,10 @@ const AFTER_LISTS: &[Verb] = &[
         }),
     },
     Verb {
-        name: "discover",
-        arguments: "",
-        help: "print the HTTP addresses of all servers, for --addr\n\
-               Exit code: 0 if all have answered, 2 if not, 1 on an error.",
-        flags: &["addr", "send-token", "ssh-servers", "json"],
-        run: Run::Function(|options| Ok(print_report(discover::report(&target(options)?, options.json)?))),
-    },
-    Verb {
-        name: "record",
-        arguments: "[flags]",
-        help: "record the cluster without a screen, until it is stopped",
-        flags: &["addr", "recording"],
-        run: Run::Function(|options| replay::record(&target(options)?.agents, options)),
-    },
-    Verb {
-        name: "replay",
-        arguments: "FILE",
-        help: "show a recording: a directory or one of its files",
-        flags: &["color", "ascii", "language", "mouse"],
-        run: Run::Function(replay::replay),
-    },
-    Verb {
         name: "config",
+        group: Group::Setup,
         arguments: "",
-        help: "print the default settings, as a console.toml with comments",
+        help: "print the default settings as a console.toml",
         flags: &[],
         run: Run::Function(|_| {
             print(configuration::DEFAULTS);
@@ -264,27 +339,24 @@ const AFTER_LISTS: &[Verb] = &[
     },
     Verb {
         name: "completion",
+        group: Group::Setup,
         arguments: "SHELL",
         help: "print the completions for bash, zsh or fish",
         flags: &[],
         run: Run::Function(|options| {
-            print(&completion::script(options.arguments.first().map_or("", String::as_str), &described_verbs())?);
+            print(&completion::script(options.arguments.first().map_or("", String::as_str))?);
             Ok(ExitCode::SUCCESS)
         }),
     },
     Verb {
         name: "agent",
+        group: Group::Setup,
         arguments: "...",
         help: "run the built-in agent (see: console agent -help)",
         flags: &[],
         run: Run::Function(refuse_demo),
     },
 ];
-
-/// The verbs, each with the first line of its help.
-fn described_verbs() -> Vec<completion::Verb> {
-    verbs().filter(|verb| !verb.name.is_empty()).map(|verb| (verb.name, verb.summary())).collect()
-}
 
 /// Runs a cluster of the bundled agent, and the screen on it.
 pub type Demo = fn(&Options) -> Result<()>;
@@ -307,25 +379,21 @@ pub fn main(arguments: Vec<std::ffi::OsString>, demo: Option<Demo>) -> ExitCode 
 }
 
 fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
-    let (name, arguments) = match arguments.split_first() {
-        Some((verb, rest)) if !verb.starts_with('-') => (verb.clone(), rest.to_vec()),
-        _ => (String::new(), arguments),
-    };
-    let options = Options::parse(&arguments)?;
-    let Some(verb) = verbs().find(|verb| verb.name == name) else {
+    let named = arguments.split_first().filter(|(first, _)| !first.starts_with('-'));
+    let (name, arguments) = named.map_or((SCREEN, &arguments[..]), |(name, rest)| (name, rest));
+    let Some(mut verb) = verbs().find(|verb| verb.name == name) else {
         bail!("unknown verb {name:?}; see console --help");
     };
-    if matches!(verb.arguments, "" | "[flags]")
-        && let Some(argument) = options.arguments.first()
-    {
-        bail!("unexpected argument {argument:?}; see console --help");
+    let with_help = |error| eyre!("{error}; see console {name} --help");
+    let mut options = Options::parse(arguments).map_err(with_help)?;
+    if name == "get" && !options.arguments.is_empty() {
+        let kind = options.arguments.remove(0);
+        let list = Group::Lists.verbs().find(|list| list.name == kind);
+        verb = list.ok_or_else(|| with_help(eyre!("unknown kind {kind:?}")))?;
     }
-    options.check_verb(verb.name)?;
-    if options.filter.is_some() && !verb.flags.contains(&"filter") {
-        bail!("--filter is for the verbs that print a list, such as console changes; see console --help");
-    }
+    verb.check(&options).map_err(with_help)?;
     if options.help {
-        print(&if verb.name.is_empty() { help::of_program() } else { help::of_verb(&verb) });
+        print(&if named.is_some() { help::of_verb(&verb) } else { help::of_program() });
         return Ok(ExitCode::SUCCESS);
     }
     if options.version {
@@ -491,11 +559,11 @@ mod tests {
     #[test]
     fn every_verb_and_flag_is_completed_in_every_shell() {
         for shell in ["bash", "zsh", "fish"] {
-            let script = completion::script(shell, &described_verbs()).expect("a known shell");
+            let script = completion::script(shell).expect("a known shell");
             let names = verbs().map(|verb| verb.name).chain(FLAGS.iter().map(|flag| flag.name));
             names.for_each(|name| assert!(script.contains(name), "{shell}: {name}"));
         }
-        assert!(completion::script("tcsh", &[]).is_err());
+        assert!(completion::script("tcsh").is_err());
         let texts = verbs().map(|verb| verb.help).chain(FLAGS.iter().map(|flag| flag.help));
         texts.for_each(|text| assert!(!text.contains(['\'', '\\']), "{text}: the scripts quote it as it is"));
     }

@@ -5,23 +5,22 @@ use std::fmt::Write;
 use color_eyre::eyre::{Result, bail};
 use console_config::flags::{FLAGS, Flag};
 
+use crate::cli::{Group, listed_verbs};
+
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 const COLORS: &str = "auto always never 16 256";
 
-/// A verb and its description.
-pub type Verb = (&'static str, &'static str);
-
-pub fn script(shell: &str, verbs: &[Verb]) -> Result<String> {
+pub(crate) fn script(shell: &str) -> Result<String> {
     match shell {
-        "bash" => Ok(bash(verbs)),
-        "zsh" => Ok(zsh(verbs)),
-        "fish" => Ok(fish(verbs)),
+        "bash" => Ok(bash()),
+        "zsh" => Ok(zsh()),
+        "fish" => Ok(fish()),
         _ => bail!("completion needs the name of a shell: {}", SHELLS.join(", ")),
     }
 }
 
-fn bash(verbs: &[Verb]) -> String {
-    let names: Vec<&str> = verbs.iter().map(|(name, _)| *name).collect();
+fn bash() -> String {
+    let names: Vec<&str> = listed_verbs().map(|verb| verb.name).collect();
     let flags: Vec<String> = FLAGS.iter().map(|flag| format!("--{}", flag.name)).collect();
     let free: Vec<String> = FLAGS
         .iter()
@@ -32,6 +31,7 @@ fn bash(verbs: &[Verb]) -> String {
     let flags = flags.join(" ");
     let free = free.join("|");
     let shells = SHELLS.join(" ");
+    let kinds = kinds();
     format!(
         r#"# bash completion for console
 _quorate_console() {{
@@ -41,6 +41,7 @@ _quorate_console() {{
         --color) words="{COLORS}" ;;
         {free}) return ;;
         completion) words="{shells}" ;;
+        get) words="{kinds}" ;;
         *)
             words="{flags}"
             [ "$COMP_CWORD" = 1 ] && words="{names} $words"
@@ -53,10 +54,10 @@ complete -F _quorate_console console
     )
 }
 
-fn zsh(verbs: &[Verb]) -> String {
+fn zsh() -> String {
     let mut text = "#compdef console\n# zsh completion for console\nlocal -a verbs=(\n".to_owned();
-    for (name, help) in verbs {
-        let _ = writeln!(text, "    {}", quoted(&format!("{name}:{help}")));
+    for verb in listed_verbs() {
+        let _ = writeln!(text, "    {}", quoted(&format!("{}:{}", verb.name, verb.summary())));
     }
     text.push_str(")\n_arguments \\\n");
     for flag in FLAGS {
@@ -72,17 +73,23 @@ fn zsh(verbs: &[Verb]) -> String {
         let _ = writeln!(text, "    {} \\", quoted(&format!("{star}--{}[{help}]{value}", flag.name)));
     }
     let shells = SHELLS.join(" ");
-    let _ = writeln!(text, "    '1:verb:{{_describe verb verbs}}' \\\n    '2:argument:({shells})'");
+    let _ = writeln!(text, "    '1:verb:{{_describe verb verbs}}' \\\n    '2:argument:({shells} {})'", kinds());
     text
 }
 
-fn fish(verbs: &[Verb]) -> String {
+fn fish() -> String {
     let mut text = "# fish completion for console\ncomplete -c console -f\n".to_owned();
-    for (name, help) in verbs {
-        let _ = writeln!(text, "complete -c console -n __fish_use_subcommand -a {name} -d {}", quoted(help));
+    for verb in listed_verbs() {
+        let _ = writeln!(
+            text,
+            "complete -c console -n __fish_use_subcommand -a {} -d {}",
+            verb.name,
+            quoted(verb.summary())
+        );
     }
     let shells = SHELLS.join(" ");
     let _ = writeln!(text, "complete -c console -n '__fish_seen_subcommand_from completion' -a '{shells}'");
+    let _ = writeln!(text, "complete -c console -n '__fish_seen_subcommand_from get' -a '{}'", kinds());
     for flag in FLAGS {
         let value = match flag.value {
             None => String::new(),
@@ -94,6 +101,11 @@ fn fish(verbs: &[Verb]) -> String {
         let _ = writeln!(text, "complete -c console -l {}{value} -d {}", flag.name, quoted(help));
     }
     text
+}
+
+/// The kinds of `console get`.
+fn kinds() -> String {
+    Group::Lists.verbs().map(|verb| verb.name).collect::<Vec<_>>().join(" ")
 }
 
 /// The first line of a flag's help, without the default.

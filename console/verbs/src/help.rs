@@ -1,64 +1,61 @@
 //! The help of the program, and that of each verb.
 
-use std::fmt::Write;
+use console_config::flags::{FLAGS, Flag, SCREEN};
+use console_ui::text_width;
 
-use console_config::flags::{FLAGS, Flag};
+use crate::cli::{Group, Verb, verbs};
 
-use crate::cli::{Verb, verbs};
+const COLUMNS: usize = 80;
+/// The column at which the description of a verb or a flag begins.
+const INDENT: usize = 26;
 
 pub(crate) fn of_program() -> String {
-    let mut text = "console: a live view of a Consul-compatible cluster\n\n".to_owned();
-    for (at, verb) in verbs().enumerate() {
-        let head = if at == 0 { "usage:" } else { "" };
-        let _ = writeln!(text, "{head:6} {:29}  {}", usage(&verb), verb.summary());
-    }
-    let flags = flag_lines(&FLAGS.iter().collect::<Vec<_>>(), Some);
+    let groups: String = Group::LISTED.into_iter().map(|group| format!("{group:?}:\n{}", verb_rows(group))).collect();
     format!(
-        "{text}\n{flags}\n\
-         console VERB --help has the flags and the exit codes of one verb.\n\
-         CONSUL_HTTP_SSL, CONSUL_HTTP_SSL_VERIFY and CONSUL_HTTP_AUTH work as with consul.\n\
-         Press ? in the console for its keys. Closing it does not affect the cluster.\n"
+        "console: a live view of a Consul-compatible cluster\n\n\
+         usage: console [VERB] [--addr HOST:PORT] [--token-file FILE] [flags]\n\n\
+         {groups}\n\
+         console VERB --help has the flags and the exit codes of a verb.\n"
     )
 }
 
 pub(crate) fn of_verb(verb: &Verb) -> String {
-    let mut text = format!("usage: {}\n{}\n", usage(verb), verb.help);
-    let is_own = |flag: &&Flag| {
-        verb.flags.contains(&flag.name) || flag.help.lines().filter_map(split_verb).any(|(name, _)| name == verb.name)
+    let lines: Vec<String> = verb.help.lines().flat_map(|line| text_width::wrap(line, COLUMNS)).collect();
+    let mut sections = vec![format!("usage: {}\n\n{}\n", usage(verb), lines.join("\n"))];
+    if verb.name == "get" {
+        sections.push(format!("Kinds, each with its own --help:\n{}", verb_rows(Group::Lists)));
+    }
+    sections.push(FLAGS.iter().filter_map(|flag| flag_row(flag, verb)).collect());
+    if verb.flags.contains(&"addr") && verb.name != SCREEN {
+        sections.push(format!("console {SCREEN} --help has the flags for token, TLS, context and datacenter.\n"));
+    }
+    sections.retain(|section| !section.is_empty());
+    sections.join("\n")
+}
+
+pub(crate) fn usage(verb: &Verb) -> String {
+    let get = if verb.group == Group::Lists { "get " } else { "" };
+    format!("console {get}{} {}", verb.name, verb.arguments).trim_end().to_owned()
+}
+
+fn verb_rows(group: Group) -> String {
+    group.verbs().map(|verb| row(format!("{} {}", verb.name, verb.arguments), [verb.summary()])).collect()
+}
+
+/// The row of a flag in the help of a verb, if it has one. A line of a flag's help may begin with the verb that it is
+/// about: `wait: until there is a leader`.
+fn flag_row(flag: &Flag, verb: &Verb) -> Option<String> {
+    let own_line = |line: &'static str| match line.split_once(": ") {
+        Some((name, rest)) if verbs().any(|verb| verb.name == name) => (name == verb.name).then_some(rest),
+        _ => verb.flags.contains(&flag.name).then_some(line),
     };
-    let flags: Vec<&Flag> = FLAGS.iter().filter(is_own).collect();
-    let own_line = |line| split_verb(line).map_or(Some(line), |(name, rest)| (name == verb.name).then_some(rest));
-    if !flags.is_empty() {
-        let _ = write!(text, "\n{}", flag_lines(&flags, own_line));
-    }
-    if verb.flags.contains(&"addr") {
-        text.push_str("\nconsole --help has the flags for token, TLS, context and datacenter.\n");
-    }
-    text
+    let head = format!("--{} {}", flag.name, flag.value.unwrap_or_default());
+    Some(row(head, flag.help.lines().filter_map(own_line))).filter(|row| !row.is_empty())
 }
 
-fn usage(verb: &Verb) -> String {
-    let words: Vec<&str> = ["console", verb.name, verb.arguments].into_iter().filter(|word| !word.is_empty()).collect();
-    words.join(" ")
-}
-
-/// Splits a line of a flag's help that is about one verb: `wait: until there is a leader`.
-fn split_verb(line: &str) -> Option<(&str, &str)> {
-    line.split_once(": ").filter(|(name, _)| verbs().any(|verb| verb.name == *name))
-}
-
-fn flag_lines(flags: &[&Flag], shown: impl Fn(&'static str) -> Option<&'static str>) -> String {
-    let usage = |flag: &Flag| format!("--{} {}", flag.name, flag.value.unwrap_or_default());
-    let width = flags.iter().map(|flag| usage(flag).len()).max().unwrap_or(0);
-    let mut text = String::new();
-    for flag in flags {
-        let mut head = usage(flag);
-        for line in flag.help.lines().filter_map(&shown) {
-            let _ = writeln!(text, "  {head:width$}  {line}");
-            head.clear();
-        }
-    }
-    text
+fn row(mut head: String, lines: impl IntoIterator<Item = &'static str>) -> String {
+    let lines = lines.into_iter().flat_map(|line| text_width::wrap(line, COLUMNS - INDENT));
+    lines.map(|line| format!("  {:width$}{}\n", std::mem::take(&mut head), line.trim(), width = INDENT - 2)).collect()
 }
 
 #[cfg(test)]
@@ -66,13 +63,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_help_of_a_verb_fits_a_screen_and_has_only_its_own_flags() {
+    fn every_help_fits_40_lines_of_80_columns() {
+        for help in verbs().map(|verb| of_verb(&verb)).chain([of_program()]) {
+            assert!(help.lines().count() <= 40, "{help}");
+            assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+        }
+    }
+
+    #[test]
+    fn every_flag_is_in_the_help_of_its_own_verbs() {
+        let has = |verb: &Verb, name: &str| of_verb(verb).contains(&format!("\n  --{name} "));
         for verb in verbs() {
-            let help = of_verb(&verb);
-            assert!(help.lines().count() < 24, "{help}");
-            assert!(verb.flags.iter().all(|name| help.contains(&format!("  --{name} "))), "{help}");
-            assert_eq!(help.contains("  --can-lose"), verb.name == "wait", "{help}");
-            assert_eq!(help.contains("one step takes"), verb.name == "restart", "{help}");
+            assert!(verb.flags.iter().all(|name| has(&verb, name)), "{}", verb.name);
+            assert_eq!(has(&verb, "can-lose"), verb.name == "wait", "{}", verb.name);
+            assert_eq!(of_verb(&verb).contains("one step takes"), verb.name == "restart", "{}", verb.name);
+        }
+        for flag in FLAGS {
+            assert!(verbs().any(|verb| has(&verb, flag.name)), "{}", flag.name);
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::status::{self, Report};
 /// quorum.
 pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report> {
     if nodes.is_empty() {
-        bail!("impact needs the name of at least one node; see console --help");
+        bail!("impact needs the name of at least one node; see console impact --help");
     }
     let model = Observer::quorum(target)?.model;
     let unknown = nodes.iter().find(|node| !is_known(&model, node));

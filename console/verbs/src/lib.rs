@@ -2,7 +2,7 @@
 
 mod backup;
 pub mod cli;
-pub mod completion;
+mod completion;
 pub mod datacenters;
 pub mod discover;
 pub mod doctor;

@@ -1,27 +1,29 @@
-//! Keeps the tables of `assets/docs/console-reference.md` equal to the program's keys, verbs and flags.
+//! Keeps the tables of `assets/docs/console-reference.md` equal to the program's keys and verbs.
 //!
 //! Each table stands between `<!-- generated: NAME -->` and `<!-- end -->`. `UPDATE_DOCS=1` rewrites them.
 
 use std::path::Path;
 
-use console_config::flags::{FLAGS, Flag};
 use console_ui::keymap::{Binding, Group, KeySet, TABLE, Valid};
 
-use crate::cli::{Verb, verbs};
+use crate::cli::{Group as VerbGroup, Verb, listed_verbs};
+use crate::help::usage;
 
 const PAGE: &str = "assets/docs/console-reference.md";
 const END: &str = "<!-- end -->";
 
 #[test]
-fn reference_has_the_keys_verbs_and_flags_of_the_program() {
+fn reference_has_the_keys_and_verbs_of_the_program() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(PAGE);
     let page = std::fs::read_to_string(&path).expect("read the page");
     let tables = [
         ("viewing keys", key_table(|group| !matches!(group, Group::Change | Group::Demo))),
         ("changing keys", key_table(|group| group == Group::Change)),
         ("demo keys", key_table(|group| group == Group::Demo)),
-        ("verbs", table(&["command", "does", "exit codes"], verbs().map(verb_row))),
-        ("flags", table(&["flag", "does"], FLAGS.iter().filter_map(flag_row))),
+        (
+            "verbs",
+            table(&["command", "exit codes"], listed_verbs().chain(VerbGroup::Lists.verbs()).filter_map(verb_row)),
+        ),
     ];
     let current = tables.iter().fold(page.clone(), |page, (name, table)| with_table(&page, name, table));
     if std::env::var_os("UPDATE_DOCS").is_some() {
@@ -103,31 +105,9 @@ fn place_of_set(keys: KeySet) -> &'static str {
     }
 }
 
-fn verb_row(verb: Verb) -> Vec<String> {
-    let usage = format!("console {} {}", verb.name, verb.arguments.replace("[flags]", ""));
-    // The sentence on exit codes may go on in the next line, and another one may follow it.
-    let help = verb.help.replace('\n', " ");
-    let sentence = help.split_once("Exit code").and_then(|(_, rest)| rest.split('.').next());
-    let codes = sentence.unwrap_or_default().trim_start_matches([':', ' ']).replace(", 1 on an error", "");
-    vec![format!("`{}`", usage.trim_end()), verb.summary().to_owned(), codes.replace("; 1 on an error", "")]
-}
-
-/// The row of a flag in the reference. `None` for the flags that only `console migrate` has, which
-/// `assets/docs/migrate.md` explains.
-fn flag_row(flag: &Flag) -> Option<Vec<String>> {
-    if flag.help.starts_with("migrate: ") {
-        return None;
-    }
-    let usage = format!("--{} {}", flag.name, flag.value.unwrap_or_default());
-    let line = |line: &str| match line.strip_suffix(']').and_then(|line| line.split_once("  [")) {
-        Some((text, default)) => format!("{} (`{default}`)", escaped(text)),
-        None => escaped(line),
-    };
-    let lines: Vec<String> = flag.help.lines().map(line).collect();
-    Some(vec![format!("`{}`", usage.trim_end()), lines.join("<br>")])
-}
-
-/// Keeps Markdown from reading a formula or a link.
-fn escaped(text: &str) -> String {
-    text.replace('$', "\\$").replace('[', "\\[")
+/// The exit codes of a verb, if it has others than 0 and 1.
+fn verb_row(verb: Verb) -> Option<Vec<String>> {
+    let sentence = verb.help.split_once("Exit code")?.1.split('.').next()?;
+    let codes = sentence.trim_start_matches([':', ' ']).replace(", 1 on an error", "").replace("; 1 on an error", "");
+    Some(vec![format!("`{}`", usage(&verb)), codes])
 }
