@@ -171,6 +171,7 @@ impl Configuration {
         let text = match read_file(&place, SETTINGS_BYTES_MAX) {
             Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
             Err(error) if error.kind() == ErrorKind::NotFound && is_optional => return Ok(Self::default()),
+            Err(_) if is_optional && is_in_foreign_home(&place) => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),
             Err(error) => Err(FileError::Read(error)),
         };
@@ -280,6 +281,12 @@ impl Configuration {
 
 fn default_path() -> Option<PathBuf> {
     Some(directories::ProjectDirs::from("", "", "quorate")?.config_dir().join("console.toml"))
+}
+
+/// Whether this user may not enter the home directory of the default file, as a service whose home has changed owners.
+fn is_in_foreign_home(default_path: &Path) -> bool {
+    let config_home = default_path.ancestors().nth(2);
+    config_home.is_some_and(|it| it.metadata().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied))
 }
 
 fn line(text: &str, at: usize) -> usize {
