@@ -12,7 +12,7 @@ use agent_tls::OwnCertificateError;
 use shared_go::os;
 use shared_text::error::chain;
 
-/// Why the agent does not start. The agent logs the error and exits with 1. `role` is `server` or `client`.
+/// Why the agent does not start. The agent logs the error and exits. `role` is `server` or `client`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
     #[error("Could not open pid file: open {}: {cause}", .path.display())]

@@ -15,6 +15,7 @@ mod edges;
 mod error;
 mod expiry;
 mod federation;
+mod file_access;
 mod identity;
 mod last_seen;
 mod local_wiring;
@@ -82,13 +83,35 @@ impl From<String> for Refusal {
 pub fn run(arguments: &[String], signals: Subscribe) -> Result<u8, Refusal> {
     let loaded = agent_config::load(arguments, &agent_config::host())
         .map_err(|errors| Refusal { code: systemd::refusal_code(errors.is_temporary()), text: errors.to_string() })?;
-    let mut config = loaded.config.clone();
-    let certificates = Certificates::open(&config.tls).map_err(|error| format!("==> {error}"))?;
-    let telemetry = Telemetry::install(&config, &agent_config::host().hostname)
-        .map_err(|error| format!("==> failed to initialize telemetry: {}", shared_text::error::chain(&error)))?;
+    let config = loaded.config.clone();
+    let failed = |text: String| {
+        let remedies = remedies(&config).into_iter().map(|denied| format!("\n==> {denied}"));
+        Refusal { code: systemd::refusal_code(true), text: text + &remedies.collect::<String>() }
+    };
+    let certificates = Certificates::open(&config.tls).map_err(|error| failed(format!("==> {error}")))?;
+    let telemetry = Telemetry::install(&config, &agent_config::host().hostname).map_err(|error| {
+        failed(format!("==> failed to initialize telemetry: {}", shared_text::error::chain(&error)))
+    })?;
     if let Some(trial) = trial::requested(&config) {
         return end_trial(&trial::obstacles(&trial, &config, &certificates));
     }
+    open_and_run(loaded, certificates, telemetry, arguments, signals).map_err(failed)
+}
+
+/// Explains a failed start under systemd, whose user and restrictions the operator does not have in a shell.
+fn remedies(config: &Config) -> Vec<file_access::Denied> {
+    if systemd::is_manager() { file_access::denied(config) } else { Vec::new() }
+}
+
+/// Opens the data directory and the logs, and runs the agent. The error is the text for standard error.
+fn open_and_run(
+    loaded: agent_config::Loaded,
+    certificates: Certificates,
+    telemetry: Telemetry,
+    arguments: &[String],
+    signals: Subscribe,
+) -> Result<u8, String> {
+    let mut config = loaded.config.clone();
     let mut data = None;
     if let Some(path) = &config.data_dir {
         data =
@@ -147,7 +170,7 @@ fn run_to_end(
     seed: Option<Seed>,
     arguments: &[String],
     signals: Subscribe<'_>,
-) -> Result<u8, Refusal> {
+) -> Result<u8, String> {
     let audit = start.audit.clone();
     let log = start.logs.clone();
     let scope = Scope::current();
@@ -243,19 +266,20 @@ fn level(config: &Config) -> shared_events::Level {
 }
 
 async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String], signals: Subscribe<'_>) -> u8 {
-    match PidFile::write(&start.config) {
-        Ok(_pid_file) => match try_serve(start, seed, arguments, signals).await {
-            Ok(code) => return code,
-            Err(error) => log_start_error(&error),
-        },
-        Err(error) => log_start_error(&error),
-    }
-    tracing::info!(target: "agent", code = 1, "Exit code");
-    1
-}
-
-fn log_start_error(error: &StartError) {
-    tracing::error!(target: "agent", %error, "Error starting agent");
+    let config = start.config.clone();
+    let ended = match PidFile::write(&config) {
+        Ok(_pid_file) => try_serve(start, seed, arguments, signals).await,
+        Err(error) => Err(error),
+    };
+    ended.unwrap_or_else(|error| {
+        tracing::error!(target: "agent", %error, "Error starting agent");
+        for denied in remedies(&config) {
+            tracing::error!(target: "agent", "{denied}");
+        }
+        let code = systemd::refusal_code(true);
+        tracing::info!(target: "agent", code, "Exit code");
+        code
+    })
 }
 
 /// Builds the agent, and starts its joins and, on a server, its first election or bootstrap.

@@ -23,14 +23,23 @@ const SEND_MAX: Duration = Duration::from_secs(1);
 /// `systemctl start` of the first agent would block, and systemd would stop the agent at the time-out of its unit.
 const CLUSTER_WAIT: Duration = Duration::from_secs(10);
 
-/// `EX_CONFIG` of sysexits.h, which systemd shows as `CONFIG`.
+/// `EX_TEMPFAIL` and `EX_CONFIG` of sysexits.h, which systemd shows as `TEMPFAIL` and `CONFIG`.
+const TEMPORARY_FAILURE: u8 = 75;
 const INVALID_CONFIGURATION: u8 = 78;
 
-/// The exit code for an invalid configuration: 1 as in Consul, but a unique code under systemd, so that a unit can
-/// disable restarts that would fail again.
+/// Whether systemd has started this process.
+pub(super) fn is_manager() -> bool {
+    std::env::var_os(SOCKET).is_some()
+}
+
+/// The exit code of a failed start: 1 as in Consul, but other codes under systemd. A unit counts 1 as a success, since
+/// a server that stops exits with it, and must know whether a restart can help.
 pub(super) fn refusal_code(is_temporary: bool) -> u8 {
-    let is_managed = std::env::var_os(SOCKET).is_some();
-    if is_managed && !is_temporary { INVALID_CONFIGURATION } else { 1 }
+    match (is_manager(), is_temporary) {
+        (false, _) => 1,
+        (true, true) => TEMPORARY_FAILURE,
+        (true, false) => INVALID_CONFIGURATION,
+    }
 }
 
 /// Whether standard output is systemd's journal, which is detected from `JOURNAL_STREAM` as systemd.exec(5) describes.

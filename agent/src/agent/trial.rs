@@ -4,17 +4,16 @@
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
 
 use agent_config::Config;
 use agent_http::unix_socket::Permissions;
 use agent_tls::Certificates;
-use rustix::fs::{Access, AtFlags, CWD, accessat};
 use shared_snapshot::trial::{Trial, expected_servers};
 use shared_text::error::chain;
 use uuid::Uuid;
 
 use super::error::{ListenError, StartError};
+use super::file_access::{self, Denied, unix_sockets};
 use super::{build, certificates, watch_definitions};
 
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +28,8 @@ pub(super) enum Obstacle {
     OtherId { own: Uuid, old: String },
     #[error("it knows no other member: give it the data_dir of the old server, or retry_join")]
     Alone,
-    #[error("cannot write {} ({key}): {cause}; check its owner, and ReadWritePaths of the service", path.display())]
-    Unwritable { key: &'static str, path: PathBuf, cause: io::Error },
+    #[error(transparent)]
+    Denied(Denied),
     #[error("{}", chain(.0))]
     DataDir(agent_datadir::Error),
     #[error(transparent)]
@@ -50,12 +49,8 @@ pub(super) fn obstacles(trial: &Trial, config: &Config, certificates: &Certifica
         results.push(agent_datadir::check_takeover(data_dir, config).map_err(Obstacle::DataDir));
     }
     results.push(check_addresses(config).map_err(Obstacle::Start));
-    for (key, path) in written_paths(config) {
-        let needed = if path.is_dir() { Access::WRITE_OK | Access::EXEC_OK } else { Access::WRITE_OK };
-        let access = accessat(CWD, &path, needed, AtFlags::EACCESS);
-        results.push(access.map_err(|cause| Obstacle::Unwritable { key, path, cause: cause.into() }));
-    }
-    results.into_iter().filter_map(Result::err).collect()
+    let denied = file_access::denied(config).into_iter().map(Obstacle::Denied);
+    results.into_iter().filter_map(Result::err).chain(denied).collect()
 }
 
 fn check_cluster(trial: &Trial, config: &Config) -> Result<(), Obstacle> {
@@ -108,42 +103,4 @@ fn check_addresses(config: &Config) -> Result<(), StartError> {
         }
     }
     Ok(())
-}
-
-/// The files and directories that must exist and be writable, with the key that names each.
-fn written_paths(config: &Config) -> Vec<(&'static str, PathBuf)> {
-    let mut paths = Vec::new();
-    if let Some(data_dir) = &config.data_dir {
-        let entries = ["raft", "raft/snapshots", "serf", "serf/local.snapshot", "services", "checks"];
-        let existing = entries.map(|name| data_dir.join(name)).into_iter().filter(|path| path.exists());
-        paths.extend(existing.chain([nearest_existing(data_dir)]).map(|path| ("data_dir", path)));
-    }
-    let file = |path: &PathBuf| if path.exists() { path.clone() } else { directory_of(path) };
-    // Paths below `/dev`, such as `/dev/stdout`, need no check, because the agent writes to its already open
-    // descriptors instead.
-    let is_stored = |path: &&PathBuf| !path.starts_with("/dev");
-    paths.extend(config.log.file.iter().filter(is_stored).map(|path| ("log_file", file(path))));
-    // Check the directories of the PID file and the sockets, because the old server removes the files themselves when
-    // it stops.
-    paths.extend(config.pid_file.iter().map(|path| ("pid_file", directory_of(path))));
-    paths.extend(unix_sockets(config).map(|path| ("addresses", directory_of(path))));
-    let sinks = config.audit.sinks.iter().map(|sink| &sink.path).filter(is_stored);
-    paths.extend(sinks.map(|path| ("audit", nearest_existing(path))));
-    paths.extend(config.backup.iter().map(|backup| ("backup", nearest_existing(&backup.settings.directory))));
-    paths
-}
-
-fn unix_sockets(config: &Config) -> impl Iterator<Item = &PathBuf> {
-    config.listen.http_sockets.iter().chain(&config.listen.https_sockets)
-}
-
-fn directory_of(file: &Path) -> PathBuf {
-    let is_directory = file.as_os_str().as_encoded_bytes().ends_with(b"/");
-    let directory = if is_directory { file } else { file.parent().unwrap_or(file) };
-    Path::new(".").join(directory)
-}
-
-/// Returns the nearest ancestor that exists, for a path whose missing directories the agent would create.
-fn nearest_existing(path: &Path) -> PathBuf {
-    path.ancestors().find(|it| it.exists()).unwrap_or(Path::new(".")).to_owned()
 }

@@ -94,7 +94,7 @@ fn the_watchdog_is_fed_while_the_agent_runs() {
 }
 
 #[test]
-fn a_refused_configuration_has_an_exit_code_of_its_own_under_systemd() {
+fn a_failed_start_has_exit_codes_of_its_own_under_systemd() {
     let dir = scratch();
     let code = |environment, argument| {
         Agent::launch_in(environment, own_address(), None, dir.path(), &[argument]).ended().code
@@ -104,9 +104,9 @@ fn a_refused_configuration_has_an_exit_code_of_its_own_under_systemd() {
     assert_eq!(code(socket(), "-datacenter=a b"), Some(78));
     // Without systemd, an invalid configuration exits with 1, as in Consul.
     assert_eq!(code(Vec::new(), "-datacenter=a b"), Some(1));
-    // A failure that a restart may cure exits with 1 even under systemd.
+    // A failure that a restart may cure has another code.
     let missing = dir.path().join("missing/pid").display().to_string();
     let arguments = ["-pid-file", &missing, "-dev"];
     let mut agent = Agent::launch_in(socket(), own_address(), None, dir.path(), &arguments);
-    assert_eq!(agent.ended().code, Some(1));
+    assert_eq!(agent.ended().code, Some(75));
 }

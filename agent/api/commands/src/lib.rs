@@ -26,6 +26,7 @@ mod operator;
 mod requests;
 mod rtt;
 mod secure;
+mod service_user;
 mod services;
 mod session;
 mod snapshot;

@@ -2,13 +2,16 @@
 //!
 //! `agent` is only here for the list of commands. `cli` runs it.
 
+use std::path::Path;
+
 use agent_config::{API_VERSION, BUILD_DATE, VERSION};
+use agent_tls::Certificates;
 use base64::Engine;
 use rand::TryRngCore;
 use serde_json::json;
 use shared_go::flags::{Flag, Kind};
 
-use super::{Call, Command, Output, Target};
+use super::{Call, Command, Output, Target, service_user};
 
 pub(super) const AGENT: Command = Command {
     path: "agent",
@@ -105,11 +108,13 @@ fn validate(call: &Call) -> Output {
     if paths.is_empty() {
         return Output::failure("Must specify at least one config file or directory");
     }
-    match agent_config::validate(paths, call.flags.given_text("config-format"), &agent_config::host()) {
+    let format = call.flags.given_text("config-format");
+    match agent_config::validate(paths, format, &agent_config::host()) {
         Ok(_) if call.flags.is_on("quiet") => Output::default(),
         Ok(loaded) => {
             let notices = loaded.notices.iter().map(ToString::to_string);
-            let warnings: Vec<String> = agent_config::messages(&loaded).into_iter().chain(notices).collect();
+            let mut warnings: Vec<String> = agent_config::messages(&loaded).into_iter().chain(notices).collect();
+            warnings.extend(service_warning(paths, format));
             Output { stdout: b"Configuration is valid!\n".to_vec(), stderr: warnings.join("\n"), code: 0 }
         }
         Err(agent_config::Errors::Refused(refusal)) => {
@@ -117,4 +122,20 @@ fn validate(call: &Call) -> Output {
         }
         Err(other) => Output::failure(other.to_string()),
     }
+}
+
+/// Loads the service's configuration and its certificates as the service's user, and describes a failure.
+/// It is only a warning, because a drop-in may give the service another user.
+fn service_warning(paths: &[String], format: Option<&str>) -> Option<String> {
+    let user = paths.iter().find_map(|path| service_user::reading(Path::new(path)))?;
+    let failure =
+        service_user::run_as(&user, || match agent_config::validate(paths, format, &agent_config::host()) {
+            Ok(loaded) => Certificates::open(&loaded.config.tls).err().map(|error| error.to_string()),
+            Err(errors) => Some(errors.plain()),
+        })??;
+    let name = user.name;
+    Some(format!(
+        "The service would not start as its user {name}: {failure}\n\
+         If that user may not read the file, run: chown {name}: FILE"
+    ))
 }

@@ -33,7 +33,8 @@ const INIT: Command = Command {
         Flag::new("address", Kind::String, "Address of a server, for the folder of the operators.")
             .default("127.0.0.1"),
         Flag::new("auto-encrypt", Kind::Bool, "Give clients no certificate: servers sign and renew one for each."),
-        Flag::new("config-dir", Kind::String, "Configuration directory of the agents.").default("/etc/quorate"),
+        Flag::new("config-dir", Kind::String, "Configuration directory of the agents.")
+            .default(super::service_user::CONFIG_DIR),
         Flag::new("days", Kind::Int, "Days for which the certificates are valid.").default("365"),
         Flag::new("dc", Kind::String, "Datacenter of the agents, if not that in -config-dir.").default("dc1"),
         Flag::new("domain", Kind::String, "Domain of the cluster, if not that in -config-dir.").default("consul"),

@@ -9,7 +9,7 @@ use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 
-use super::{Call, Command, Entry, Group, Output, Target};
+use super::{Call, Command, Entry, Group, Output, Target, service_user};
 
 pub(super) const GROUP: Group = Group {
     path: "tls",
@@ -194,6 +194,14 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     let (certificate, key) = free_names(&format!("{dc}-{kind}-{domain}"))?;
     save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
     *shown += &format!("==> Saved {certificate}\n==> Saved {key}\n");
+    if role != Role::Cli
+        && let Some(user) = service_user::reading(Path::new(&key))
+    {
+        let name = user.name;
+        std::os::unix::fs::lchown(&key, Some(user.uid.as_raw()), Some(user.gid.as_raw()))
+            .map_err(|error| Output::failure(format!("Error giving {key} to the service's user {name}: {error}")))?;
+        *shown += &format!("==> Gave {key} to the service's user {name}\n");
+    }
     Ok(())
 }
 
