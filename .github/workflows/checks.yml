@@ -62,6 +62,46 @@ jobs:
             target/release/console
           if-no-files-found: error
           retention-days: 3
+      - run: apt-get -qq update && QUORATE_PROFILE=release assets/package/build container target/packages
+      - uses: actions/upload-artifact@v6
+        with:
+          name: image
+          path: target/packages/container
+          if-no-files-found: error
+          retention-days: 3
+
+  docker:
+    needs: release
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v7
+        with:
+          name: image
+          path: target/image
+      - run: docker build -t quorate -f target/image/Containerfile target/image
+      - name: Run one server in memory
+        run: |
+          docker run --detach --name single quorate
+          timeout 60 sh -c 'until docker exec single consul kv put greeting hello; do sleep 1; done'
+          docker exec single consul members
+          docker stop single
+      - name: Run compose.yaml, and replace its containers
+        env:
+          COMPOSE_FILE: assets/deploy/compose.yaml
+        run: |
+          docker compose up --wait --wait-timeout 120
+          curl -fsS -X PUT -d hello http://127.0.0.1:8500/v1/kv/greeting
+          test "$(dig +short -p 8600 @127.0.0.1 consul.service.consul | wc -l)" -ge 1
+          docker compose down
+          docker compose up --wait --wait-timeout 120
+          test "$(curl -fsS 'http://127.0.0.1:8500/v1/kv/greeting?raw')" = hello
+      - if: failure()
+        run: docker logs single; docker compose -f assets/deploy/compose.yaml logs
 
   clusters:
     name: ${{ matrix.steps }}
@@ -69,7 +109,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [conformance, drills manual, alerts upgrade doctor pictures bench]
+        steps: [conformance, drills manual, hosts, alerts upgrade doctor pictures bench]
     runs-on: ubuntu-latest
     container: *privileged
     timeout-minutes: 55
