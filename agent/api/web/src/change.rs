@@ -20,7 +20,9 @@ use super::request::PageRequest;
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// How many services, locks or tokens a dialog lists by name. The rest are only counted.
-pub(super) const NAMED_MAX: usize = 20;
+const NAMED_MAX: usize = 20;
+/// How many of them it names outside the folded details.
+const NAMED_FIRST_MAX: usize = 3;
 
 /// The result of a change.
 pub(super) enum Outcome {
@@ -97,9 +99,16 @@ pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body
     Ok(Answer { body, warning: headers.get(query::WARNING).and_then(|value| value.to_str().ok()).map(str::to_owned) })
 }
 
-/// Draws the lines of a dialog that describe what the change would break.
-pub(super) fn effects(lines: &[(Mark, String)]) -> Markup {
-    html! { @for (mark, line) in lines { p { (marked(*mark, line)) } } }
+/// Draws the lines of a dialog that describe what the change would break: a summary, and then the folded details.
+/// `lines` takes the most objects of a kind to name.
+pub(super) fn effects(lines: impl Fn(usize) -> Vec<(Mark, String)>) -> Markup {
+    let draw = |lines: &[(Mark, String)]| html! { @for (mark, line) in lines { p { (marked(*mark, line)) } } };
+    let short = lines(NAMED_FIRST_MAX);
+    let long = lines(NAMED_MAX);
+    html! {
+        (draw(&short))
+        @if long != short { details { summary { (t!("in detail")) } (draw(&long)) } }
+    }
 }
 
 /// The input field for the words that a user must type to confirm an operation.

@@ -127,7 +127,7 @@ fn slashed(path: &str, address: String) -> String {
 fn verdict(head: &Head<'_>) -> Markup {
     let cluster = head.cluster;
     if !head.reader.sees_servers() {
-        let text = t!("your token may not read the state of the servers");
+        let text = head.reader.why_hidden(t!("your token may not read the state of the servers"));
         return html! { div .verdict { div role="status" { (marked(Mark::Unknown, text)) } (problems(head)) } };
     }
     let facts = Facts {
@@ -184,8 +184,8 @@ fn problems(head: &Head<'_>) -> Markup {
     let rows = [
         (failed, t!("{n} member"), t!("{n} members"), links.page(&["nodes"]) + "?filter=status%3Dfailed"),
         (suspect, t!("{n} suspect"), t!("{n} suspects"), links.page(&["nodes"]) + "?filter=status%3Dsuspect"),
-        (critical, t!("{n} check"), t!("{n} checks"), links.overview() + "#checks"),
-        (warning, t!("{n} check"), t!("{n} checks"), links.overview() + "#checks"),
+        (critical, t!("{n} check"), t!("{n} checks"), links.overview() + "#attention"),
+        (warning, t!("{n} check"), t!("{n} checks"), links.overview() + "#attention"),
     ];
     html! {
         div .problems {

@@ -149,14 +149,15 @@ pub(super) fn filter(
     language: &FilterHelp,
 ) -> Markup {
     let count = |count: u32| format::count(count.into());
-    let result = if is_hidden(scene, resources, page.total) {
+    let is_hidden = is_hidden(scene, resources, page.total);
+    let result = if is_hidden {
         "?".to_owned()
     } else if page.matched == page.total {
         count(page.total)
     } else {
         t!("{matched} of {total}", matched = count(page.matched), total = count(page.total))
     };
-    html! { (search(address, &result, language)) (partial(scene, resources)) }
+    html! { (search(address, &result, language)) @if !is_hidden { (partial(scene, resources)) } }
 }
 
 fn is_partial(scene: &Scene<'_>, resources: &[Resource]) -> bool {
@@ -170,13 +171,15 @@ pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -
 
 /// Draws the text that replaces an empty list: `none`, or a hint about the token if it may not read all of `resources`.
 pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Markup {
-    let text = if is_hidden(scene, resources, total) { t!("none that your token may read") } else { none };
+    let hint = scene.reader.why_hidden(t!("none that your token may read"));
+    let text = if is_hidden(scene, resources, total) { hint } else { none };
     html! { p .empty { (text) } }
 }
 
 /// Draws a note that a list lacks what the token may not read. Draws nothing if the token may read all of `resources`.
 pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Markup {
-    html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, t!("only what your token may read"))) } } }
+    let hint = scene.reader.why_hidden(t!("only what your token may read"));
+    html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, hint)) } } }
 }
 
 /// What the filter of a list understands.

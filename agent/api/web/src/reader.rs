@@ -14,6 +14,7 @@ use percent_encoding::percent_decode_str;
 use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_events::Event;
 use shared_go::url;
+use shared_i18n::t;
 
 use super::Web;
 use super::failure::{Failure, Hidden};
@@ -66,6 +67,11 @@ impl Reader {
 
     pub(super) fn is_signed_in(&self) -> bool {
         !self.secret.is_empty()
+    }
+
+    /// Says why ACLs hide something: `of_token` to a user with a token, and the next step to a visitor without one.
+    pub(super) fn why_hidden(&self, of_token: &'static str) -> &'static str {
+        if self.is_signed_in() { of_token } else { t!("sign in to see what ACLs hide") }
     }
 
     /// Whether the user's token exists. A request without a token uses the anonymous token.

@@ -220,13 +220,18 @@ fn language(headers: &HeaderMap) -> Language {
 fn failed(failure: Failure) -> View {
     let status = failure.status();
     let draw = move |scene: &super::request::Scene<'_>| {
-        let (heading, text) = failure.words();
+        let needs_sign_in = status == StatusCode::FORBIDDEN && !scene.reader.is_signed_in();
+        let (heading, text) = if needs_sign_in {
+            (t!("Not signed in"), t!("This cluster uses ACLs, so this page needs a token.").to_owned())
+        } else {
+            failure.words()
+        };
         let content = maud::html! {
             h1 { (heading) }
             p { (super::elements::text(&text)) }
             // With ACLs, a missing object may only be hidden, because lists omit what the token may not read.
             @if scene.reader.has_access_control() && status == StatusCode::NOT_FOUND {
-                p .faint { (t!("Or your token may not read it.")) }
+                p .faint { (scene.reader.why_hidden(t!("Or your token may not read it."))) }
             }
             @if status == StatusCode::FORBIDDEN {
                 p { a .button href=(scene.links.page(&["sign-in"])) { (t!("Sign in")) } }

@@ -44,7 +44,7 @@ fn the_list_of_tokens_has_no_secret() {
     assert!(list.contains("Anonymous Token") && !list.contains(MASTER), "{list}");
 }
 
-fn sign_in(browser: &Browser, secret: &str) {
+pub(super) fn sign_in(browser: &Browser, secret: &str) {
     browser.fill("#secret", secret);
     browser.click("form:has(#secret) button");
 }
@@ -57,10 +57,10 @@ fn a_token_decides_what_the_pages_show() {
     let agent = start(&dir);
     // Without a token the pages show no data, and do not present hidden data as empty.
     browser.open(&page(&agent, ""));
-    browser.wait_for("Your token may not read the state of the servers");
+    browser.wait_for("This cluster uses ACLs, so this page needs a token.");
     browser.follow("4 Keys");
-    browser.wait_for("only what your token may read");
-    browser.wait_for("none that your token may read");
+    browser.wait_for("New key");
+    assert_eq!(browser.run("return document.querySelector('.empty').innerText"), "sign in to see what ACLs hide");
     browser.follow("Sign in");
     sign_in(&browser, "00000000-0000-0000-0000-00000000000f");
     browser.wait_for("Nobody knows this token");
@@ -78,6 +78,7 @@ fn a_token_decides_what_the_pages_show() {
     browser.wait_for("your token may not read the state of the servers");
     browser.follow("4 Keys");
     browser.wait_for("app/");
+    browser.wait_for("only what your token may read");
     assert!(!browser.text().contains("secret/"), "{}", browser.text());
     browser.open(&page(&agent, "dc1/kv/secret/b/edit"));
     browser.wait_for("Your token may not read this");

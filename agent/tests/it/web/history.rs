@@ -115,7 +115,7 @@ fn a_client_shows_and_restores_only_the_keys_of_the_token() {
     check(&deployer(&post, &fields(&dialog, &["token", "cas"])), 200, "Nothing was changed");
     check(&deployer(&post, &confirmed(&["cas"])), 200, "Nothing was changed");
     check(&deployer(&post, &confirmed(&["token"])), 200, "invalid cas");
-    check(&send(&cluster.client, "", &post, &confirmed(&["token", "cas"])), 403, "Not allowed");
+    check(&send(&cluster.client, "", &post, &confirmed(&["token", "cas"])), 403, "Not signed in");
     assert_eq!(deployer("GET /v1/kv/app/shown/", "").status, 404);
     assert_eq!(deployer(&post, &confirmed(&["token", "cas"])).status, 303);
     check(&deployer("GET /v1/kv/app/shown/?raw", ""), 200, "1");

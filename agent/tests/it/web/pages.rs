@@ -80,7 +80,7 @@ fn every_page_shows_text_of_anybody_as_text() {
     };
     browser.open(&page(server, ""));
     is_safe("Needs attention");
-    browser.follow("Services");
+    browser.follow("3 Services");
     is_safe(HOSTILE);
     browser.follow(HOSTILE);
     is_safe("critical");

@@ -3,10 +3,9 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::json;
 
 use super::browser::Browser;
-use super::cluster::{GuideCluster, page};
+use super::shop::{FAILING_NODE, Shop};
 use crate::support::eventually;
 
 const SIZES: &[(u32, u32)] = &[(1440, 900), (360, 740)];
@@ -15,21 +14,14 @@ const SIZES: &[(u32, u32)] = &[(1440, 900), (360, 740)];
 #[ignore = "needs a browser"]
 fn pages_fit_the_screen_in_both_colour_schemes() {
     let browser = Browser::start("en");
-    let cluster = GuideCluster::started();
-    let server = &cluster.servers[0];
-    let (web, _dir) = cluster.client("web-1");
-    for (name, port, status) in [("api", 8080, "passing"), ("checkout", 8081, "critical"), ("search", 9200, "warning")]
-    {
-        let check = json!({ "Name": format!("{name} answers"), "TTL": "600s", "Status": status });
-        let service = json!({ "Name": name, "Port": port, "Tags": ["v2", "public"], "Check": check });
-        assert_eq!(web.put("/v1/agent/service/register", &service.to_string()).status, 200);
-    }
-    eventually("the services", || server.get("/v1/health/state/any").body, |body| body.contains("search answers"));
+    let shop = Shop::start();
+    shop.sign_in(&browser);
+    let node = format!("dc1/nodes/{FAILING_NODE}");
     for (width, height) in SIZES {
         for scheme in ["light", "dark"] {
             browser.emulate(*width, *height, scheme);
-            for (name, path) in [("overview", ""), ("services", "dc1/services"), ("node", "dc1/nodes/web-1")] {
-                browser.open(&page(server, path));
+            for (name, path) in [("overview", ""), ("services", "dc1/services"), ("node", node.as_str())] {
+                shop.open(&browser, path);
                 browser.wait_for("QUORUM OK");
                 // Wait until no value is `?`: before the leader's first report, a follower does not know the servers'
                 // replication progress.

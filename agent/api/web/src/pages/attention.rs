@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_store::list::{ListOf, ListQuery, ListRows};
+use agent_store::list::{HealthCounts, ListOf, ListQuery, ListRows};
 use agent_store::query::Check;
 use futures_util::future::join_all;
 use maud::{Markup, html};
@@ -16,7 +16,7 @@ use shared_i18n::t;
 use tokio::time::timeout;
 
 use super::services::{SHOWN, counts};
-use crate::elements::{self, Age, marked, text};
+use crate::elements::{self, Age, health, marked, text};
 use crate::reader::Reader;
 use crate::request::Scene;
 
@@ -67,10 +67,23 @@ pub(super) async fn affected_services(reader: &Reader, failing: &[Arc<Check>]) -
     services
 }
 
-pub(super) fn panel(scene: &Scene<'_>, rows: &[Concern], conditions: Option<&Conditions>) -> Markup {
+/// `checks` counts all checks by status; it is `None` if the state could not be read.
+pub(super) fn panel(
+    scene: &Scene<'_>,
+    rows: &[Concern],
+    conditions: Option<&Conditions>,
+    checks: Option<HealthCounts>,
+) -> Markup {
     html! {
         section .panel aria-labelledby="attention" {
-            header { h2 #attention { (t!("Needs attention")) } @if !rows.is_empty() { span { (rows.len()) } } }
+            header {
+                h2 #attention { (t!("Needs attention")) }
+                @if !rows.is_empty() { span { (rows.len()) } }
+                span .more {
+                    (t!("Checks")) " "
+                    @if let Some(counts) = checks { (health(counts)) } @else { span .faint { (t!("no data yet")) } }
+                }
+            }
             @if rows.is_empty() { p .empty { (nothing(conditions)) } } @else {
                 div .scroll { table { tbody { @for row in rows.iter().take(CONCERNS_MAX) { (concern(scene, row)) } } } }
                 @if let Some(reason) = blind_spot(conditions) { p .empty { (reason) } }
@@ -87,8 +100,10 @@ fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
             th .name scope="row" { (subject(scene, row)) }
             td .wide {
                 (code_spans::html(&text(&row.text)))
-                @if !row.fix.is_empty() { div .faint { (code_spans::html(&text(&row.fix))) } }
-                @if !row.parts.is_empty() { (parts(scene, &row.parts)) }
+                div .folds {
+                    @if !row.parts.is_empty() { (parts(scene, &row.parts)) }
+                    @if !row.fix.is_empty() { details { summary { (t!("fix")) } (code_spans::html(&text(&row.fix))) } }
+                }
             }
             td .number .tight { @if let Some(since) = row.since { (Age { since, now: scene.cluster.now }) } }
         }
@@ -110,7 +125,7 @@ fn subject(scene: &Scene<'_>, row: &Concern) -> Markup {
     html! {
         @match &row.member {
             Some(member) => a href=(scene.links.node(member)) { (text(&row.subject)) },
-            None => (text(&row.subject)),
+            None => span { (text(&row.subject)) },
         }
     }
 }

@@ -51,9 +51,9 @@ pub(super) fn table(scene: &Scene<'_>, count: usize) -> Markup {
                     th .number .tight scope="col" { "TERM" }
                     th .tight scope="col" { "AT" }
                     th .tight scope="col" { "CANDIDATE" }
-                    th .wide .rank-2 scope="col" { "CAUSE" }
-                    @for voter in &voters { th .tight .rank-1 scope="col" { (text(voter)) } }
-                    th .number .tight .rank-3 scope="col" { "VOTES" }
+                    th .wide scope="col" { "CAUSE" }
+                    @for voter in &voters { th .tight .rank-3 scope="col" { (text(voter)) } }
+                    th .number .tight scope="col" { "VOTES" }
                     th .tight scope="col" { "RESULT" }
                     th .number .tight scope="col" title=(t!("time in which no write succeeded")) { "NO WRITES" }
                 } }
@@ -70,9 +70,9 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Marku
             td .number .tight { (election.term) }
             td .tight { (Clock(election.at)) }
             th .tight scope="row" { a href=(scene.links.node(&election.candidate)) { (text(&election.candidate)) } }
-            td .wide .rank-2 { (text(&shared_cluster::wording::election_text::cause(&election.cause))) }
-            @for voter in voters { td .tight .rank-1 { (vote(election.votes.get(*voter).copied())) } }
-            td .number .tight .rank-3 { (election_text::tally(election.granted_votes(), election.need)) }
+            td .wide { (text(&shared_cluster::wording::election_text::cause(&election.cause))) }
+            @for voter in voters { td .tight .rank-3 { (vote(election.votes.get(*voter).copied())) } }
+            td .number .tight { (election_text::tally(election.granted_votes(), election.need)) }
             td .tight { (marked(mark, word)) }
             td .number .tight { (outage(election.outage)) }
         }

@@ -139,11 +139,13 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
     html! {
         article .check #(anchor(&fields.id)) {
             a href=(scene.links.service(&fields.name)) { strong { (text(&fields.name)) } } " "
-            @if fields.id != fields.name { span .faint { (text(&fields.id)) } " " }
-            (text(&host_port(address, fields.port))) " "
-            @for tag in &fields.tags { span .tag { (text(tag)) } " " }
-            @for (name, value) in &fields.meta { span .faint { (text(name)) "=" (text(value)) } " " }
+            (text(&host_port(address, fields.port)))
             @for check in checks_of(record, service) { (check_panel(scene, node, check)) }
+            div .identity {
+                @if fields.id != fields.name { (text(&fields.id)) " " }
+                @for tag in &fields.tags { span .tag { (text(tag)) } " " }
+                @for (name, value) in &fields.meta { (text(name)) "=" (text(value)) " " }
+            }
         }
     }
 }
@@ -154,6 +156,7 @@ fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Markup {
     let line = first_line(&fields.output);
     // Output that does not fit on one line is folded away, except that of a failing check.
     let is_long = line != fields.output.trim();
+    let is_passing = fields.status == CheckStatus::Passing;
     html! {
         div .check data-key=(fields.id) {
             (check_status(check)) " " (text(&fields.name)) " "
@@ -162,11 +165,11 @@ fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Markup {
             (flapping(scene, history))
             @if !fields.notes.is_empty() { p .faint { (text(&fields.notes)) } }
             @if is_long {
-                details open[fields.status.as_str() != "passing"] {
+                details open[!is_passing] {
                     summary { span .faint { (t!("output")) } }
                     pre { (output(&fields.output)) }
                 }
-            } @else if !line.is_empty() { " " span .faint { (line) } }
+            } @else if !line.is_empty() { " " span .faint[is_passing] { (line) } }
         }
     }
 }

@@ -17,7 +17,7 @@ use shared_i18n::t;
 
 use super::node_record::{Node, applies};
 use super::service_impact;
-use crate::change::{self, NAMED_MAX, Outcome};
+use crate::change::{self, Outcome};
 use crate::cluster::Cluster;
 use crate::elements::{glyph, marked, text};
 use crate::form::Fields;
@@ -209,9 +209,11 @@ impl Dialog {
         let cluster = scene.cluster;
         let is_here = name == &cluster.node_name;
         let back = scene.links.node(name);
+        let is_possible = is_offered(cluster, &self.node, self.change.kind);
         html! {
             h1 { ((self.change.title)()) " " (text(name)) }
             div .dialog {
+                @if !is_possible { p { (marked(Mark::Failed, t!("This is not possible in its current state."))) } }
                 @if self.change.kind == OperationKind::Leave {
                     p { (t!("It leaves {cluster}, and its agent process stops.", cluster = scene.links.datacenter)) }
                 }
@@ -220,13 +222,12 @@ impl Dialog {
                     (impact_table(name, self.change.kind, impact))
                     (sentences(consequences::safer(impact).as_slice()))
                 }
-                @if let Some(impact) = &self.service_impact { (change::effects(&impact.lines(NAMED_MAX))) }
+                @if let Some(impact) = &self.service_impact { (change::effects(|named_max| impact.lines(named_max))) }
                 (sentences(&self.after(cluster)))
                 @if let Some(command) = self.request(cluster).shell(Shell { program: "agent", address: &self.address(scene) }) {
                     p { span .faint { (t!("command")) } " " code { (text(&command)) } }
                 }
-                @if !is_offered(cluster, &self.node, self.change.kind) {
-                    p { (marked(Mark::Failed, t!("This is not possible in its current state."))) }
+                @if !is_possible {
                     p { a .button href=(back) { (t!("Back")) } }
                 } @else if self.is_of_own_agent() && !is_here {
                     p {

@@ -1,5 +1,5 @@
-//! The overview: servers, what the loss of each does, elections, problems, checks and events. Order, words and
-//! arithmetic are those of the console's Overview.
+//! The overview: servers, what the loss of each does, elections, problems and events. Order, words and arithmetic
+//! are those of the console's Overview.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,15 +23,13 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::service::{flapping, history, recent_changes, since};
-use super::services::SHOWN;
+use super::service::{history, recent_changes};
 use super::{attention, elections, events};
-use crate::elements::{self, first_line, glyph, health, marked, text};
+use crate::elements::{first_line, glyph, marked, text};
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
 
 /// The number of rows in the overview's shorter lists.
 const ELECTIONS: usize = 5;
-const CHECKS: usize = 20;
 const EVENTS: usize = 15;
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
@@ -131,14 +129,12 @@ fn draw(
 ) -> Markup {
     survey.agents.push(own_facts(scene));
     let rows = concerns(scene, checks, members, unregistered, &survey);
-    let problems = html! {
-        div .panels .even { (attention::panel(scene, &rows, survey.conditions.as_ref())) (check_panel(scene, checks)) }
-    };
+    let problems = attention::panel(scene, &rows, survey.conditions.as_ref(), checks.map(|page| page.counts));
     let is_raft_calm = is_calm(scene.cluster.verdict(), &scene.cluster.raft, &scene.cluster.servers);
     html! {
         h1 .unseen { (t!("Overview")) }
         @if is_raft_calm { (problems) }
-        div .panels .uneven { (servers(scene)) (impact(scene)) }
+        div .panels { (servers(scene)) (impact(scene)) }
         section .panel aria-labelledby="elections" {
             header { h2 #elections { (t!("Elections")) } a href=(scene.links.page(&["elections"])) { (t!("all")) } }
             (elections::timeline(scene))
@@ -293,42 +289,6 @@ fn own_facts(scene: &Scene<'_>) -> AgentFacts {
         protection: cluster.protection,
         certificates: cluster.certificates.clone(),
         ..AgentFacts::default()
-    }
-}
-
-fn check_panel(scene: &Scene<'_>, checks: Option<&Arc<ListPage>>) -> Markup {
-    let rows = checks.map(|page| page.rows.problems()).unwrap_or_default();
-    let is_hidden = checks.is_some_and(|page| elements::is_hidden(scene, SHOWN, page.counts.total()));
-    html! {
-        section .panel aria-labelledby="checks" {
-            header {
-                h2 #checks { (t!("Checks")) }
-                @if let Some(page) = checks { span { (health(page.counts)) } }
-                @if is_hidden { span { "?" } }
-                a href=(scene.links.page(&["services"])) { (t!("Services")) }
-            }
-            @if checks.is_none() { p .empty { (t!("no data yet")) } }
-            @else if is_hidden { p .empty { (t!("none that your token may read")) } }
-            @else if rows.is_empty() { p .empty { (t!("all checks pass")) } }
-            @else { div .scroll { table { tbody {
-                @for check in rows.iter().take(CHECKS) { (check_row(scene, check, checks)) }
-            } } } }
-            @if checks.is_some() && !is_hidden { (elements::partial(scene, SHOWN)) }
-        }
-    }
-}
-
-fn check_row(scene: &Scene<'_>, check: &Check, page: Option<&Arc<ListPage>>) -> Markup {
-    let history = page.and_then(|page| history(&page.histories, check));
-    let subject = if check.service_name.is_empty() { &check.fields.name } else { &check.service_name };
-    html! {
-        tr data-key={ (check.node) "/" (check.fields.id) } {
-            td .tight { (super::service::check_status(check)) }
-            th .name scope="row" { a href=(scene.links.node(&check.node)) { (text(subject)) } }
-            td .rank-1 { (text(&check.node)) }
-            td .wide { (output_or_reason(check)) (flapping(scene, history)) }
-            td .number .tight { (since(scene, history)) }
-        }
     }
 }
 

@@ -19,10 +19,9 @@ use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
 
 const COLUMNS: &[Column] = &[
     column("NODE", "node", "name"),
-    column("ID", "id", "rank-2"),
-    column("ADDRESS", "address", "tight rank-1"),
+    column("ADDRESS", "address", "tight"),
     column("STATUS", "status", "tight"),
-    column("CHECK", "", "wide rank-2"),
+    column("CHECK", "", "wide"),
     column("SINCE", "", "number tight rank-3"),
 ];
 
@@ -74,15 +73,18 @@ fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory])
     html! {
         tr data-key={ (node.name) "/" (service.id) } {
             th .name scope="row" { a href=(link) { (text(&node.name)) } }
-            td .rank-2 { (text(&service.id)) }
-            td .tight .rank-1 { (text(&host_port(at, service.port))) }
+            td .tight { (text(&host_port(at, service.port))) }
             td .tight { (instance_status(&row.checks)) }
-            td .wide .rank-2 {
+            td .wide {
                 @if let Some(check) = deciding {
-                    (text(&check.fields.name)) " " span .faint { (first_line(&check.fields.output)) }
+                    (first_line(&wording::check_output::reason(&check.fields.output))) " "
+                    span .faint { (text(&check.fields.name)) }
                     (flapping(scene, history))
                 }
-                @for tag in service.tags.iter().take(TAGS_MAX) { " " span .tag { (text(tag)) } }
+                div .identity {
+                    (text(&service.id))
+                    @for tag in service.tags.iter().take(TAGS_MAX) { " " span .tag { (text(tag)) } }
+                }
             }
             td .number .tight .rank-3 { (since(scene, history)) }
         }

@@ -18,7 +18,7 @@ pub(super) const SHOWN: &[Resource] = &[Resource::Node, Resource::Service];
 const COLUMNS: &[Column] = &[
     column("SERVICE", "service", "name"),
     column("STATUS", "status", "tight"),
-    column("INSTANCES", "instances", "number tight"),
+    column("INSTANCES", "instances", "number tight rank-1"),
     column("HEALTH", "critical", "tight"),
     column("TAGS", "", "rank-1"),
 ];
@@ -46,7 +46,7 @@ fn service_row(scene: &Scene<'_>, row: &ListedService) -> Markup {
         tr data-key=(row.name) {
             th .name scope="row" { a href=(scene.links.service(&row.name)) { (text(&row.name)) } }
             td .tight { (status(counts(row))) }
-            td .number .tight { (format::count(row.counts.total().into())) }
+            td .number .tight .rank-1 { (format::count(row.counts.total().into())) }
             td .tight { (health(row.counts)) }
             td .rank-1 { @for tag in row.tags.iter().take(20) { span .tag { (text(tag)) } " " } }
         }

@@ -20,7 +20,7 @@ use shared_time::millis;
 use uuid::Uuid;
 
 use super::{lock, service_impact, sessions};
-use crate::change::{self, NAMED_MAX, Outcome};
+use crate::change::{self, Outcome};
 use crate::elements::{marked, text};
 use crate::failure::Failure;
 use crate::links::{ListAddress, ROWS};
@@ -139,7 +139,7 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
                     (t!("Locks")) ": " (format::count(locks.into()))
                     @if locks > 0 { "; " (effect(&session)) "; " (t!("locked again after {delay} at the earliest", delay)) }
                 }
-                (change::effects(&impact.lines(NAMED_MAX)))
+                (change::effects(|named_max| impact.lines(named_max)))
                 (change::confirmation(&confirmation))
                 (change::buttons(t!("End session"), &back))
             }

@@ -18,7 +18,7 @@ const SHOWN: &[Resource] = &[Resource::Session, Resource::Key];
 
 const SESSIONS: &[Column] = &[
     column("SESSION", "session", "name"),
-    column("NODE", "node", "tight"),
+    column("NODE", "node", ""),
     column("TTL", "ttl", "number tight rank-1"),
     column("LOCKS", "locks", "number tight"),
     column("ID", "", "tight rank-3"),
@@ -27,7 +27,7 @@ const SESSIONS: &[Column] = &[
 const LOCKS: &[Column] = &[
     column("KEY", "key", "name"),
     column("SESSION", "session", ""),
-    column("NODE", "node", "tight rank-1"),
+    column("NODE", "node", "rank-1"),
     column("SINCE", "", "number tight"),
 ];
 
@@ -69,7 +69,7 @@ fn session_row(scene: &Scene<'_>, row: &ListedSession) -> Markup {
     html! {
         tr data-key=(id) {
             th .name scope="row" { a href=(scene.links.session(&id)) { (text(&lock::name(&row.session))) } }
-            td .tight { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
+            td { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
             td .number .tight .rank-1 { (ttl(&row.session)) }
             td .number .tight { (format::count(row.locks.into())) }
             td .tight .rank-3 .code { (id) }
@@ -125,7 +125,7 @@ fn lock_row(scene: &Scene<'_>, row: &ListedLock, log: &LockLog) -> Markup {
         tr data-key=(row.key) {
             th .name scope="row" { a href=(scene.links.key(&row.key, Some("edit"))) { (text(&row.key)) } }
             td { a href=(scene.links.session(&id)) { (text(&lock::name(&row.session))) } }
-            td .tight .rank-1 { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
+            td .rank-1 { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
             td .number .tight {
                 @if let Some(since) = log.held_since(&row.key, &id) { (Age { since, now: scene.cluster.now }) }
                 @else { span .faint { "-" } }

@@ -8,7 +8,7 @@ use shared_cluster::dependents::{AclObject, AclRecords, Dependents};
 use shared_cluster::operation::Confirmation;
 
 use super::{Item, Kind};
-use crate::change::{self, NAMED_MAX};
+use crate::change;
 use crate::failure::Failure;
 use crate::form::Fields;
 use crate::request::PageRequest;
@@ -39,7 +39,8 @@ impl Guard {
     }
 
     pub(super) fn draw(&self) -> Markup {
-        html! { (change::effects(&self.dependents.lines(NAMED_MAX))) (change::confirmation(&self.confirmation)) }
+        let effects = change::effects(|named_max| self.dependents.lines(named_max));
+        html! { (effects) (change::confirmation(&self.confirmation)) }
     }
 }
 

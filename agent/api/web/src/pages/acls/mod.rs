@@ -336,7 +336,7 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
         dl .facts {
             dt { @if kind == Kind::Token { "Accessor" } @else { "ID" } } dd .code { (item.id) }
             @if !item.description.is_empty() { dt { (t!("Description")) } dd { (text(&item.description)) } }
-            @if !item.secret.is_empty() { dt { (t!("Secret")) } dd { (secret(&item.secret)) } }
+            @if !item.secret.is_empty() { dt { (t!("Secret")) } dd { (secret(scene, &item.secret)) } }
             @if !item.policies.is_empty() { dt { (t!("Policies")) } dd { (tags(scene, Kind::Policy, &item.policies)) } }
             @if !item.roles.is_empty() { dt { (t!("Roles")) } dd { (tags(scene, Kind::Role, &item.roles)) } }
             @if !item.grants.service_identities.is_empty() { dt { (t!("Service identities")) } dd { (text(&form::services(&item.grants).join(", "))) } }
@@ -357,9 +357,10 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
 }
 
 /// Draws a token's secret, folded away at first, since others may see the screen.
-fn secret(secret: &str) -> Markup {
+fn secret(scene: &Scene<'_>, secret: &str) -> Markup {
+    let hint = scene.reader.why_hidden(t!("your token may not read it"));
     html! {
-        @if secret == Secret::HIDDEN { (marked(Mark::Unknown, t!("your token may not read it"))) } @else {
+        @if secret == Secret::HIDDEN { (marked(Mark::Unknown, hint)) } @else {
             details { summary { (t!("show")) } code { (text(secret)) } }
         }
     }
