@@ -104,7 +104,7 @@ fn damaged_and_foreign_files_are_refused_by_cause() {
         let (code, text) = run_without_terminal(&[], &["--snapshot", path]);
         assert!(code == Some(1) && text.contains(cause) && text.contains(path), "{cause}: {text}");
     }
-    assert!(run_without_terminal(&[], &["config", "--snapshot", path]).1.contains("without a verb"));
+    assert!(run_without_terminal(&[], &["config", "--snapshot", path]).1.contains("is for console open"));
 }
 
 #[test]
