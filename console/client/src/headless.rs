@@ -92,6 +92,7 @@ impl Observer {
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
         model.place.screen = screen;
+        model.cluster.event_log.is_unfolded = true;
         model.cluster.catalog_watch.purpose = purpose;
         Ok(Self { executor, client, messages, model, seen: BTreeSet::new() })
     }

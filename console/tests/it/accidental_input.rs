@@ -218,14 +218,14 @@ fn letters_go_into_the_reason_from_any_field() {
         let mut scenario = fixture::catalog();
         scenario.press(format!("4 j tab M {tabs}").trim_end());
         scenario.type_text("low disk, half of it");
-        assert_shows(&mut scenario, &["(•) instance", "reason  low disk, half of it"]);
+        assert_shows(&mut scenario, &["(•) this instance", "reason  low disk, half of it"]);
     }
     let mut scenario = fixture::catalog();
     scenario.press("4 j tab M tab");
     scenario.type_text(" ");
-    assert_shows(&mut scenario, &["( ) instance", "(•) all of"]);
+    assert_shows(&mut scenario, &["( ) this instance", "(•) the whole node"]);
     scenario.press("left");
-    assert_shows(&mut scenario, &["(•) instance", "( ) all of"]);
+    assert_shows(&mut scenario, &["(•) this instance", "( ) the whole node"]);
 }
 
 #[test]

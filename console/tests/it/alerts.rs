@@ -5,7 +5,7 @@ use console_ui::connection::ConnectionError;
 use console_ui::polled::Polled;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
-use crate::fixture::{self, IDS, Scenario, member, shop_checks};
+use crate::fixture::{self, IDS, Scenario, crowded_checks, member};
 
 struct Watched {
     scenario: Scenario,
@@ -37,14 +37,14 @@ impl Watched {
 
 #[test]
 fn a_service_alerts_each_time_that_it_stays_down() {
-    let mut watched = Watched::new(fixture::shop(), &[Channel::Bell]);
+    let mut watched = Watched::new(fixture::crowded(), &[Channel::Bell]);
     let both: &[&str] = &["payments-api-1", "payments-api-2"];
     let one = &both[..1];
     let alert: &[&str] = &["dc1: no healthy instance of payments-api"];
     for (failing, seconds, expected) in
         [(both, 9, alert), (one, 5, &[]), (both, 2, &[]), (one, 5, &[]), (both, 5, alert)]
     {
-        shop_checks(&mut watched.scenario, watched.ms, failing);
+        crowded_checks(&mut watched.scenario, watched.ms, failing);
         watched.check(seconds, expected);
     }
 }
@@ -63,7 +63,7 @@ fn the_quorum_alerts_at_each_step_down() {
 
 #[test]
 fn a_service_alerts_when_its_last_instance_vanishes() {
-    let mut watched = Watched::new(fixture::shop(), &[Channel::Bell]);
+    let mut watched = Watched::new(fixture::crowded(), &[Channel::Bell]);
     let others = watched.scenario.model.cluster.services.names().filter(|name| *name != "payments-api");
     let others = others.map(|name| (name.to_owned(), Vec::new())).collect();
     watched.scenario.polled(watched.ms, Polled::Services(others));

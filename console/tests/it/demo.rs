@@ -168,7 +168,7 @@ fn leadership_is_transferred_and_a_peer_removed() {
     console.press("\r");
     close_after(&console, " now, after ");
     console.press("5");
-    console.wait_for_text("POST /v1/operator/raft/transfer-leader");
+    console.wait_for_text("leadership transfer: ");
     console.press("1");
     console.wait_until("a later term", |screen| leads_since(&screen.contents(), 2));
     // Wait until the leader has led for a while: its first reports of health may differ, and a dialog then asks for

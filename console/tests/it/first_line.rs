@@ -263,7 +263,7 @@ fn advice_on_a_restart_names_the_setting_of_autopilot() {
             "MaxTrailingLogs": 250, "MinQuorum": 0, "ServerStabilizationTime": "10s", "RedundancyZoneTag": "",
             "DisableUpgradeMigration": false, "UpgradeVersionTag": "", "CreateIndex": 4, "ModifyIndex": 4});
         scenario.polled(60_100, Polled::AutopilotConfiguration(answer(configuration)));
-        scenario.press("backtab j L");
+        scenario.press("backtab j L pgdn");
         assert_shows(&mut scenario, &[expected]);
     }
 }

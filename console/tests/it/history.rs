@@ -186,9 +186,9 @@ fn elections_from_other_servers_wait_for_the_snapshot() {
 
 #[test]
 fn step_back_shows_the_instances_of_a_service_that_was_never_selected() {
-    let mut scenario = fixture::shop();
-    fixture::shop_checks(&mut scenario, 81_000, &["payments-api-2"]);
-    fixture::shop_checks(&mut scenario, 82_000, &[]);
+    let mut scenario = fixture::crowded();
+    fixture::crowded_checks(&mut scenario, 81_000, &["payments-api-2"]);
+    fixture::crowded_checks(&mut scenario, 82_000, &[]);
     scenario.press("4 [ [");
     assert_shows(&mut scenario, &["Instances of payments-api  2", "payments-api-2", "broker unreachable"]);
     scenario.press("j");

@@ -15,10 +15,10 @@ use crate::scenarios::{assert_hides, assert_shows};
 
 #[test]
 fn overview_names_failing_services_and_requests_only_them() {
-    let mut scenario = fixture::shop();
+    let mut scenario = fixture::crowded();
     assert_shows(&mut scenario, &["none is down or degraded"]);
     assert_eq!(scenario.model.cluster.catalog_watch.counted, [""; 0]);
-    fixture::shop_checks(
+    fixture::crowded_checks(
         &mut scenario,
         81_000,
         &["payments-api-1", "payments-api-2", "checkout-postgres-replica-007-1"],
@@ -40,12 +40,27 @@ fn overview_omits_log_lines_and_doubles_from_the_wan_pool() {
     assert_shows(&mut scenario, &["srv-3.dc2"]);
     assert_hides(&mut scenario, &["srv-3.dc1", "error=EOF"]);
     scenario.press("5");
-    assert_shows(&mut scenario, &["srv-3.dc1", "error=EOF"]);
+    assert_shows(&mut scenario, &["error=EOF"]);
+    assert_hides(&mut scenario, &["srv-3.dc1"]);
+    scenario.press("l");
+    assert_shows(&mut scenario, &["srv-3.dc1"]);
+}
+
+#[test]
+fn a_change_of_gossip_tags_is_no_news() {
+    let mut scenario = fixture::three();
+    let mut report = MemberReport::from(member("db-1", "172.20.20.31", "", MemberStatus::Alive));
+    report.provenance.tags_changed = vec!["joins".into()];
+    scenario.event(61_000, "srv-1", Body::Member(MemberEvent::Updated(report)));
+    for screen in ["1", "2", "5"] {
+        scenario.press(screen);
+        assert_hides(&mut scenario, &["updated"]);
+    }
 }
 
 #[test]
 fn names_of_services_are_whole() {
-    let mut scenario = fixture::shop();
+    let mut scenario = fixture::crowded();
     scenario.press("4");
     for width in [80, 120, 160] {
         let screen = scenario.screen(width, 35);

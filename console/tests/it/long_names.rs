@@ -1,26 +1,39 @@
-//! Servers whose names differ only at their end, and the keys that a narrow footer keeps.
+//! The screens and dialogs with the names and numbers of a production cluster.
 
 use crate::fixture::{self, Scenario};
 use crate::screens::check;
 
-/// [`fixture::three`] with the names of a production cluster.
-fn renamed() -> Scenario {
-    let mut scenario = Scenario::new(&["172.20.20.10:8500"]);
-    for msg in fixture::three().sent {
-        let mut text = serde_json::to_string(&msg).expect("a message is JSON");
-        for (number, zone) in (1..).zip(['a', 'b', 'c']) {
-            text = text.replace(&format!("srv-{number}"), &format!("consul-prod-euw1-{zone}"));
-        }
-        scenario.send(serde_json::from_str(&text).expect("a message"));
-    }
+/// The node with the only healthy instance of payments-api, and the last row of Members.
+const NOMAD: &str = "nomad-client-i-0f3a9c27d41be8a65";
+
+fn shop() -> Scenario {
+    let mut scenario = fixture::shop();
+    scenario.impact = Some(fixture::shop_impact(NOMAD));
     scenario
 }
 
 #[test]
-fn long_names_are_shortened_by_what_they_share() {
-    for size in [(80, 24), (120, 35)] {
-        check("long_names", renamed, &["1", "2", "3", "6"], size);
-    }
+fn screens_and_dialogs_fit_a_small_terminal() {
+    check("shop", shop, &["1", "2", "3", "4", "5", "6", "2 G M", "2 G M pgdn", "2 G L", "3 j T"], (80, 24));
+}
+
+#[test]
+fn the_row_of_a_node_quotes_its_gravest_check() {
+    let screen = shop().screen(80, 24);
+    let row = screen.lines().find(|line| line.contains("ip-10-0-1-17")).expect("the node's row");
+    assert!(row.contains("connection refused"), "{screen}");
+}
+
+#[test]
+fn a_dialog_begins_with_its_verdict_and_folds_the_details() {
+    let mut scenario = shop();
+    scenario.press("2 G M");
+    let screen = scenario.screen(80, 24);
+    let first = screen.lines().skip_while(|line| !line.contains("▸ Maintenance")).nth(1).expect("a dialog");
+    assert!(first.contains("payments-api loses its last healthy instance"), "{screen}");
+    assert!(screen.contains("HTTP address of its agent") && !screen.contains("none tagged"), "{screen}");
+    scenario.press("pgdn");
+    assert!(scenario.screen(80, 24).contains("none tagged"));
 }
 
 #[test]

@@ -72,12 +72,15 @@ fn client_leaves_after_confirmation_by_one_key() {
         [Effect::Send { id: 0, to, node: Some("db-1".into()), request: ChangeRequest::Leave { lose_quorum: false } }]
     );
     send_member(&mut scenario, 60_300, member("db-1", "172.20.20.31", "", MemberStatus::Leaving));
-    assert_shows(&mut scenario, &["sent to 172.20.20.31:8500: PUT /v1/agent/leave", "status leaving"]);
+    assert_shows(&mut scenario, &["sent to 172.20.20.31:8500", "status leaving"]);
     send_member(&mut scenario, 60_900, member("db-1", "172.20.20.31", "", MemberStatus::Left));
     assert_shows(&mut scenario, &["db-1 has left, after 700ms"]);
     send_response(&mut scenario, 61_000, 0, success());
     scenario.press("esc 5");
-    assert_shows(&mut scenario, &["PUT /v1/agent/leave → 200", "leave of db-1: db-1 has left"]);
+    assert_shows(&mut scenario, &["leave of db-1: db-1 has left"]);
+    assert!(!scenario.screen(120, 36).contains("PUT /v1"));
+    scenario.press("l");
+    assert_shows(&mut scenario, &["PUT /v1/agent/leave → 200"]);
 }
 
 #[test]
@@ -183,7 +186,7 @@ fn force_leave_of_a_server_requires_its_name_and_ends_when_raft_removed_it() {
     assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, node: None, request }]);
     send_response(&mut scenario, 60_100, 0, success());
     send_member(&mut scenario, 60_200, member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Left));
-    assert_shows(&mut scenario, &["accepted: 200 after 41ms", "status left", "waiting for the result"]);
+    assert_shows(&mut scenario, &["status left", "waiting for the result"]);
     assert_hides(&mut scenario, &["srv-3 has left"]);
     remove_from_raft(&mut scenario, 61_000, 2);
     assert_shows(&mut scenario, &["removed from Raft", "srv-3 has left and was removed from Raft"]);
@@ -226,7 +229,7 @@ fn request_without_a_response_may_still_take_effect() {
     send_response(&mut scenario, 90_000, 0, Response::NoAnswer(ConnectionError::TimedOut));
     scenario.press("5");
     let screen = scenario.screen(160, 36);
-    assert!(screen.contains("no response after 41ms, 172.20.20.10:8500 did not answer in time"), "{screen}");
+    assert!(screen.contains("no response: 172.20.20.10:8500 did not answer in time"), "{screen}");
     send_member(&mut scenario, 91_000, member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Left));
     remove_from_raft(&mut scenario, 91_500, 2);
     assert_shows(&mut scenario, &["force-leave srv-3: srv-3 has left and was removed from Raft"]);
@@ -244,7 +247,10 @@ fn join_probes_the_address_and_ends_with_a_new_member() {
     scenario.send(Msg::Probed { at: t(60_100), probe, result });
     assert_shows(
         &mut scenario,
-        &["10.0.0.9:8301 accepts connections, in 0.7ms (port 8301 is the default", "no member has this address"],
+        &[
+            "10.0.0.9:8301 accepts connections, in 0.7ms (port 8301 is the default",
+            "no member has the address 10.0.0.9",
+        ],
     );
     let effects = scenario.press("enter");
     let request = ChangeRequest::Join { address: "10.0.0.9".into(), wan: false };

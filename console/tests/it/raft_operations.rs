@@ -59,14 +59,24 @@ fn transfer_ends_when_the_chosen_server_leads() {
     );
     assert_eq!(scenario.press("enter"), request_effect(ChangeRequest::Transfer { to: Some(IDS[1].into()) }));
     send_response(&mut scenario, 60_100, 0, 200, "");
-    assert_shows(
-        &mut scenario,
-        &["sent to 172.20.20.10:8500: POST /v1/operator/raft/transfer-leader?id=9a37be4", "accepted: 200"],
-    );
+    assert_shows(&mut scenario, &["sent to 172.20.20.10:8500", "waiting for the result"]);
     assert_shows(&mut scenario, &["Transfer leadership   from srv-1 ═"]);
     assert_hides(&mut scenario, &["srv-2 leads"]);
     send_leader(&mut scenario, 60_200, 42, 1);
     assert_shows(&mut scenario, &["● leadership transfer: srv-2 leads term 42 now, after 181ms, no writes for 12ms"]);
+}
+
+#[test]
+fn the_loss_of_a_leader_is_a_row_unless_it_handed_over() {
+    for (cause, is_listed) in [("srv-1 handed its leadership over", false), ("heartbeat timeout", true)] {
+        let mut scenario = healthy();
+        let down = ElectionEvent::SteppedDown { term: 41, leader: "srv-1".into(), cause: "term 42 began".into() };
+        scenario.event(60_100, "srv-1", Body::Election(down));
+        let record = ElectionRecord { cause: cause.into(), ..fixture::won(42, 60_090, "srv-2", &["srv-2"], 12) };
+        scenario.event(60_110, "srv-2", Body::Election(ElectionEvent::Ended(record)));
+        scenario.press("5");
+        assert_eq!(scenario.screen(120, 36).contains("srv-1 stepped down"), is_listed, "{cause}");
+    }
 }
 
 #[test]
@@ -132,7 +142,7 @@ fn unsupported_transfer_is_reported_as_such() {
     send_response(&mut scenario, 60_100, 0, 404, "");
     assert_shows(&mut scenario, &["not supported by this agent: status 404"]);
     scenario.press("esc 5");
-    assert_shows(&mut scenario, &["POST /v1/operator/raft/transfer-leader → 404, 41ms: not supported by this agent"]);
+    assert_shows(&mut scenario, &["leadership transfer: not supported by this agent: status 404"]);
     let mut scenario = fixture::hashicorp();
     assert_eq!(scenario.press("3 T"), []);
     assert_shows(&mut scenario, &["there is no other voter to transfer to"]);
@@ -164,7 +174,7 @@ fn removal_of_a_failed_peer_requires_its_name() {
     scenario.type_text("srv-3");
     assert_eq!(scenario.press("enter"), request_effect(ChangeRequest::RemovePeer { id: IDS[2].into() }));
     send_response(&mut scenario, 60_100, 0, 200, "");
-    assert_shows(&mut scenario, &["DELETE /v1/operator/raft/peer?id=c1e05d70", "waiting for the result"]);
+    assert_shows(&mut scenario, &["sent to 172.20.20.10:8500", "waiting for the result"]);
     scenario.event(60_300, "srv-1", Body::Raft(RaftEvent::MembershipChanged { peers: peers(2) }));
     assert_shows(&mut scenario, &["srv-3 was removed from Raft after 300ms: 2 voters, 2 needed, 2 up"]);
 }

@@ -541,9 +541,9 @@ fn the_recorder_keeps_the_fields_of_checks_that_no_screen_shows() {
 #[test]
 fn replay_has_a_failure_of_one_second_among_hundreds_of_checks() {
     let directory = tempfile::tempdir().expect("a directory");
-    let mut scenario = fixture::shop();
-    fixture::shop_checks(&mut scenario, 81_000, &["payments-api-2"]);
-    fixture::shop_checks(&mut scenario, 82_000, &[]);
+    let mut scenario = fixture::crowded();
+    fixture::crowded_checks(&mut scenario, 81_000, &["payments-api-2"]);
+    fixture::crowded_checks(&mut scenario, 82_000, &[]);
     let mut recorder = recorder(directory.path(), 0);
     feed(&mut recorder, &scenario.sent);
     recorder.flush(t(120_000));

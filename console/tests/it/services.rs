@@ -223,7 +223,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
     assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, node: Some("db-1".into()), request }]);
     let taken = Response::Answered { status: 200, text: String::new(), warning: None };
     scenario.send(Msg::Answered { id: 0, at: t(590_300), took_us: 2_000, response: taken });
-    assert_shows(&mut scenario, &["accepted: 200", "waiting for the result"]);
+    assert_shows(&mut scenario, &["waiting for the result"]);
     let mut all = checks("warning", BAD);
     all.push(maintenance_check("new disk"));
     scenario.polled(590_500, Polled::Checks(all));

@@ -15,6 +15,7 @@ use crate::health::{Health, SERVER_SERVICE};
 use crate::locks;
 use crate::mark::Mark;
 use crate::operation::Confirmation;
+use crate::wording::{NAMES_MAX, first_names, names};
 
 /// The part of an action that concerns one node, instance or session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,7 +137,7 @@ impl ServiceLoss {
             (1, 0) => t!("{service} loses its last healthy instance", service),
             (_, 0) => t!("{service} loses all {healthy} healthy instances", service, healthy),
             _ if !self.lost_tags.is_empty() => {
-                let tags = crate::wording::names(self.lost_tags.iter().map(String::as_str));
+                let tags = names(self.lost_tags.iter().map(String::as_str));
                 t!(
                     "{service} keeps {left} of {healthy} healthy instances, but none tagged {tags}",
                     service,
@@ -263,26 +264,28 @@ impl ServiceImpact {
         }
     }
 
-    /// Describes the effect in at least one line. Services and locks each come worst first, and up to `named_max` of
-    /// each are named.
+    /// Describes the effect in at least one line, worst first. More than `named_max` services with a loss of one kind
+    /// share a line.
     pub fn lines(&self, named_max: usize) -> Vec<(Mark, String)> {
         let (mut severe, mild): (Vec<_>, Vec<_>) = self.services.iter().partition(|loss| loss.is_severe());
         severe.sort_by_key(|loss| (loss.healthy_after, &loss.service));
-        let mut lines: Vec<_> = severe.iter().take(named_max).map(|loss| (loss.mark(), loss.text())).collect();
-        if let Some(next) = severe.get(named_max) {
-            let count = severe.len() - named_max;
-            let down = severe.iter().skip(named_max).filter(|loss| loss.healthy_after == 0).count();
-            lines.push((
-                next.mark(),
-                t!("more services: {count}, left without a healthy instance: {down}", count, down),
-            ));
-        }
+        let (down, weakened) = severe.split_at(severe.partition_point(|loss| loss.healthy_after == 0));
+        let mut lines = each_or_sum(down, named_max, |count, names| {
+            t!("{count} services lose all healthy instances: {names}", count, names)
+        });
+        lines.extend(each_or_sum(weakened, named_max, |count, names| {
+            if down.is_empty() && self.visibility == Visibility::Complete {
+                t!("no service goes down, but {count} are weakened: {names}", count, names)
+            } else {
+                t!("{count} services stay up, but are weakened: {names}", count, names)
+            }
+        }));
         lines.extend(self.lock_lines(named_max));
         lines.extend(self.visibility_note().map(|text| (Mark::Unknown, text)));
         if !mild.is_empty() {
             let share = |it: &&ServiceLoss| format!("{} {}/{}", it.service, it.healthy_after, it.healthy);
             let shares: Vec<String> = mild.iter().map(share).collect();
-            let services = crate::wording::first_names(shares.iter().map(String::as_str), named_max.max(1));
+            let services = first_names(shares.iter().map(String::as_str), named_max.max(1));
             lines.push((Mark::Good, t!("most healthy instances remain: {services}", services)));
         }
         if lines.is_empty() {
@@ -310,6 +313,18 @@ impl ServiceImpact {
             Visibility::Unreadable(cause) => t!("the effect on services and locks is unknown: {cause}", cause),
         })
     }
+}
+
+fn each_or_sum(
+    losses: &[&ServiceLoss],
+    named_max: usize,
+    sum: impl Fn(usize, String) -> String,
+) -> Vec<(Mark, String)> {
+    let Some(unnamed) = losses.get(named_max) else { return losses.iter().map(|it| (it.mark(), it.text())).collect() };
+    // Services that go down are worth more room.
+    let least = if unnamed.healthy_after == 0 { NAMES_MAX } else { 1 };
+    let names = first_names(losses.iter().map(|loss| loss.service.as_str()), named_max.max(least));
+    vec![(unnamed.mark(), sum(losses.len(), names))]
 }
 
 #[cfg(test)]
@@ -410,12 +425,15 @@ mod tests {
             ..ServiceImpact::default()
         };
         let expected = [
-            "db loses its last healthy instance",
-            "more services: 2, left without a healthy instance: 1",
+            "2 services lose all healthy instances: db, web",
+            "api keeps only 1 of 2 healthy instances",
             "the key y is deleted (held by a)",
             "more locks: 1",
         ];
         assert_eq!(texts(&impact, 1), expected);
+        let services = [("api", "a b"), ("web", "a b")].into_iter().filter_map(loss).collect();
+        let impact = ServiceImpact { services, ..ServiceImpact::default() };
+        assert_eq!(texts(&impact, 1), ["no service goes down, but 2 are weakened: api and 1 more"]);
     }
 
     #[test]

@@ -60,7 +60,8 @@ impl Concern {
     }
 
     fn of(finding: Finding) -> Option<Self> {
-        let Finding { row, subject, evidence, fix, since, member, check, effects, .. } = finding;
+        let evidence = finding.row_text();
+        let Finding { row, subject, fix, since, member, check, effects, .. } = finding;
         let (mark, what) = row?;
         // The category has a column of its own, so it is removed from the start of the text.
         let rest = evidence.strip_prefix(what).filter(|rest| rest.starts_with([',', ' ']));

@@ -65,7 +65,7 @@ impl CheckReport<'_> {
         } else if self.service.is_empty() {
             t!("repair what the node's check {id} checks, or give that check only to the services that need it", id)
         } else {
-            t!("repair what the check {id} checks, or correct the check; deregister an instance that is retired", id)
+            t!("repair the instance, or correct its check; deregister an instance that is retired").to_owned()
         }
     }
 
@@ -133,8 +133,10 @@ pub(super) fn flapping(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
     let failing = own_checks(facts).filter(|check| check.health <= Health::Warning && check.flaps.is_none());
-    let (planned, failures): (Vec<_>, Vec<&CheckReport<'_>>) =
+    let (planned, mut failures): (Vec<_>, Vec<&CheckReport<'_>>) =
         failing.take(CHECKS_MAX).partition(|check| is_maintenance(check.id));
+    let down: BTreeSet<&str> = facts.services().filter(|(_, it)| it.is_down).map(|(name, _)| name.as_str()).collect();
+    failures.sort_by_key(|check| (check.health, check.awaits_result(), !down.contains(check.service)));
     let mut by_node: BTreeMap<&str, Vec<&CheckReport<'_>>> = BTreeMap::new();
     failures.into_iter().for_each(|check| by_node.entry(check.node).or_default().push(check));
     let mut found: Vec<Finding> = by_node.values().flat_map(|checks| of_node(facts, checks)).collect();
@@ -143,7 +145,7 @@ pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// The findings for the checks of one node, which come worst first.
+/// The findings for the checks of one node, which come gravest first.
 fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
     let single = |check: &&CheckReport<'_>| {
         let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
@@ -164,8 +166,7 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
         let evidence = t!("{reason}; the node's check {id} makes {hosted} {status} there", reason, id, hosted, status);
         (!check.awaits_result(), evidence)
     } else if services.len() >= SERVICES_OF_NODE_MIN {
-        let reasons: BTreeSet<String> = checks.iter().map(|check| check.reason()).collect();
-        let reason = wording::first_names(reasons.iter().map(String::as_str), 1);
+        let reason = check.reason();
         let has_failed = |name: &str| checks.iter().any(|it| it.service == name && !it.is_of_new_service(facts));
         let is_down = facts.services().any(|(name, instances)| instances.is_down && has_failed(name));
         let count = checks.len();

@@ -165,7 +165,8 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
     let finding = Finding::new(severity(facts, sample), culprit, evidence, fix(facts, kind)).since(since).about(member);
     let check = meant.map(|check| (check.node.to_owned(), check.id.to_owned()));
     let object = (kind == Kind::CallerRefused).then(|| sample.subject.clone());
-    Some(Finding { id: Rule::of(kind), condition: Some(kind), check, object, ..finding.listed("agent") })
+    let quote = sample.evidence.clone();
+    Some(Finding { id: Rule::of(kind), condition: Some(kind), check, object, quote, ..finding.listed("agent") })
 }
 
 /// The ID of a check or an instance that failing requests name, and that their agent does not have. It ends in `…` if

@@ -95,6 +95,9 @@ pub struct Finding {
     /// The kind of the conditions that the finding reports.
     #[serde(skip)]
     pub condition: Option<Kind>,
+    /// The agent's own words in the evidence, which follow a general phrase and a colon.
+    #[serde(skip)]
+    pub quote: String,
     /// The first and the last time of what the finding reports. It is used to tell whether a restart explains another
     /// finding.
     #[serde(skip)]
@@ -107,6 +110,14 @@ impl Finding {
     /// A finding without the ID of its rule, which [`diagnose`] adds.
     pub fn new(severity: Severity, subject: &str, evidence: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { severity, subject: subject.to_owned(), evidence: evidence.into(), fix: fix.into(), ..Self::default() }
+    }
+
+    /// The evidence for a row, whose end may be cut off: the agent's own words come before the general phrase.
+    pub fn row_text(&self) -> String {
+        match self.evidence.split_once(&format!(": {}", self.quote)) {
+            Some((phrase, rest)) if !self.quote.is_empty() => format!("{}; {phrase}{rest}", self.quote),
+            _ => self.evidence.clone(),
+        }
     }
 
     /// Whether the finding reports harm that exists now, as opposed to advice or a forecast. Only such a finding can be

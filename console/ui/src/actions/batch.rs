@@ -13,7 +13,7 @@ use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView, Line};
 
 /// The most targets of one batch. Each part may need a login to its host.
 pub(crate) const PARTS_MAX: usize = 32;
@@ -36,7 +36,7 @@ pub(crate) trait BatchPart: DialogAction + Clone + Into<AnyAction> {
     }
 
     /// The fields and the notes that all parts have in common.
-    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line>;
+    fn common_body(&self, view: &DialogView<'_>) -> Body;
 
     /// Copies the input of the common fields from the first part.
     fn adopt(&mut self, _first: &Self) {}
@@ -136,20 +136,19 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         Stakes::named(format!("all {}", self.parts.len())).grave_if(has_server)
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let model = view.model();
-        let impact = joint_impact(&self.parts, model);
-        let mut lines =
-            if impact.is_some() { view.impact(self.subject(), self.kind(), impact.as_ref()) } else { Vec::new() };
-        lines.extend(self.parts[0].common_lines(view));
-        lines.push(Vec::new());
-        lines.push(vec![view.faint(t!("One after the other, until one fails:"))]);
-        lines.extend(self.parts.iter().flat_map(|part| part_lines(view, part)));
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let impact = joint_impact(&self.parts, view.model());
+        let mut body = self.parts[0].common_body(view);
+        if impact.is_some() {
+            body = view.impact(self.subject(), self.kind(), impact.as_ref()).and(body);
+        }
+        body.evidence.push(vec![view.faint(t!("One after the other, until one fails:"))]);
+        body.evidence.extend(self.parts.iter().flat_map(|part| part_lines(view, part)));
         if self.parts.iter().filter_map(BatchPart::own_agent).any(OwnAgent::is_refuted) {
             let text = t!("Each node's own agent must answer: start with --addr ssh://HOST, or run these commands.");
-            lines.extend(view.marked(Mark::Quiet, text));
+            body.evidence.extend(view.marked(Mark::Quiet, text));
         }
-        lines
+        body
     }
 
     fn command(&self, model: &Model) -> Option<String> {

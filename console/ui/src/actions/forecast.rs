@@ -9,6 +9,7 @@ use console_plan::document::ObjectType;
 use shared_cluster::dependents::{AclObject, Dependents};
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
+use shared_cluster::wording::NAMES_MAX;
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -17,8 +18,6 @@ use super::object::write::Version;
 use crate::model::Model;
 use crate::subjects::keys::plan::{PlanRequest, Proposal};
 
-/// The most names that are listed for each kind of effect. Further ones are only counted.
-const NAMED_MAX: usize = 12;
 /// A forecast is read again after this time, since a dialog can stay open for long.
 const PERIOD_US: u64 = 10_000_000;
 /// The longer refresh period of a forecast that ends sessions, because finding their locks takes a read of all keys.
@@ -108,13 +107,14 @@ impl Model {
     }
 }
 
-/// The effects of a change in sentences, worst first.
-pub(crate) fn lines(model: &Model, change: &Change) -> Vec<(Mark, String)> {
+/// The effects of a change in sentences, worst first. More than `named_max` effects of a kind are summed up.
+pub(crate) fn lines(model: &Model, change: &Change, named_max: usize) -> Vec<(Mark, String)> {
+    let of_dependents = |dependents: &Dependents| dependents.lines(named_max.max(NAMES_MAX));
     match model.forecast_of(change) {
         None => vec![(Mark::Unknown, t!("reading what this affects ...").to_owned())],
-        Some(Forecast::Services(impact)) => impact.lines(NAMED_MAX),
-        Some(Forecast::Dependents(dependents)) => dependents.lines(NAMED_MAX),
-        Some(Forecast::Object { dependents, .. }) => dependents.iter().flat_map(|it| it.lines(NAMED_MAX)).collect(),
+        Some(Forecast::Services(impact)) => impact.lines(named_max),
+        Some(Forecast::Dependents(dependents)) => of_dependents(dependents),
+        Some(Forecast::Object { dependents, .. }) => dependents.iter().flat_map(of_dependents).collect(),
         Some(Forecast::Snapshot(preview)) => preview.lines(model),
         Some(Forecast::Keys(_)) => Vec::new(),
         Some(Forecast::Failed(why)) => vec![(Mark::Failed, why.clone())],

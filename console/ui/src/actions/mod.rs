@@ -38,7 +38,7 @@ use crate::subjects::keys::plan::Application;
 use crate::subjects::keys::state::Draft;
 use crate::subjects::{access, instances, keys, members, raft};
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 macro_rules! any_action {
     ($($variant:ident($action:ty),)*) => {
@@ -326,8 +326,7 @@ pub(crate) trait DialogAction {
         Stakes::named(self.subject())
     }
 
-    /// The body of the dialog: the action's fields and its effect.
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line>;
+    fn body(&self, view: &DialogView<'_>) -> Body;
 
     /// The shell command that has the same effect as the action.
     fn command(&self, model: &Model) -> Option<String> {

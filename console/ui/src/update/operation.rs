@@ -48,7 +48,7 @@ pub(super) fn unsent(model: &Model, action: &AnyAction, request: &ChangeRequest)
 pub(super) fn send(model: &Model, operation: &mut Operation, delivery: &Delivery) -> Effect {
     let address = delivery.to.address.clone().unwrap_or_else(|| agent_address(model).to_owned());
     let request = operation.request.clone();
-    operation.step(model.now, Mark::Candidate, t!("sent to {address}: {line}", address, line = request.line()));
+    operation.step(model.now, Mark::Quiet, t!("sent to {address}", address));
     operation.agent_address = address;
     operation.started = model.now;
     Effect::Send { id: operation.id, to: delivery.to.clone(), node: delivery.node.clone(), request }
@@ -62,51 +62,46 @@ pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, r
     let line = operation.request.line();
     let address = operation.agent_address.clone();
     let conflict = keys::actions::conflict(&operation.request, response);
-    let (level, mark, told) = match response {
-        _ if let Some(why) = conflict => {
-            operation.end(at, Mark::Failed, why.to_owned());
-            (Level::Warn, Mark::Failed, format!("{line} → {why}"))
-        }
+    match response {
+        _ if let Some(why) = conflict => operation.end(at, Mark::Failed, why.to_owned()),
         Response::Answered { status: 200..300, warning: Some(warning), .. } => {
             operation.end(at, Mark::Warning, warning.clone());
-            (Level::Warn, Mark::Warning, format!("{line} → 200, {took}: {warning}"))
         }
-        Response::Answered { status: status @ 200..300, .. } => {
-            operation.accepted = Some(at);
-            // The effect may be visible before the response arrives.
-            if operation.finished.is_none() {
-                operation.step(at, Mark::Good, t!("accepted: {status} after {took}", status, took));
-            }
-            (Level::Info, Mark::Good, format!("{line} → {status}, {took}"))
-        }
+        Response::Answered { status: 200..300, .. } => operation.accepted = Some(at),
         // Consul 1.8 has no endpoint for leadership transfers.
         Response::Answered { status: status @ (404 | 405), .. } if operation.kind() == OperationKind::Transfer => {
             operation.end(at, Mark::Failed, t!("not supported by this agent: status {status}", status));
-            let text = t!("{line} → {status}, {took}: not supported by this agent", line, status, took);
-            (Level::Warn, Mark::Failed, text)
         }
         Response::Answered { status, text, .. } => {
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
             operation.end(at, Mark::Failed, t!("refused: {status} {text}", status, text));
-            (Level::Warn, Mark::Failed, format!("{line} → {status}, {took}: {text}"))
         }
-        Response::NotSent(why) => {
-            let text = t!("not sent: {why}", why);
-            operation.end(at, Mark::Failed, text.clone());
-            (Level::Warn, Mark::Failed, format!("{line} → {text}"))
-        }
+        Response::NotSent(why) => operation.end(at, Mark::Failed, t!("not sent: {why}", why)),
         Response::NoAnswer(error) => {
             // The connection may have failed after the request was received.
             let text = t!("no response: {address} {error}; the change may still happen", address, error = error.text());
             operation.step(at, Mark::Warning, text);
-            let text =
-                t!("{line}: no response after {took}, {address} {error}", line, took, address, error = error.text());
-            (Level::Warn, Mark::Warning, text)
         }
-    };
-    model.cluster.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: told });
+    }
+    let result = last_step(operation).filter(|_| operation.accepted.is_none());
+    if let Response::Answered { status, .. } = response {
+        model.cluster.event_log.push_folded(entry(at, Mark::Quiet, format!("{line} → {status}, {took}")));
+    }
+    if let Some(result) = result {
+        model.cluster.event_log.push(result);
+    }
     advance(model);
     true
+}
+
+fn last_step(operation: &Operation) -> Option<NewEntry> {
+    let last = operation.last()?;
+    Some(entry(last.at, last.mark, format!("{}: {}", operation.title(), last.text)))
+}
+
+fn entry(at: WallTime, mark: Mark, text: String) -> NewEntry {
+    let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
+    NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text }
 }
 
 /// Updates all unfinished operations from the current state.
@@ -118,13 +113,9 @@ pub(super) fn advance(model: &mut Model) {
         action.get_mut().follow(model, &mut operation);
         operation.action = action;
         if operation.finished.is_some()
-            && let Some(last) = operation.last()
+            && let Some(result) = last_step(&operation)
         {
-            let mark = last.mark;
-            let text = format!("{}: {}", operation.title(), last.text);
-            let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
-            let at = last.at;
-            model.cluster.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+            model.cluster.event_log.push(result);
         }
         if let Some(kept) = model.cluster.operations.find_mut(id) {
             *kept = operation;

@@ -11,19 +11,28 @@ use shared_i18n::t;
 use super::Scene;
 use super::dialog::{DialogView, Line};
 use super::popup::Popup;
-use crate::actions::forecast::Change;
+use crate::actions::forecast::{self, Change};
 use crate::actions::target;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};
+
+/// The most services or locks that get a line each.
+const NAMED_MAX: usize = 12;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let title = vec![
         piece(t!("Impact"), scene.theme.part(Part::Strong)),
         piece(t!("   if a server fails"), scene.theme.part(Part::Text)),
     ];
-    let mut lines = lines(scene);
-    lines.extend(loss_of_nodes(&DialogView::new(scene, area)));
+    let mut sections = vec![lines(scene), loss_of_nodes(&DialogView::new(scene, area))];
+    // The table of the quorum is the answer only for a server.
+    let nodes = target::nodes(scene.model);
+    if !scene.model.cluster.servers.iter().any(|row| nodes.contains(&row.node)) {
+        sections.reverse();
+    }
+    sections.retain(|section| !section.is_empty());
+    let lines = sections.join(&Line::new());
     Popup::text(title, &lines).draw(scene, area, buf);
 }
 
@@ -35,7 +44,7 @@ fn loss_of_nodes(view: &DialogView<'_>) -> Vec<Line> {
         return Vec::new();
     }
     let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-    let mut lines = vec![Vec::new(), vec![view.faint(t!("after a crash of {nodes}:", nodes = names(nodes.clone())))]];
+    let mut lines = vec![vec![view.faint(t!("after a crash of {nodes}:", nodes = names(nodes.clone())))]];
     let servers = model.cluster.servers.iter().filter(|row| nodes.contains(&row.node.as_str()));
     if servers.count() > 1 && model.cluster.are_votes_known() {
         let (after, _) = impact::crashing(&model.cluster.servers, &nodes);
@@ -46,7 +55,8 @@ fn loss_of_nodes(view: &DialogView<'_>) -> Vec<Line> {
             view.marked(Mark::Failed, &format!("{}: {counts}", t!("NO QUORUM")))
         });
     }
-    lines.extend(view.forecast(&Change::loss_of(nodes)));
+    let effects = forecast::lines(model, &Change::loss_of(nodes), NAMED_MAX);
+    lines.extend(effects.iter().flat_map(|(mark, text)| view.marked(*mark, text)));
     lines
 }
 

@@ -73,7 +73,7 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
     };
     for at in start..visible.end {
         let mut lead = Lead { mark: list.row_mark(model, at), selected: selected == Some(at) };
-        let cell = |column: usize| columns[column].cell(scene, list, at, at - visible.start);
+        let cell = |column: usize| columns[column].cell(scene, list, at, at - visible.start, fit.width(column));
         let start = line;
         if list.is_marked(model, at) {
             table.star(row(body, line), buf);
@@ -160,7 +160,7 @@ fn columns<'a>(
         };
         let title = if has_header { title } else { String::new() };
         let longest = texts.iter().map(|(text, _)| text.as_ref()).chain([title.as_str()]);
-        let width = labels::column_width(longest.clone(), least, most);
+        let width = labels::column_width(longest.clone(), if heading.shrinks { 1 } else { least }, most);
         let needed = labels::column_width(longest, least, u16::MAX - GROWTH_STEP);
         let column = Column {
             header: title.into(),
@@ -215,7 +215,7 @@ fn text<'a>(scene: Scene<'a>, value: Value<'a>) -> Styled<'a> {
 }
 
 impl<'a> Shown<'a> {
-    fn cell(&self, scene: Scene<'a>, list: &dyn List, at: usize, line: usize) -> Cell<'_> {
+    fn cell(&self, scene: Scene<'a>, list: &dyn List, at: usize, line: usize, width: u16) -> Cell<'_> {
         let theme = scene.theme;
         let style = match list.cell_mark(scene.model, at, self.index) {
             Some(mark) => theme.mark(mark),
@@ -226,8 +226,9 @@ impl<'a> Shown<'a> {
             }),
         };
         let (text, parts) = &self.texts[line];
-        let parts = parts.iter().cloned().chain(self.highlights(scene, list, text)).collect();
-        Cell { text: text.as_ref().into(), style, parts }
+        let text = short_names::fit_cell(scene.model, text, width, scene.ellipsis());
+        let parts = parts.iter().cloned().chain(self.highlights(scene, list, &text)).collect();
+        Cell { text, style, parts }
     }
 
     /// The parts of a text that match the filter.

@@ -74,6 +74,13 @@ pub struct Fit {
     gap: u16,
 }
 
+impl Fit {
+    /// The final width of a column; 0 if it is dropped.
+    pub fn width(&self, column: usize) -> u16 {
+        self.columns.iter().find(|(at, _)| *at == column).map_or(0, |(_, width)| *width)
+    }
+}
+
 /// Columns of this rank or higher are dropped before the space between columns shrinks from two blanks to one.
 const MINOR_RANK: u8 = 5;
 

@@ -9,7 +9,7 @@ use shared_text::format;
 
 use crate::health::Health;
 use crate::mark::Mark;
-use crate::wording::{self, election_text, member_text};
+use crate::wording::{self, check_output, election_text, member_text};
 
 /// Mark and text of an event. None for events that only describe a state.
 pub fn line(body: &Body) -> Option<(Mark, String)> {
@@ -122,7 +122,7 @@ fn check(event: &CheckEvent) -> Option<(Mark, String)> {
     let subject = if state.service.is_empty() { &state.name } else { &state.service };
     let before = word(*from);
     let status = word(state.status);
-    let output = state.output.split_whitespace().collect::<Vec<_>>().join(" ");
+    let output = check_output::reason(&state.output.split_whitespace().collect::<Vec<_>>().join(" "));
     let output = if output.is_empty() { output } else { format!(", {output}") };
     let text = format!("{subject}: {before} → {status}{output}");
     Some((wording::check_mark(&state.check_id, Health::parse(status)), text))

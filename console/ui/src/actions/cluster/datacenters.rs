@@ -1,7 +1,6 @@
 //! Asks each datacenter for its state, and optionally for a service.
 
 use shared_cluster::change_request::quoted;
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
@@ -10,7 +9,7 @@ use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const SERVICE: Field = Field::Text("service");
 
@@ -42,9 +41,9 @@ impl DialogAction for Datacenters {
         Some(&mut self.service)
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let note = t!("Asks each datacenter, and changes nothing. The service is optional.");
-        view.prompt(t!("Service"), &self.service, SERVICE, (Mark::Good, note))
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let effect = t!("Asks each datacenter, and changes nothing. The service is optional.");
+        view.prompt(t!("Service"), &self.service, SERVICE, effect)
     }
 
     fn command(&self, model: &Model) -> Option<String> {

@@ -2,11 +2,12 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 
 use crate::actions::{Definition, DialogAction, Marks, Plan};
 use crate::model::Model;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |_, _| Some("console migrate".to_owned()),
@@ -26,9 +27,9 @@ impl DialogAction for Migrate {
         t!("Begin")
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn body(&self, _view: &DialogView<'_>) -> Body {
         let text = t!("Rehearses the migration, and shows its plan. Nothing changes before you confirm that.");
-        view.marked(Mark::Good, text)
+        Body { effects: vec![marked(Mark::Good, text)], ..Body::default() }
     }
 
     fn command(&self, model: &Model) -> Option<String> {

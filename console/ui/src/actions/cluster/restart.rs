@@ -4,6 +4,7 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 
 use crate::actions::forecast::Change;
@@ -12,7 +13,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::rollout::{PlanError, RestartOptions, Rollout};
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const COMMAND: Field = Field::Text("command");
 
@@ -64,14 +65,17 @@ impl DialogAction for Restart {
         Stakes::named("restart")
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let notes = match self.rollout(view.model()) {
-            Ok(rollout) => notes(&rollout),
-            Err(error) => vec![(Mark::Failed, error.to_string())],
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let fields = vec![view.field(t!("Command"), &self.command, COMMAND)];
+        let rollout = match self.rollout(view.model()) {
+            Ok(rollout) => rollout,
+            Err(error) => {
+                return Body { effects: vec![marked(Mark::Failed, error.to_string())], fields, ..Body::default() };
+            }
         };
-        let mut lines = vec![view.field(t!("Command"), &self.command, COMMAND), Vec::new()];
-        lines.extend(notes.iter().flat_map(|(mark, text)| view.marked(*mark, text)));
-        lines
+        let effects = rollout.trust_warning().map(|text| marked(Mark::Warning, text)).into_iter().collect();
+        let evidence = notes(&rollout).iter().flat_map(|text| view.marked(Mark::Quiet, text)).collect();
+        Body { effects, fields, evidence, ..Body::default() }
     }
 
     fn command(&self, model: &Model) -> Option<String> {
@@ -99,7 +103,7 @@ impl Restart {
     }
 }
 
-fn notes(rollout: &Rollout) -> Vec<(Mark, String)> {
+fn notes(rollout: &Rollout) -> [String; 3] {
     let order = t!(
         "In this order, each once the quorum has a spare voter: {servers}",
         servers = rollout.remaining().join(", ")
@@ -109,7 +113,5 @@ fn notes(rollout: &Rollout) -> Vec<(Mark, String)> {
         None => t!("Without a command, you restart each server by hand when asked."),
     };
     let example = format!("{} ssh {{node}} sudo systemctl restart consul", t!("For example:"));
-    let mut notes = vec![(Mark::Good, order), (Mark::Good, how.to_owned()), (Mark::Quiet, example)];
-    notes.extend(rollout.trust_warning().map(|text| (Mark::Warning, text)));
-    notes
+    [order, how.to_owned(), example]
 }

@@ -3,6 +3,7 @@
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
@@ -14,7 +15,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::text_field::TextField;
 use crate::text_width;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView, Line};
 
 const FILE: Field = Field::Text("file");
 
@@ -119,13 +120,13 @@ impl DialogAction for RestoreSnapshot {
         Stakes::named(model.cluster.datacenter.clone().unwrap_or_default()).grave_if(true)
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let mut lines = vec![view.field(t!("File"), &self.file, FILE)];
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let mut body = Body { fields: vec![view.field(t!("File"), &self.file, FILE)], ..Body::default() };
         match self.preview(view.model()) {
-            Some(preview) => lines.extend(table(view, &preview.counts)),
-            None => lines.extend(view.blocked_reason().iter().flat_map(|hint| view.marked(Mark::Quiet, hint))),
+            Some(preview) => body.evidence = table(view, &preview.counts),
+            None => body.effects.extend(view.blocked_reason().map(|hint| marked(Mark::Quiet, hint))),
         }
-        lines
+        body
     }
 
     fn command(&self, model: &Model) -> Option<String> {

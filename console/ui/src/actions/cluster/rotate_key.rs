@@ -2,13 +2,14 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 
 use crate::actions::{Definition, DialogAction, Marks, Plan};
 use crate::job::{Job, KeyringStep};
 use crate::model::Model;
 use crate::model::task::TaskState;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |program, _| Some(format!("{program} keyring -install NEW, -use NEW, -remove OLD")),
@@ -29,11 +30,15 @@ impl DialogAction for RotateKey {
         t!("Begin")
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let text = t!(
-            "Three steps, each confirmed and checked on all members: install a new key, encrypt with it, remove the others. New agents then need it as `encrypt`."
-        );
-        view.marked(Mark::Warning, text)
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let effect = t!("Replaces the gossip key on all members; new agents then need the new one as `encrypt`.");
+        let steps =
+            t!("Three steps, each confirmed and checked: install a new key, encrypt with it, remove the others.");
+        Body {
+            effects: vec![marked(Mark::Warning, effect)],
+            evidence: view.marked(Mark::Quiet, steps),
+            ..Body::default()
+        }
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

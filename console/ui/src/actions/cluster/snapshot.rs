@@ -1,7 +1,6 @@
 //! Saves a snapshot and verifies it.
 
 use shared_cluster::change_request::last_argument;
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
@@ -10,7 +9,7 @@ use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const FILE: Field = Field::Text("file");
 
@@ -51,9 +50,9 @@ impl DialogAction for Snapshot {
         self.file.value().is_empty().then(|| t!("give the name of a file").to_owned())
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let note = t!("The file is read again and verified. It holds all keys and tokens, so only you may read it.");
-        view.prompt(t!("File"), &self.file, FILE, (Mark::Good, note))
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let effect = t!("Saves and verifies a snapshot, which holds all keys and tokens, so only you may read it.");
+        view.prompt(t!("File"), &self.file, FILE, effect)
     }
 
     fn command(&self, model: &Model) -> Option<String> {

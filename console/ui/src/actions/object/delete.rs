@@ -4,6 +4,7 @@ use console_plan::document::ObjectType;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 
 use super::{acl_object, check_not_built_in, has_own_action, kind_in_focus, typed_title, writable};
@@ -18,7 +19,7 @@ use crate::subjects::access::sessions::SESSIONS;
 use crate::subjects::access::tokens::{self, TOKENS};
 use crate::subjects::instances::actions::deregister;
 use crate::subjects::members::actions::remove_node;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const ANY: Definition = Definition {
     marks: Marks::Of(|kind| kind.writable.is_some()),
@@ -102,15 +103,21 @@ impl DialogAction for DeleteObjects {
         }
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn body(&self, view: &DialogView<'_>) -> Body {
         let warning = match self.object {
             ObjectType::Session => t!("The application that uses it loses its locks, maybe without noticing."),
             ObjectType::AuthMethod => t!("Its binding rules and its tokens are deleted too. There is no undo."),
             _ => t!("There is no undo."),
         };
-        let mut lines = view.marked(Mark::Warning, warning);
-        lines.extend(self.targets.iter().map(|target| vec![view.text(format!("- {}", target.label))]));
-        lines
+        let mut body = Body::default();
+        // The forecast is the verdict. Only a type without one begins with the warning.
+        if self.change(view.model()).is_some() {
+            body.evidence = view.marked(Mark::Warning, warning);
+        } else {
+            body.effects.push(marked(Mark::Warning, warning));
+        }
+        body.evidence.extend(self.targets.iter().map(|target| vec![view.text(format!("- {}", target.label))]));
+        body
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

@@ -5,6 +5,7 @@
 use console_plan::document::{Fields, ObjectType, secrets, template, text, text_of};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 
 use super::policy::{self, Input};
@@ -22,7 +23,7 @@ use crate::model::dialog::Field;
 use crate::subjects::access::policies::POLICIES;
 use crate::subjects::members::actions::remove_node::check_ghost;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const CREATE: Definition = Definition {
     marks: Marks::Ignored,
@@ -232,24 +233,19 @@ impl DialogAction for WriteObject {
         Stakes::named(self.target.as_ref().map_or("", |target| &target.word))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let Some(before) = self.before() else { return Vec::new() };
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let Some(before) = self.before() else { return Body::default() };
         let inputs = Input::all(self.object).iter().zip(&self.inputs);
-        let mut lines: Vec<Line> =
-            inputs.map(|(input, text)| view.field((input.label)(), text, Field::Text(input.field))).collect();
-        if !lines.is_empty() {
-            lines.push(Vec::new());
-        }
+        let fields = inputs.map(|(input, text)| view.field((input.label)(), text, Field::Text(input.field))).collect();
         let (mark, note) = self.note();
-        lines.extend(view.note_unless_blocked(mark, &note));
+        let mut effects = view.unless_blocked(vec![marked(mark, note)]);
         if self.is_rebased && self.theirs.is_none() {
             let text = t!("Somebody else changed it meanwhile. The diff is against their version.");
-            lines.extend(view.marked(Mark::Warning, text));
+            effects.push(marked(Mark::Warning, text));
         }
-        if let Some(after) = self.after() {
-            lines.extend(view.difference(if self.target.is_some() { &before } else { "" }, &after));
-        }
-        lines
+        let before = if self.target.is_some() { before.as_str() } else { "" };
+        let evidence = self.after().map(|after| view.difference(before, &after)).unwrap_or_default();
+        Body { effects, fields, evidence, ..Body::default() }
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shared_api::health::HealthCheck;
 use shared_cluster::health::{Health, is_flapping, is_maintenance, maintenance_id};
+use shared_cluster::wording::check_output;
 use shared_time::WallTime;
 
 use super::check_history::{CheckHistory, ObservationGaps, SPAN_US};
@@ -121,7 +122,7 @@ impl Check {
 
     /// The cause as a suffix: `: connection refused`, or nothing.
     pub fn words(&self) -> String {
-        if self.cause().is_empty() { String::new() } else { format!(": {}", self.cause()) }
+        if self.cause().is_empty() { String::new() } else { format!(": {}", check_output::reason(self.cause())) }
     }
 
     /// Number of recent status changes, if there are enough to report flapping.

@@ -52,13 +52,12 @@ impl Rows for FindingRows {
         Column::<Finding>::new("SEVERITY", &["severity"], (8, 8), |_, row| row.severity.word().into())
             .mark(|_, row| Some(row.severity.into()))
             .searched(),
-        Column::<Finding>::new("RULE", &["id", "rule"], (12, 28), |_, row| row.id.id().into()).searched(),
-        Column::<Finding>::new("SUBJECT", &["subject"], (12, 32), |_, row| row.subject.as_str().into())
+        Column::<Finding>::new("RULE", &["id", "rule"], (12, 28), |_, row| row.id.id().into()).searched().rank(1),
+        Column::<Finding>::new("SUBJECT", &["subject"], (14, 32), |_, row| row.subject.as_str().into())
+            .shrinks()
             .strong()
             .searched(),
-        Column::<Finding>::new("EVIDENCE", &["evidence"], (10, 10), |_, row| row.evidence.as_str().into())
-            .searched()
-            .grows(),
+        Column::<Finding>::new("EVIDENCE", &["evidence"], (44, 44), |_, row| row.row_text().into()).searched().grows(),
         Column::<Finding>::new("FIX", &["fix"], (10, 60), |_, row| row.fix.as_str().into()).optional(),
     ];
     const SORT: Option<usize> = None;

@@ -92,18 +92,23 @@ pub(super) const TIME: Column<Entry> =
 pub(super) const LEVEL: Column<Entry> =
     Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into());
 pub(super) const TEXT: Column<Entry> =
-    Column::<Entry>::new("WHAT", &["text", "what", "event"], (20, 20), |_, row| (&*row.text).into()).searched().grows();
-pub(super) const REPETITIONS: Column<Entry> = Column::<Entry>::new("", &["times"], (0, 6), |_, row| match row.times {
-    0 | 1 => Value::Empty,
-    times => format!("{times}x").into(),
-})
-.order(|_, row| u64::from(u32::MAX - row.times))
-.faint()
-.right();
+    Column::<Entry>::new("WHAT", &["text", "what", "event"], (48, 48), |_, row| (&*row.text).into()).searched().grows();
+pub(super) const REPETITIONS: Column<Entry> =
+    Column::<Entry>::new("", &["times"], (0, 6), |model, row| match row.times {
+        _ if row.followers > 0 && !model.cluster.event_log.shows_folded() => format!("+{}", row.followers).into(),
+        0 | 1 => Value::Empty,
+        times => format!("{times}x").into(),
+    })
+    .order(|_, row| u64::from(u32::MAX - row.times))
+    .faint()
+    .right();
 
 const COLUMNS: &[Column<Entry>] = &[
     TIME,
-    Column::<Entry>::new("FROM", &["from", "node"], (6, 24), |_, row| (&*row.node).into()).strong().searched(),
+    Column::<Entry>::new("FROM", &["from", "node"], (13, 24), |_, row| (&*row.node).into())
+        .shrinks()
+        .strong()
+        .searched(),
     Column::<Entry>::new("KIND", &["kind"], (7, 7), |_, row| kind_word(row).into())
         .mark(|_, row| Some(row.mark))
         .rank(1),
@@ -280,6 +285,7 @@ fn detail(model: &Model) -> Option<Detail> {
     }
     detail.begin_section();
     detail.push(Field::new(t!("text"), &*entry.text));
+    detail.extend(shown_log(model).followers(entry).map(|follower| Field::new("", &*follower.text)));
     Some(detail)
 }
 

@@ -4,8 +4,11 @@ use shared_cluster::election::{Election, Outcome, Vote};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
+use shared_cluster::wording::member_text::{self, MemberChangeText};
 use shared_cluster::wording::{election_text, event_text};
-use shared_events::{Body, ElectionRecord, ElectionResult, Level, MemberState, Pool, ServiceEvent, UserEvent};
+use shared_events::{
+    Body, ElectionRecord, ElectionResult, Level, MemberEvent, MemberState, Pool, ServiceEvent, UserEvent,
+};
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
@@ -15,6 +18,8 @@ use crate::model::Model;
 
 /// The term of a cluster's first leader.
 const FIRST_TERM: u64 = 1;
+/// The servers report the loss of the old leader at most this long before or after a transfer.
+const TRANSFER_US: u64 = 1_000_000;
 
 /// Logs a message of the console itself.
 pub(crate) fn console(model: &mut Model, at: WallTime, mark: Mark, text: String) {
@@ -25,6 +30,20 @@ pub(crate) fn console(model: &mut Model, at: WallTime, mark: Mark, text: String)
 pub(crate) fn raft(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
     model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
+    fold_transfers(model);
+}
+
+/// Folds the rows about the loss of a leader that has handed its leadership over.
+pub(super) fn fold_transfers(model: &mut Model) {
+    let elections = model.cluster.raft.elections.newest();
+    let transfers: Vec<&Election> = elections.filter(|it| it.is_transfer() && it.outcome == Outcome::Won).collect();
+    model.cluster.event_log.fold(|entry| {
+        let is_during =
+            |it: &&Election| it.at.micros_since(entry.at).max(entry.at.micros_since(it.until)) < TRANSFER_US;
+        let is_loss = (entry.kind, entry.mark) == (Kind::Raft, Mark::Failed);
+        let is_raft_log = entry.kind == Kind::Log && entry.text.starts_with("server.raft:");
+        (is_loss || is_raft_log) && transfers.iter().any(is_during)
+    });
 }
 
 /// Logs one step of an election at debug level. At the usual level the election has a single row, from which all its
@@ -118,6 +137,7 @@ pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
             model.cluster.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
         }
     }
+    fold_transfers(model);
 }
 
 /// Records that the winner of this election committed its first entry at `at`.
@@ -156,12 +176,7 @@ pub(crate) fn vote(model: &mut Model, at: WallTime, from: &str, vote: &Vote<'_>)
 }
 
 pub(crate) fn user_event(model: &mut Model, at: WallTime, from: &str, event: &UserEvent) {
-    let entry = gossip(at, from, Mark::Good, event_text::user(event));
-    if is_internal(event) {
-        model.cluster.event_log.push_detail(entry);
-    } else {
-        model.cluster.event_log.push(entry);
-    }
+    push(model, is_internal(event), gossip(at, from, Mark::Good, event_text::user(event)));
 }
 
 /// Whether the agents have fired this user event themselves, like `consul:new-leader`.
@@ -182,19 +197,42 @@ pub(crate) fn lock_event(model: &mut Model, at: WallTime, from: &str, event: &Bo
     model.cluster.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
 }
 
-/// Logs a change of a member.
+/// Logs a change of a member that polling has found.
 pub(crate) fn member(model: &mut Model, at: WallTime, from: &str, of: &MemberState, mark: Mark, text: String) {
-    let entry = gossip(at, from, mark, text);
-    if is_wan_double(model, of) {
-        model.cluster.event_log.push_detail(entry);
+    push(model, is_wan_double(model, of), gossip(at, from, mark, text));
+}
+
+/// Logs an entry such as `server failed: srv-3, no response, 2 confirmations`.
+pub(crate) fn member_event(
+    model: &mut Model,
+    at: WallTime,
+    from: &str,
+    event: &MemberEvent,
+    change: &MemberChangeText,
+) {
+    push(model, is_routine(model, event), gossip(at, from, change.mark, member_text::line(event, change)));
+}
+
+fn push(model: &mut Model, is_folded: bool, entry: NewEntry) {
+    if is_folded {
+        model.cluster.event_log.push_folded(entry);
     } else {
         model.cluster.event_log.push(entry);
     }
 }
 
+pub(super) fn is_routine(model: &Model, event: &MemberEvent) -> bool {
+    changes_only_tags(event) || is_wan_double(model, event.state())
+}
+
+/// Whether the event changes nothing but gossip tags, which agents write for each other.
+pub(crate) fn changes_only_tags(event: &MemberEvent) -> bool {
+    matches!(event, MemberEvent::Updated(report) if report.provenance.address_before.is_none())
+}
+
 /// Whether this is the WAN entry of a server of this datacenter. Such a server is in both pools, and each pool reports
 /// its changes.
-pub(super) fn is_wan_double(model: &Model, member: &MemberState) -> bool {
+fn is_wan_double(model: &Model, member: &MemberState) -> bool {
     member.pool == Pool::Wan && member.tags.get("dc") == model.cluster.datacenter.as_ref()
 }
 

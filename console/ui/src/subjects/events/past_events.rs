@@ -4,6 +4,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording::event_text;
 use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
 
+use super::log_entries;
 use super::state::{EventLog, Kind, NewEntry};
 use crate::model::Model;
 use crate::model::cluster::PastEvents;
@@ -31,16 +32,14 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
         if let Body::Member(joined @ MemberEvent::Joined(_)) = &event.body {
             model.cluster.members.earlier_joins.insert(joined.state().name.clone(), event.time);
         }
-        let is_detail = match &event.body {
-            Body::Member(member) => super::log_entries::is_wan_double(model, member.state()),
-            Body::User(user) => super::log_entries::is_internal(user),
-            body => matches!(body, Body::Log(_)),
+        let push = match &event.body {
+            Body::Member(member) if log_entries::is_routine(model, member) => EventLog::push_folded,
+            Body::User(user) if log_entries::is_internal(user) => EventLog::push_folded,
+            Body::Log(_) => EventLog::push_detail,
+            _ => EventLog::push,
         };
-        let Some(entry) = entry(event) else { continue };
-        if is_detail {
-            log.push_detail(entry);
-        } else {
-            log.push(entry);
+        if let Some(entry) = entry(event) {
+            push(&mut log, entry);
         }
     }
     model.cluster.past_events = PastEvents::Pending(Box::new(log));
@@ -55,6 +54,7 @@ pub(crate) fn add_to_log(model: &mut Model) {
         && !model.cluster.is_loading_snapshot
     {
         model.cluster.event_log.merge(log);
+        log_entries::fold_transfers(model);
         model.cluster.past_events = PastEvents::Logged;
         model.dirty = true;
     }
@@ -77,7 +77,7 @@ fn entry(event: Event) -> Option<NewEntry> {
         Body::Lock(_) => (Kind::Lock, level),
         Body::Agent(_) => (Kind::Agent, level),
         Body::Log(LogEvent::Line { level, logger, .. }) => {
-            (if logger == "agent" { Kind::Agent } else { Kind::Log }, super::log_entries::raw_level(*level))
+            (if logger == "agent" { Kind::Agent } else { Kind::Log }, log_entries::raw_level(*level))
         }
     };
     Some(NewEntry { at: event.time, node: event.node, kind, level, mark, text })

@@ -19,8 +19,10 @@ pub const ENTRIES_MAX: usize = 50_000;
 /// The number of recent entries that are searched for a duplicate of a new entry. A duplicate raises the entry's count
 /// instead of getting a row of its own.
 const DUPLICATES_WITHIN: usize = 12;
-/// How many of the newest entries are searched for one that is to be rewritten.
+/// How many of the newest entries are searched for one that is to be rewritten or folded.
 const REWRITTEN_WITHIN: usize = 1_000;
+/// Good news of one node's services and checks within this time is a burst, and has one row.
+const BURST_US: u64 = 2_000_000;
 /// Two sources report the same event if the texts are equal and the times this close: one may date an election by its
 /// start, and the other by its end.
 const SAME_EVENT_US: u64 = 60_000_000;
@@ -100,16 +102,45 @@ pub struct Entry {
     pub level: Level,
     pub mark: Mark,
     pub text: Arc<str>,
-    /// Whether the Overview omits this entry, because it is a raw log line or a duplicate from the WAN pool.
+    /// Whether the Overview omits this entry, because it is a raw log line or folded.
     pub is_detail: bool,
+    /// Whether the entry is routine, or another row stands for it. A filter or the level `debug` shows it.
+    pub is_folded: bool,
+    /// The number of folded entries in the burst that this entry begins.
+    pub followers: u32,
     pub times: u32,
+}
+
+impl Entry {
+    fn fold(&mut self) {
+        self.is_detail = true;
+        self.is_folded = true;
+    }
+
+    fn is_in_burst_with(&self, other: &Self) -> bool {
+        let is_good_news = self.kind == Kind::Check && self.level == Level::Info;
+        let is_alike = (self.kind, self.mark, &self.node) == (other.kind, other.mark, &other.node);
+        is_good_news && is_alike && self.at.micros().abs_diff(other.at.micros()) < BURST_US
+    }
 }
 
 impl From<NewEntry> for Entry {
     fn from(new: NewEntry) -> Self {
         let NewEntry { at, node, kind, level, mark, text } = new;
 
-        Self { seq: 0, at, node: node.into(), kind, level, mark, text: text.into(), is_detail: false, times: 1 }
+        Self {
+            seq: 0,
+            at,
+            node: node.into(),
+            kind,
+            level,
+            mark,
+            text: text.into(),
+            is_detail: false,
+            is_folded: false,
+            followers: 0,
+            times: 1,
+        }
     }
 }
 
@@ -137,6 +168,8 @@ pub struct EventLog {
     next_seq: u64,
     pub level: Level,
     pub kinds: Kinds,
+    /// Whether folded entries are shown too, as a verb prints them.
+    pub is_unfolded: bool,
     pub settings: TableSettings,
     /// Offset of the displayed times from UTC.
     pub utc_offset_s: i32,
@@ -158,6 +191,7 @@ impl Default for EventLog {
             next_seq: 0,
             level: Level::Info,
             kinds: Kinds::All,
+            is_unfolded: false,
             settings: TableSettings::default(),
             utc_offset_s: 0,
             follow: true,
@@ -248,11 +282,38 @@ impl EventLog {
         self.append(Entry { is_detail: true, ..new.into() });
     }
 
+    pub fn push_folded(&mut self, new: NewEntry) {
+        let mut entry = Entry::from(new);
+        entry.fold();
+        self.append(entry);
+    }
+
+    /// Folds the recent entries that another row turns out to stand for.
+    pub fn fold(&mut self, is_covered: impl Fn(&Entry) -> bool) {
+        let recent = self.entries.iter_mut().rev().take(REWRITTEN_WITHIN);
+        let mut covered = recent.filter(|entry| !entry.is_folded && is_covered(entry)).peekable();
+        if covered.peek().is_some() {
+            covered.for_each(Entry::fold);
+            self.invalidate();
+        }
+    }
+
+    /// The folded entries of the burst that `first` begins.
+    pub fn followers<'a>(&'a self, first: &'a Entry) -> impl Iterator<Item = &'a Entry> {
+        let burst = self.entries.iter().filter(|entry| entry.is_folded && entry.is_in_burst_with(first));
+        burst.take(first.followers as usize)
+    }
+
     fn append(&mut self, mut entry: Entry) {
         let seq = self.next_seq;
         entry.seq = seq;
         if let Some(before) = self.take_duplicate(&entry) {
             entry = Entry { seq: seq - 1, at: entry.at.max(before.at), times: before.times.saturating_add(1), ..entry };
+        }
+        let recent = self.entries.iter_mut().rev().take(if entry.kind == Kind::Check { REWRITTEN_WITHIN } else { 0 });
+        if let Some(first) = recent.filter(|it| !it.is_folded).find(|it| entry.is_in_burst_with(it)) {
+            first.followers += 1;
+            entry.fold();
         }
         self.next_seq = entry.seq + 1;
         if self.admits(&entry) {
@@ -267,8 +328,8 @@ impl EventLog {
     fn take_duplicate(&mut self, new: &Entry) -> Option<Entry> {
         let within = if new.kind == Kind::Console { 1 } else { DUPLICATES_WITHIN };
         let is_free = |entry: &Entry| self.frozen_at.is_none_or(|frozen| entry.seq > frozen);
-        let same = |e: &Entry| e.kind == new.kind && e.node == new.node && e.text == new.text && is_free(e);
-        let back = self.entries.iter().rev().take(within).position(same)?;
+        let is_same = |e: &Entry| e.kind == new.kind && e.node == new.node && e.text == new.text;
+        let back = self.entries.iter().rev().take(within).position(|e| is_same(e) && is_free(e) && e.followers == 0)?;
         let at = self.entries.len() - 1 - back;
         let duplicate = self.entries.remove(at)?;
         self.entries.range_mut(at..).for_each(|entry| entry.seq -= 1);
@@ -347,7 +408,11 @@ impl EventLog {
             Kinds::All => true,
             Kinds::Only(kind) => kind == entry.kind,
         };
-        kind && entry.level >= self.level && self.is_admitted(entry)
+        kind && (!entry.is_folded || self.shows_folded()) && entry.level >= self.level && self.is_admitted(entry)
+    }
+
+    pub fn shows_folded(&self) -> bool {
+        self.is_unfolded || self.level < Level::Info || self.settings.filter.is_active()
     }
 
     /// Whether the text filter admits an entry. Entries are filtered when they arrive, so the fields are not taken from
@@ -491,6 +556,32 @@ mod tests {
         }
         assert_eq!(texts(&event_log), ["b", "a"]);
         assert_eq!(event_log.shown_at(1).map(|entry| entry.times), Some(2));
+    }
+
+    #[test]
+    fn a_burst_of_good_news_is_one_row_until_it_is_unfolded() {
+        let mut event_log = EventLog::default();
+        for (s, text, mark) in [
+            (0, "a", Mark::Good),
+            (1, "fails", Mark::Failed),
+            (1, "b", Mark::Good),
+            (1, "too", Mark::Failed),
+            (3, "c", Mark::Good),
+        ] {
+            let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
+            event_log.push(NewEntry {
+                at: WallTime::from_micros(s * 1_000_000),
+                kind: Kind::Check,
+                mark,
+                ..news(text, level)
+            });
+        }
+        assert_eq!(texts(&event_log), ["a", "fails", "too", "c"]);
+        let first = event_log.shown_at(0).unwrap();
+        assert_eq!(event_log.followers(first).map(|entry| &*entry.text).collect::<Vec<_>>(), ["b"]);
+        event_log.level = Level::Debug;
+        event_log.apply_filters();
+        assert_eq!(texts(&event_log), ["a", "fails", "b", "too", "c"]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use super::state::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};
 use crate::connection::AgentKind;
 use crate::model::panes::Layout;
 use crate::subjects::overview::kind::RECENT_EVENTS;
+use crate::subjects::raft::short_names;
 use crate::theme::Part;
 use crate::view::{Scene, filter_line, labels, list, placeholder};
 use crate::widget::panel::Panel;
@@ -65,15 +66,27 @@ fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Ce
     match column {
         0 if wide => Cell::new(format::clock_millis(entry.at, offset), theme.part(Part::Faint)),
         0 => Cell::new(format::clock(entry.at, offset), theme.part(Part::Faint)),
-        1 => Cell::new(&*entry.node, theme.part(Part::Strong)),
+        1 => {
+            let name = short_names::fit_cell(model, &entry.node, node_width_max(wide), scene.ellipsis());
+            Cell::new(name, theme.part(Part::Strong))
+        }
         2 => Cell::new(kind_word(entry), theme.mark(entry.mark)),
         3 => Cell::new(&*entry.text, theme.part(Part::Text)),
         _ => Cell::new(repetitions(entry), theme.part(Part::Faint)),
     }
 }
 
+fn node_width_max(wide: bool) -> u16 {
+    if wide { 24 } else { 13 }
+}
+
+/// `+19` for the first entry of a burst, or `3x` for a repeated one.
 fn repetitions(entry: &Entry) -> String {
-    if entry.times > 1 { format!("{}x", entry.times) } else { String::new() }
+    match (entry.followers, entry.times) {
+        (0, 0 | 1) => String::new(),
+        (0, times) => format!("{times}x"),
+        (followers, _) => format!("+{followers}"),
+    }
 }
 
 fn nothing_yet(scene: Scene<'_>) -> String {
@@ -152,7 +165,7 @@ pub(crate) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let wide = model.layout() == Layout::Wide;
     let columns = [
         Column::new("", if wide { 12 } else { 8 }),
-        Column::new("", labels::column_width(visible.iter().map(|entry| &*entry.node), 6, 24)),
+        Column::new("", labels::column_width(visible.iter().map(|entry| &*entry.node), 6, node_width_max(wide))),
         Column::new("", 7).rank(if wide { 1 } else { 9 }),
         Column::new("", 20).grows(),
         Column::new("", repetitions_width(&visible)).right(),

@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use shared_cluster::health::is_maintenance;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::check_output;
 use shared_i18n::t;
 use shared_text::format;
 
@@ -111,6 +112,8 @@ fn selected_instance(scene: Scene<'_>, instance: &Instance, area: Rect, buf: &mu
     if spare > 1 {
         let width = usize::from(area.width).saturating_sub(LABEL_WIDTH + 2);
         lines = lines.iter().flat_map(|line| text_width::wrap(line, width)).take(spare).collect();
+    } else {
+        lines = lines.iter().map(|line| check_output::reason(line)).collect();
     }
     let mut at = 1;
     for line in &lines {

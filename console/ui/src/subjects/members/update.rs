@@ -19,7 +19,7 @@ use crate::subjects::raft::leadership;
 pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
     let change = member_text::change(&event);
     if let (Some(change), false, false) = (&change, is_logged, model.cluster.is_loading_snapshot) {
-        log(model, time, from, &event, change);
+        log_entries::member_event(model, time, from, &event, change);
     }
     let MemberReport { state, provenance } = event.report().clone();
     let pool = state.pool;
@@ -54,7 +54,7 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
     let suspicion = suspicion(time, &state, &provenance);
     model.cluster.members.put(state, Some(time));
     model.cluster.members.set_suspicion(pool, &name, suspicion);
-    if let Some(change) = change {
+    if let Some(change) = change.filter(|_| !log_entries::changes_only_tags(&event)) {
         let MemberChangeText { mark, word, text } = change;
         let change = MemberChange { at: time, mark, word: word.to_owned(), text };
         let note = (!change.text.is_empty()).then(|| change.sentence());
@@ -74,11 +74,6 @@ fn suspicion(time: WallTime, state: &MemberState, provenance: &Provenance) -> Op
 
 fn later(time: WallTime, ms: u64) -> WallTime {
     WallTime::from_micros(time.micros().saturating_add(i64::try_from(ms.saturating_mul(1_000)).unwrap_or(i64::MAX)))
-}
-
-/// Writes an event log entry such as `server failed: srv-3, no response, 2 confirmations`.
-fn log(model: &mut Model, at: WallTime, from: &str, event: &MemberEvent, change: &MemberChangeText) {
-    log_entries::member(model, at, from, event.state(), change.mark, member_text::line(event, change));
 }
 
 /// Records a status change found by polling. `before` is `None` for a new member.

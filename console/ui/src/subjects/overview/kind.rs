@@ -70,11 +70,12 @@ impl Rows for AttentionRows {
         Column::<Concern>::new("KIND", &["kind"], (5, 8), |_, row| row.what.as_str().into())
             .mark(|_, row| Some(row.mark))
             .searched(),
-        Column::<Concern>::new("SUBJECT", &["subject"], (6, 24), |_, row| row.subject.as_str().into())
+        Column::<Concern>::new("SUBJECT", &["subject"], (14, 32), |_, row| row.subject.as_str().into())
+            .shrinks()
             .more(|row, test| row.parts.iter().any(|part| test(&part.subject)))
             .strong()
             .searched(),
-        Column::<Concern>::new("PROBLEM", &["problem"], (10, 10), |_, row| row.text.as_str().into()).searched().grows(),
+        Column::<Concern>::new("PROBLEM", &["problem"], (40, 40), |_, row| row.text.as_str().into()).searched().grows(),
         Column::<Concern>::new("PARTS", &["parts"], (0, 5), |_, row| match row.parts.len() {
             // Show no count for a single part, which is mostly the check that the row already quotes.
             0 | 1 => Value::Empty,

@@ -1,6 +1,8 @@
-//! Shortens server names by dropping their shared parts: `consul-prod-euw1-a` beside `consul-prod-euw1-b` is `…-a`.
+//! Shortens the names of nodes to the parts that differ: `consul-prod-euw1-a` beside `consul-prod-euw1-b` is `…-a`.
 
 use std::borrow::Cow;
+
+use shared_events::Pool;
 
 use crate::model::Model;
 use crate::text_width;
@@ -18,6 +20,30 @@ pub(crate) fn fit<'a>(model: &Model, text: Cow<'a, str>, columns: u16, ellipsis:
         return text;
     }
     shorten(&text, names(model), ellipsis).into()
+}
+
+/// Like [`fit`], but also shortens the name of any other member, and the servers' names within a sentence.
+pub(crate) fn fit_cell<'a>(model: &Model, text: &'a str, columns: u16, ellipsis: &str) -> Cow<'a, str> {
+    let text = fit(model, text.into(), columns, ellipsis);
+    if text_width::of(&text) <= usize::from(columns) {
+        text
+    } else if model.cluster.members.find(Pool::Lan, &text).is_some() {
+        shorten_host(&text, usize::from(columns), ellipsis).into()
+    } else if text.contains(' ') {
+        in_text(model, &text, ellipsis).into()
+    } else {
+        text
+    }
+}
+
+/// Drops the domain of a host name, or else its middle: generated names differ at the end of their first label.
+fn shorten_host(name: &str, columns: usize, ellipsis: &str) -> String {
+    let host = name.split('.').next().unwrap_or(name);
+    if text_width::of(host) + text_width::of(ellipsis) <= columns {
+        return text_width::fit(name, columns, ellipsis).into_owned();
+    }
+    let end = text_width::tail(host, columns / 2, ellipsis);
+    format!("{}{end}", text_width::head(host, columns.saturating_sub(text_width::of(&end))).0)
 }
 
 /// Shortens all long names of servers in a text.
@@ -63,6 +89,12 @@ mod tests {
     fn check(names: &str, expected: &str) {
         let short: Vec<String> = names.split(' ').map(|name| shorten(name, names.split(' '), "…")).collect();
         assert_eq!(short.join(" "), expected);
+    }
+
+    #[test]
+    fn a_host_keeps_the_end_of_its_first_label() {
+        assert_eq!(shorten_host("ip-10-0-1-17.eu-west-1.compute.internal", 14, "…"), "ip-10-0-1-17.…");
+        assert_eq!(shorten_host("gke-shop-prod-default-pool-5f7c9d2a-x7k2", 14, "…"), "gke-sho…a-x7k2");
     }
 
     #[test]

@@ -125,10 +125,9 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
             Health::Other => (Mark::Unknown, Level::Info),
         };
         let subject = check.subject();
-        let node = &check.node;
         let status = &check.status;
         let output = check.words();
-        let text = t!("{subject} on {node}: {before} to {status}{output}", subject, node, before, status, output);
+        let text = t!("{subject}: {before} to {status}{output}", subject, before, status, output);
         model.cluster.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
     }
 }

@@ -1,7 +1,8 @@
 //! The dialogs that ask for confirmation before a change to the cluster, and then show its progress.
 //!
-//! The impact is above and the confirmation below, where it stays visible in small terminals.
+//! The [`Body`] scrolls. The confirmation is below it, where it stays visible in small terminals.
 
+mod body;
 mod difference;
 mod progress;
 mod quorum;
@@ -9,16 +10,18 @@ pub(crate) mod withheld;
 
 use std::cell::RefCell;
 
+pub(crate) use body::Body;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{LOSE_QUORUM, OperationKind};
-use shared_cluster::wording::consequences::{Lead, Sentence};
+use shared_cluster::wording::consequences::{Lead, Sentence, marked};
 use shared_i18n::t;
+use shared_text::format;
 
 use super::Scene;
 use super::popup::{self, Popup, WIDTH_MAX};
-use crate::actions::{self, Confirmation, Title, forecast};
+use crate::actions::{self, Confirmation, Title};
 use crate::model::Model;
 use crate::model::dialog::{Dialog, Field, Form};
 use crate::model::operation::Operation;
@@ -41,11 +44,17 @@ pub(crate) type Line = Vec<Piece<'static>>;
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let view = DialogView::new(scene, area);
+    let mut has_details = false;
     let (title, lines, footer, hint) = match &model.cluster.private.dialog {
         None => return,
         Some(Dialog::Asking(form)) => {
             let action = form.action.get();
-            let lines = view.lines(form);
+            let (mut lines, details) = view.lines(form);
+            has_details = !details.is_empty();
+            if has_details && model.place.overlay_top > 0 {
+                lines.push(Line::new());
+                lines.extend(details);
+            }
             let field = view.focused_field.take();
             let mut footer = view.footer(form);
             if let Some(field) = field.filter(|field| !view.is_in_sight(field, &lines, footer.len())) {
@@ -74,7 +83,11 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let remark = if model.form().is_some() { None } else { model.place.status_message.as_ref() };
     let remark = remark.map(|remark| text_width::fit(&remark.text, view.columns.saturating_sub(2), scene.ellipsis()));
     let hint = remark.as_deref().unwrap_or(hint);
+    let is_folded = has_details && model.place.overlay_top == 0;
+    let hint = if is_folded { &format!("{}   {hint}", t!("PgDn details")) } else { hint };
     Popup { title, lines: &lines, footer: &footer, hint }.draw(scene, area, buf);
+    // Scrolling down unfolds the details, so it must be possible even if all lines fit.
+    scene.hidden_lines.set(scene.hidden_lines.get().max(usize::from(has_details)));
 }
 
 /// The parts from which actions build their lines.
@@ -82,7 +95,7 @@ pub(crate) struct DialogView<'a> {
     scene: Scene<'a>,
     pub(crate) columns: usize,
     /// The drawn line of the text field with the cursor, or else of the remark field. The footer repeats that line
-    /// while a long description of the effect has pushed the field out of view.
+    /// while the field is scrolled out of view.
     focused_field: RefCell<Option<Line>>,
 }
 
@@ -163,13 +176,26 @@ impl<'a> DialogView<'a> {
         sentences.iter().flat_map(lines).collect()
     }
 
-    /// The content of a radio button.
-    pub(crate) fn radio(&self, is_chosen: bool) -> &'static str {
-        match (is_chosen, self.scene.theme.is_ascii()) {
-            (false, _) => " ",
-            (true, true) => "x",
-            (true, false) => "•",
+    /// Radio buttons, wrapped: `to  (•) newest log   ( ) srv-2`. Each option is its text, and whether it is chosen.
+    pub(crate) fn choice<'t>(&self, label: &str, options: impl IntoIterator<Item = (&'t str, bool)>) -> Vec<Line> {
+        let indent = text_width::of(label) + 2;
+        let dot = if self.theme().is_ascii() { "x" } else { "•" };
+        let mut lines = Vec::new();
+        let mut line = vec![self.faint(padded(label, indent))];
+        let mut used = indent;
+        for (name, is_chosen) in options {
+            let text = format!("({}) {}", if is_chosen { dot } else { " " }, format::clean(name));
+            let width = text_width::of(&text) + 3;
+            if used + width > self.columns && used > indent {
+                lines.push(std::mem::replace(&mut line, vec![self.faint(padded("", indent))]));
+                used = indent;
+            }
+            let part = if is_chosen && self.has_focus(Field::Choice) { Part::Selected } else { Part::Text };
+            line.extend([piece(text, self.theme().part(part)), self.text("   ")]);
+            used += width;
         }
+        lines.push(line);
+        lines
     }
 
     pub(crate) fn checkbox(&self, is_set: bool, text: &str) -> Vec<Line> {
@@ -180,25 +206,14 @@ impl<'a> DialogView<'a> {
         text_width::wrap(text, self.columns.saturating_sub(4)).into_iter().enumerate().map(line).collect()
     }
 
-    pub(super) fn forecast(&self, change: &forecast::Change) -> Vec<Line> {
-        forecast::lines(self.model(), change).iter().flat_map(|(mark, text)| self.marked(*mark, text)).collect()
-    }
-
-    pub(crate) fn note_unless_blocked(&self, mark: Mark, text: &str) -> Vec<Line> {
-        match self.blocked_reason() {
-            Some(why) => self.marked(Mark::Failed, why),
-            None => self.marked(mark, text),
-        }
+    /// The effects, or in their place the reason why the action cannot be carried out.
+    pub(crate) fn unless_blocked(&self, effects: Vec<Sentence>) -> Vec<Sentence> {
+        self.blocked_reason().map_or(effects, |why| vec![marked(Mark::Failed, why)])
     }
 
     pub(crate) fn field(&self, label: &str, input: &TextField, field: Field) -> Line {
-        self.field_beside(label, input, field, 0)
-    }
-
-    /// A text field that leaves `reserved` columns of its line free.
-    pub(crate) fn field_beside(&self, label: &str, input: &TextField, field: Field, reserved: usize) -> Line {
         let has_cursor = self.model().form().and_then(Form::field_with_cursor) == Some(field);
-        let room = self.columns.saturating_sub(text_width::of(label) + 2 + reserved);
+        let room = self.columns.saturating_sub(text_width::of(label) + 2);
         let mut line = vec![self.faint(format!("{label}  "))];
         line.extend(self.input(input, has_cursor, room));
         if has_cursor || field == Field::Remark && self.focused_field.borrow().is_none() {
@@ -217,16 +232,15 @@ impl<'a> DialogView<'a> {
         line
     }
 
-    /// A text field with a note below it. If the input is invalid, the reason replaces the note; until the operator has
-    /// typed something, that reason is styled as a hint instead of an error.
-    pub(crate) fn prompt(&self, label: &str, input: &TextField, field: Field, (mark, note): (Mark, &str)) -> Vec<Line> {
+    /// A dialog with one text field and a harmless effect. If the input is invalid, the reason replaces the effect;
+    /// until the operator has typed something, that reason is styled as a hint instead of an error.
+    pub(crate) fn prompt(&self, label: &str, input: &TextField, field: Field, effect: &str) -> Body {
         let is_untouched = self.model().form().is_some_and(|form| ["", form.subject()].contains(&input.text()));
-        let mut lines = vec![self.field(label, input, field), Vec::new()];
-        lines.extend(match self.blocked_reason() {
-            Some(hint) if is_untouched => self.marked(Mark::Quiet, hint),
-            _ => self.note_unless_blocked(mark, note),
-        });
-        lines
+        let effects = match self.blocked_reason() {
+            Some(hint) if is_untouched => vec![marked(Mark::Quiet, hint)],
+            _ => self.unless_blocked(vec![marked(Mark::Good, effect)]),
+        };
+        Body { effects, fields: vec![self.field(label, input, field)], ..Body::default() }
     }
 
     /// `ams1 ▸ Leave   srv-2: it leaves`. The datacenter comes first, where no narrow terminal cuts it.
@@ -245,27 +259,6 @@ impl<'a> DialogView<'a> {
         let target = text_width::fit(&target, room.max(NAME_WIDTH_MIN), self.scene.ellipsis());
         line.push(self.text(format!("   {target}{rest}")));
         line
-    }
-
-    fn lines(&self, form: &Form) -> Vec<Line> {
-        let action = form.action.get();
-        let mut lines = Vec::new();
-        if form.is_worse {
-            lines.extend(
-                self.marked(Mark::Failed, t!("The impact got worse while this dialog was open: confirm it again.")),
-            );
-        }
-        let mut sections = vec![action.lines(self)];
-        // A plan of keys is shown by its action, below the input that it depends on.
-        if let Some(change) = action.change(self.model()).filter(|it| !matches!(it, forecast::Change::Keys(_))) {
-            // The forecast comes first, unless the action loses the quorum, which matters even more.
-            sections.insert(usize::from(form.confirmation.loses_quorum()), self.forecast(&change));
-        }
-        sections.retain(|section| !section.is_empty());
-        lines.extend(sections.join(&Line::new()));
-        lines.push(Vec::new());
-        lines.extend(action.command(self.model()).iter().flat_map(|command| self.command(command)));
-        lines
     }
 
     /// The lines that ask for the confirmation words, such as `type  srv-3  to confirm:  sr▏`.

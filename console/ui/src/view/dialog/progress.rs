@@ -30,19 +30,20 @@ impl DialogView<'_> {
         operations.iter().filter_map(last).flatten().collect()
     }
 
-    /// The progress of the operation.
+    /// The result of the operation or the wait for it, and then the steps that led there.
     fn progress(&self, operation: &Operation) -> Vec<Line> {
-        let model = self.scene.model;
-        let mut lines = self.steps(&operation.steps);
-        if operation.finished.is_none() {
-            let age = format::age_whole(model.now.micros_since(operation.started));
-            let text = match operation.accepted {
-                Some(_) => t!("waiting for the result, {age}", age),
-                None => t!("waiting for the response, {age}", age),
-            };
-            lines.push(vec![self.faint(format!("{:13}{text}", ""))]);
-        }
-        lines
+        let (first, earlier) = match operation.steps.split_last().filter(|_| operation.finished.is_some()) {
+            Some((result, earlier)) => (self.marked(result.mark, &result.translated()), earlier),
+            None => {
+                let age = format::age_whole(self.scene.model.now.micros_since(operation.started));
+                let text = match operation.accepted {
+                    Some(_) => t!("waiting for the result, {age}", age),
+                    None => t!("waiting for the response, {age}", age),
+                };
+                (self.marked(Mark::Unknown, &text), &operation.steps[..])
+            }
+        };
+        [first, self.steps(earlier)].join(&Line::new())
     }
 
     /// The steps, and the keys that work now.
@@ -109,19 +110,7 @@ impl DialogView<'_> {
     }
 
     fn steps(&self, steps: &[Step]) -> Vec<Line> {
-        let model = self.scene.model;
-        let theme = self.scene.theme;
-        let mut lines = Vec::new();
-        for step in steps {
-            let at = format::clock_millis(step.at, model.setup.utc_offset_s);
-            let parts = text_width::wrap(&step.translated(), self.columns.saturating_sub(15));
-            for (row, part) in parts.into_iter().enumerate() {
-                let lead = if row == 0 { format!("{at} ") } else { " ".repeat(13) };
-                let glyph = if row == 0 { theme.glyph(step.mark) } else { " " };
-                lines.push(vec![self.faint(lead), piece(glyph, theme.mark(step.mark)), self.text(format!(" {part}"))]);
-            }
-        }
-        lines
+        steps.iter().flat_map(|step| self.marked(step.mark, &step.translated())).collect()
     }
 
     pub(super) fn close(&self) -> Line {

@@ -4,12 +4,11 @@ use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Quorum;
-use shared_cluster::wording::consequences::{self, Lead};
+use shared_cluster::wording::consequences::{self, marked};
 use shared_i18n::t;
 
-use super::{DialogView, Line, padded};
+use super::{Body, DialogView, Line, padded};
 use crate::text_width;
-use crate::theme::Part;
 use crate::widget::piece;
 
 /// Width of the labels, and of the columns in the table of quorums.
@@ -18,9 +17,8 @@ const COLUMN_WIDTH: usize = 20;
 
 impl DialogView<'_> {
     /// The impact on the quorum of an action that removes `subject`.
-    pub(crate) fn impact(&self, subject: &str, kind: OperationKind, impact: Option<&QuorumImpact>) -> Vec<Line> {
+    pub(crate) fn impact(&self, subject: &str, kind: OperationKind, impact: Option<&QuorumImpact>) -> Body {
         let model = self.scene.model;
-        let theme = self.scene.theme;
         // If the leader is among the removed servers, the sentences name the leader instead of `subject`, which may
         // stand for several servers.
         let node = match model.cluster.raft.leader_name() {
@@ -28,29 +26,21 @@ impl DialogView<'_> {
             _ => subject,
         };
         let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
-        let sentences = consequences::quorum(node, cluster, impact);
-        let Some(impact) = impact else {
-            let mut lines = self.sentences(&sentences);
-            lines.push(Vec::new());
-            return lines;
-        };
-        let mut lines = Vec::new();
-        for sentence in &sentences {
-            if sentence.lead == Lead::Mark(Mark::Failed) {
-                let text = format!("{} {}", theme.glyph(Mark::Failed), sentence.text);
-                let parts = text_width::wrap(&text, self.columns).into_iter();
-                lines.extend(parts.map(|part| vec![piece(part, theme.part(Part::Alarm))]));
-            } else {
-                lines.extend(self.sentences(std::slice::from_ref(sentence)));
-            }
+        let mut effects = consequences::quorum(node, cluster, impact);
+        let Some(impact) = impact else { return Body { details: self.sentences(&effects), ..Body::default() } };
+        if !impact.is_lost && model.cluster.raft.has_leader() {
+            effects.insert(
+                0,
+                match impact.after.spare() {
+                    0 => marked(Mark::Warning, t!("the quorum holds, but no further server may fail")),
+                    count => marked(Mark::Good, t!("the quorum holds, and can lose {count}", count)),
+                },
+            );
         }
-        if !lines.is_empty() {
-            lines.push(Vec::new());
-        }
-        lines.extend(self.table(subject, kind, impact));
-        lines.push(Vec::new());
-        lines.extend(self.sentences(consequences::safer(impact).as_slice()));
-        lines
+        let mut evidence = self.table(subject, kind, impact);
+        evidence.push(Line::new());
+        evidence.extend(self.sentences(consequences::safer(impact).as_slice()));
+        Body { effects, evidence, ..Body::default() }
     }
 
     /// The quorum now, after the change, and after a safer alternative if there is room.

@@ -1,7 +1,6 @@
 //! Tells why a token has or lacks a permission.
 
 use shared_cluster::change_request::quoted;
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
@@ -12,7 +11,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::subjects::access::tokens::TokenRow;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const PERMISSION: Field = Field::Text("permission");
 
@@ -58,9 +57,9 @@ impl DialogAction for ExplainToken {
         self.permission.value().is_empty().then(|| hint.to_owned())
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let note = t!("Reads the policies of the token, and changes nothing.");
-        view.prompt(t!("Permission"), &self.permission, PERMISSION, (Mark::Good, note))
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let effect = t!("Reads the policies of the token, and changes nothing.");
+        view.prompt(t!("Permission"), &self.permission, PERMISSION, effect)
     }
 
     fn command(&self, model: &Model) -> Option<String> {

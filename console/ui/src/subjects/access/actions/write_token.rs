@@ -8,6 +8,7 @@ use shared_api::acl::PolicyStub;
 use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::wording::consequences::marked;
 use shared_go::duration;
 use shared_i18n::t;
 
@@ -24,7 +25,7 @@ use crate::model::dialog::Field;
 use crate::subjects::access::grants::{Grants, UnknownGrant};
 use crate::subjects::access::tokens::{TOKENS, TokenRow};
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const DESCRIPTION: Field = Field::Text("description");
 const GRANTS: Field = Field::Text("grants");
@@ -172,29 +173,27 @@ impl DialogAction for WriteToken {
         Stakes::named(short_id(&self.original.accessor))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let mut lines = vec![
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let mut fields = vec![
             view.field(t!("Description"), &self.description, DESCRIPTION),
             view.field(t!("Grants"), &self.grants, GRANTS),
             vec![view.faint("  POLICY  role:NAME  service:NAME  node:NAME  builtin/dns")],
             vec![view.faint(format!("  {}: {}", t!("policies"), self.suggestions(view.model())))],
         ];
         if self.creates() {
-            lines.push(view.field(t!("Expires after"), &self.lifetime, LIFETIME));
-            lines.extend(view.checkbox(self.is_local, t!("local: valid in this datacenter only")));
+            fields.push(view.field(t!("Expires after"), &self.lifetime, LIFETIME));
+            fields.extend(view.checkbox(self.is_local, t!("local: valid in this datacenter only")));
         }
-        lines.push(Vec::new());
-        let note = match self.task {
-            Task::EditToken => t!("Its secret stays the same."),
+        let effect = match self.task {
+            Task::EditToken => t!("Changes the token; its secret stays the same."),
             Task::RotateToken => t!("Creates the new token. The old one works until you confirm its deletion too."),
-            _ => t!("Its secret is shown once, and only when you ask for it."),
+            _ => t!("Creates a token, whose secret is shown once, when you ask for it."),
         };
-        lines.extend(view.note_unless_blocked(Mark::Good, note));
-        if let Ok(draft) = self.draft(view.model()) {
-            let list = |grants: &Grants| grants.text().replace(' ', "\n");
-            lines.extend(view.difference(&list(&self.original.grants), &list(&draft.grants)));
-        }
-        lines
+        let list = |grants: &Grants| grants.text().replace(' ', "\n");
+        let draft = self.draft(view.model());
+        let evidence = draft.map(|draft| view.difference(&list(&self.original.grants), &list(&draft.grants)));
+        let effects = view.unless_blocked(vec![marked(Mark::Good, effect)]);
+        Body { effects, fields, evidence: evidence.unwrap_or_default(), ..Body::default() }
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

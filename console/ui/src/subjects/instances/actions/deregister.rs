@@ -19,7 +19,7 @@ use crate::job::{InstanceAt, Job};
 use crate::kind::object::ServiceInstance;
 use crate::model::Model;
 use crate::subjects::instances::kind::INSTANCES;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -93,8 +93,9 @@ impl DialogAction for Deregister {
         Some(Change::Disrupt(self.instances.iter().map(disruption).collect()))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        self.instances.iter().map(place).flat_map(|(mark, text)| view.marked(mark, &text)).collect()
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let evidence = self.instances.iter().map(place).flat_map(|(mark, text)| view.marked(mark, &text)).collect();
+        Body { evidence, ..Body::default() }
     }
 
     /// The equivalent shell command. There is none if an instance has no agent, since Consul has no command for that.

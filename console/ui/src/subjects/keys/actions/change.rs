@@ -7,6 +7,7 @@ use shared_cluster::change_request::{ChangeRequest, key_argument, quoted};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::shell::Shell;
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
 
@@ -21,9 +22,7 @@ use crate::subjects::keys::kind::KEYS;
 use crate::subjects::keys::plan::{Application, Intent, PlanRequest, Proposal};
 use crate::subjects::keys::restore::query::Origin;
 use crate::text_field::TextField;
-use crate::theme::Part;
-use crate::view::dialog::{DialogView, Line};
-use crate::widget::piece;
+use crate::view::dialog::{Body, DialogView, Line};
 
 const NAME: Field = Field::Text("name");
 /// The longest name that is typed as a confirmation. For a longer one, the count of the keys is typed instead.
@@ -145,21 +144,15 @@ impl ChangeKeys {
         self.proposal.as_ref()?.as_ref().ok()
     }
 
-    fn input_line(&self, view: &DialogView<'_>) -> Option<Line> {
-        let choice = |is_chosen: bool, text: &str| {
-            let part = if is_chosen && view.has_focus(Field::Choice) { Part::Selected } else { Part::Text };
-            piece(format!("({}) {text}", view.radio(is_chosen)), view.theme().part(part))
-        };
+    fn input_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         match &self.input {
-            Input::Nothing(_) => None,
-            Input::Target(to) => Some(view.field(t!("To"), to, NAME)),
-            Input::File(file) => Some(view.field(t!("File"), file, NAME)),
-            Input::Direction { finishes } => Some(vec![
-                choice(!finishes, t!("undo the applied part")),
-                view.text("   "),
-                choice(*finishes, t!("finish the rest")),
-                view.faint(t!("   space chooses")),
-            ]),
+            Input::Nothing(_) => Vec::new(),
+            Input::Target(to) => vec![view.field(t!("To"), to, NAME)],
+            Input::File(file) => vec![view.field(t!("File"), file, NAME)],
+            Input::Direction { finishes } => {
+                let options = [(t!("undo the applied part"), !finishes), (t!("finish the rest"), *finishes)];
+                view.choice(t!("space chooses"), options)
+            }
         }
     }
 
@@ -274,12 +267,13 @@ impl DialogAction for ChangeKeys {
         stakes.or_count(count)
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let input = Vec::from_iter(self.input_line(view));
-        let effect = self.effect(view).iter().flat_map(|(mark, text)| view.marked(*mark, text)).collect();
-        let rows = self.proposal().map(|proposal| proposal.lines(view)).unwrap_or_default();
-        let sections: Vec<Vec<Line>> = [input, effect, rows].into_iter().filter(|lines| !lines.is_empty()).collect();
-        sections.join(&Line::new())
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        Body {
+            effects: self.effect(view).into_iter().map(|(mark, text)| marked(mark, text)).collect(),
+            fields: self.input_lines(view),
+            evidence: self.proposal().map(|proposal| proposal.lines(view)).unwrap_or_default(),
+            ..Body::default()
+        }
     }
 
     fn command(&self, model: &Model) -> Option<String> {

@@ -1,7 +1,6 @@
 //! Asks for the name of a new key. The editor and [`super::write`] follow.
 
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
@@ -11,7 +10,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::subjects::keys::state::Draft;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const NAME: Field = Field::Text("name");
 
@@ -51,10 +50,8 @@ impl DialogAction for CreateKey {
         name_error(self.name.value()).map(str::to_owned)
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let mut lines = vec![view.field(t!("Name"), &self.name, NAME), Vec::new()];
-        lines.extend(view.note_unless_blocked(Mark::Good, t!("your editor opens for its value")));
-        lines
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        view.prompt(t!("Name"), &self.name, NAME, t!("your editor opens for its value"))
     }
 
     fn command(&self, model: &Model) -> Option<String> {

@@ -1,7 +1,6 @@
 //! Saves a key or a folder with its values to a file.
 
 use shared_cluster::change_request::{key_argument, quoted};
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
@@ -11,7 +10,7 @@ use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 const FILE: Field = Field::Text("file");
 
@@ -56,8 +55,8 @@ impl DialogAction for ExportKeys {
         self.file.value().is_empty().then(|| t!("give the name of a file").to_owned())
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        view.prompt(t!("File"), &self.file, FILE, (Mark::Good, t!("`kv import` reads this format.")))
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        view.prompt(t!("File"), &self.file, FILE, t!("Saves the keys in a file that `kv import` reads."))
     }
 
     fn command(&self, model: &Model) -> Option<String> {

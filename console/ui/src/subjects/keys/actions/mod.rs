@@ -15,7 +15,6 @@ use crate::actions::progress::expire;
 use crate::change_request::Response;
 use crate::model::Model;
 use crate::model::operation::Operation;
-use crate::view::dialog::{DialogView, Line};
 
 /// The explanation for a response that has a successful status, but says that nothing was changed because the key has
 /// another index.
@@ -30,10 +29,6 @@ pub(crate) fn conflict(request: &ChangeRequest, response: &Response) -> Option<&
         }
         _ => None,
     }
-}
-
-fn index_note(view: &DialogView<'_>) -> Vec<Line> {
-    view.note_unless_blocked(Mark::Good, t!("check-and-set: fails if the key changes meanwhile"))
 }
 
 /// Ends the operation as soon as its request has a successful response, and makes the change available for an undo.

@@ -3,10 +3,11 @@
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::{end_when_accepted, index_note};
+use super::end_when_accepted;
 use crate::actions::document::{self, Document};
 use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::model::Model;
@@ -15,7 +16,7 @@ use crate::model::operation::Operation;
 use crate::subjects::keys::plan::Record;
 use crate::subjects::keys::state::{Draft, VALUE_MAX};
 use crate::subjects::keys::{editor, secret};
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|model| model.cluster.private.keys.value.is_some()),
@@ -90,14 +91,17 @@ impl DialogAction for WriteKey {
         text_error(&model.cluster.private.keys.draft.as_ref()?.text)
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let Some(draft) = &view.model().cluster.private.keys.draft else { return Vec::new() };
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let Some(draft) = &view.model().cluster.private.keys.draft else { return Body::default() };
         let hidden = secret::hidden(view.model());
-        let warnings = draft.warnings.iter().flat_map(|warning| view.marked(Mark::Warning, &warning.shown(hidden)));
-        let mut lines: Vec<Line> = warnings.collect();
-        lines.extend(view.difference_of_values(draft.change(), hidden, secret::cover()));
-        lines.extend(index_note(view));
-        lines
+        let effect = t!("writes the key, unless somebody has changed it meanwhile (check-and-set)");
+        let mut effects = view.unless_blocked(vec![marked(Mark::Good, effect)]);
+        effects.extend(draft.warnings.iter().map(|warning| marked(Mark::Warning, warning.shown(hidden))));
+        Body {
+            effects,
+            evidence: view.difference_of_values(draft.change(), hidden, secret::cover()),
+            ..Body::default()
+        }
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

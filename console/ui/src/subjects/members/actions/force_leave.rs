@@ -2,7 +2,6 @@
 
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::impact::{self, QuorumImpact};
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::wording::consequences;
 use shared_i18n::t;
@@ -15,7 +14,7 @@ use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, St
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -70,13 +69,8 @@ impl DialogAction for ForceLeave {
         Some(Change::loss_of([self.subject()]))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let mut lines = view.impact(self.subject(), self.kind(), self.impact(view.model()).as_ref());
-        lines.extend(match view.blocked_reason() {
-            Some(why) => view.marked(Mark::Failed, why),
-            None => self.option_and_notes(view, &self.node),
-        });
-        lines
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        view.impact(self.subject(), self.kind(), self.impact(view.model()).as_ref()).and(self.option_and_notes(view))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
@@ -97,8 +91,8 @@ impl BatchPart for ForceLeave {
         impact::leaving(&model.cluster.servers, &self.node, true)
     }
 
-    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        self.option_and_notes(view, t!("each"))
+    fn common_body(&self, view: &DialogView<'_>) -> Body {
+        self.option_and_notes(view)
     }
 
     fn adopt(&mut self, first: &Self) {
@@ -107,12 +101,13 @@ impl BatchPart for ForceLeave {
 }
 
 impl ForceLeave {
-    fn option_and_notes(&self, view: &DialogView<'_>, node: &str) -> Vec<Line> {
-        let mut lines =
-            view.checkbox(self.prune, &t!("also prune: forget {node} now instead of listing it as left", node));
-        lines.push(Vec::new());
+    fn option_and_notes(&self, view: &DialogView<'_>) -> Body {
         let has_leader = view.model().cluster.raft.leader_info().is_some();
-        lines.extend(view.sentences(&consequences::force_leave(has_leader)));
-        lines
+        Body {
+            effects: view.unless_blocked(Vec::new()),
+            fields: view.checkbox(self.prune, t!("also prune: forget it now instead of listing it as left")),
+            evidence: view.sentences(&consequences::force_leave(has_leader)),
+            ..Body::default()
+        }
     }
 }

@@ -5,6 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::shell::Shell;
+use shared_cluster::wording::consequences::{Sentence, marked};
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 use shared_text::format;
@@ -18,15 +19,10 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::text_field::TextField;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::dialog::{DialogView, Line};
-use crate::widget::piece;
+use crate::view::dialog::{Body, DialogView};
 
 /// Time after which a join without a new member is given up. The address may belong to an existing member.
 const JOIN_US: u64 = 10_000_000;
-/// Width of the pool selection beside the address.
-const POOLS_WIDTH: usize = 26;
 const ADDRESSES: Field = Field::Text("addresses");
 
 pub(crate) const DEFINITION: Definition = Definition {
@@ -93,31 +89,19 @@ impl DialogAction for Join {
         !self.valid_addresses().is_empty()
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let theme = view.theme();
-        let mut first = view.field_beside(t!("Address"), &self.addresses, ADDRESSES, POOLS_WIDTH);
-        let is_here = view.has_focus(Field::Choice);
-        let chosen = |pool: Pool, word: &str| {
-            let dot = view.radio(self.pool == pool);
-            let part = if is_here && self.pool == pool { Part::Selected } else { Part::Text };
-            piece(format!("({dot}) {word}"), theme.part(part))
-        };
-        let used: usize = first.iter().map(|(text, _)| text_width::of(text)).sum();
-        first.push(view.text(" ".repeat(38usize.saturating_sub(used).max(3))));
-        first.extend([view.faint(t!("pool  ")), chosen(Pool::Lan, "LAN"), view.text("   "), chosen(Pool::Wan, "WAN")]);
-        let mut lines = vec![first, Vec::new()];
-        match join_addresses(self.addresses.value()) {
-            Err(error) => lines.extend(view.marked(Mark::Failed, &error.text())),
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let mut fields = vec![view.field(t!("Address"), &self.addresses, ADDRESSES)];
+        fields.extend(view.choice(t!("pool"), [("LAN", self.pool == Pool::Lan), ("WAN", self.pool == Pool::Wan)]));
+        let effects = match join_addresses(self.addresses.value()) {
+            Err(error) => vec![marked(Mark::Failed, error.text())],
             Ok(addresses) if addresses.is_empty() => {
-                lines.push(vec![view.faint(t!("addresses separated by spaces, each host or host:port"))]);
+                vec![marked(Mark::Quiet, t!("addresses separated by spaces, each host or host:port"))]
             }
             Ok(addresses) => {
-                lines.extend(
-                    addresses.into_iter().enumerate().flat_map(|(at, address)| self.address_lines(view, at, address)),
-                );
+                addresses.into_iter().enumerate().flat_map(|(at, it)| self.prospect(view.model(), at, it)).collect()
             }
-        }
-        lines
+        };
+        Body { effects, fields, ..Body::default() }
     }
 
     fn command(&self, model: &Model) -> Option<String> {
@@ -184,9 +168,7 @@ impl Join {
     }
 
     /// Whether the address at this position can be reached, and whether a member has it.
-    fn address_lines(&self, view: &DialogView<'_>, at: usize, address: &str) -> Vec<Line> {
-        let model = view.model();
-        let mut lines = Vec::new();
+    fn prospect(&self, model: &Model, at: usize, address: &str) -> [Sentence; 2] {
         let full = gossip_address(address, self.pool);
         let default_port_note = if full == address {
             String::new()
@@ -195,20 +177,20 @@ impl Join {
             t!(" (port {port} is the default; 8500 is for HTTP)", port)
         };
         let probed = if let Some(ProbeResult::Ports(ports)) = &self.probe_result { ports.get(at) } else { None };
-        match probed {
-            None => lines.push(vec![view.faint(t!("checking {full} ...", full))]),
+        let reach = match probed {
+            None => marked(Mark::Unknown, t!("checking {full} ...", full)),
             Some(Ok(OpenPort { address, took_us })) => {
                 let took = format::rtt(*took_us);
                 let note = default_port_note;
                 let text = t!("{address} accepts connections, in {took}{note}", address, took, note);
-                lines.extend(view.marked(Mark::Good, &text));
+                marked(Mark::Good, text)
             }
             Some(Err(error)) => {
                 let note = default_port_note;
                 let text = t!("{full} {error}, as seen from this console{note}", full, error = error.text(), note);
-                lines.extend(view.marked(Mark::Warning, &text));
+                marked(Mark::Warning, text)
             }
-        }
+        };
         let host = full.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
         let known = model.cluster.members.of(self.pool).filter(|m| m.state.address == host || m.node() == host);
         // Several members can have had this address. Prefers one that is alive.
@@ -222,10 +204,9 @@ impl Join {
                 let status = status_word(status);
                 (mark, t!("a member with this address already exists: {name}, {status}", name, status))
             }
-            None => (Mark::Good, t!("no member has this address").to_owned()),
+            None => (Mark::Good, t!("no member has the address {host}", host)),
         };
-        lines.extend(view.marked(mark, &text));
-        lines
+        [reach, marked(mark, text)]
     }
 }
 

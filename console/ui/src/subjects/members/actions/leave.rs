@@ -18,7 +18,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::text_field::TextField;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -87,22 +87,21 @@ impl DialogAction for Leave {
         Some(Change::loss_of([self.subject()]))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn body(&self, view: &DialogView<'_>) -> Body {
         let model = view.model();
-        let mut lines = view.impact(self.subject(), self.kind(), self.impact(model).as_ref());
-        if let Some(why) = view.blocked_reason() {
-            lines.extend(view.marked(Mark::Failed, why));
-            return lines;
-        }
-        lines.extend(self.agent.lines(
-            view,
-            t!(", and would leave instead"),
-            t!(", or run the command below on its host"),
-        ));
-        lines.push(Vec::new());
+        let impact = self.impact(model);
         let removes_dead = model.cluster.raft.autopilot_limits.map(|limits| limits.removes_dead);
-        lines.extend(view.sentences(&consequences::leave(self.impact(model).is_some(), removes_dead)));
-        lines
+        let own = Body {
+            effects: view.unless_blocked(Vec::new()),
+            fields: self.agent.lines(
+                view,
+                t!(", and would leave instead"),
+                t!(", or run the command below on its host"),
+            ),
+            details: view.sentences(&consequences::leave(impact.is_some(), removes_dead)),
+            ..Body::default()
+        };
+        view.impact(self.subject(), self.kind(), impact.as_ref()).and(own)
     }
 
     fn command(&self, model: &Model) -> Option<String> {
@@ -131,8 +130,9 @@ impl BatchPart for Leave {
         Some(&self.agent)
     }
 
-    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        view.marked(Mark::Warning, t!("Their agent processes STOP, and their services leave the catalog."))
+    fn common_body(&self, view: &DialogView<'_>) -> Body {
+        let text = t!("Their agent processes STOP, and their services leave the catalog.");
+        Body { evidence: view.marked(Mark::Warning, text), ..Body::default() }
     }
 }
 

@@ -4,7 +4,7 @@ use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::service_impact::Disruption;
-use shared_cluster::wording::consequences;
+use shared_cluster::wording::consequences::{self, marked};
 use shared_i18n::t;
 use shared_text::format;
 
@@ -20,9 +20,7 @@ use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::subjects::services::kind::SERVICES;
 use crate::text_field::TextField;
-use crate::theme::Part;
-use crate::view::dialog::{DialogView, Line};
-use crate::widget::piece;
+use crate::view::dialog::{Body, DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|model| targets(model).is_ok()),
@@ -142,38 +140,19 @@ impl DialogAction for Maintain {
         self.enables.then(|| Change::Disrupt(vec![disruption]))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let theme = view.theme();
+    fn body(&self, view: &DialogView<'_>) -> Body {
         let node = &self.agent.node;
-        let mut lines = Vec::new();
-        if let Some(service) = &self.service {
-            let is_here = view.has_focus(Field::Choice);
-            let choice = |is_chosen: bool, text: String| {
-                let part = if is_here && is_chosen { Part::Selected } else { Part::Text };
-                piece(format!("({}) {text}", view.radio(is_chosen)), theme.part(part))
-            };
-            let name = if service.id == service.name {
-                service.name.clone()
-            } else {
-                format!("{} ({})", service.name, service.id)
-            };
-            let instance = choice(!self.is_whole_node, t!("instance {name}", name));
-            let whole = choice(self.is_whole_node, t!("all of {node}", node));
-            lines.push(vec![view.faint(t!("scope  ")), instance, view.text("   "), whole]);
-        }
+        let mut body = Body { fields: self.scope_choice(view), ..Body::default() };
+        let service = self.scope().map(|service| service.name.as_str());
+        let notes = consequences::maintenance(node, service, self.enables);
         if self.enables {
-            lines.push(view.field(t!("reason"), &self.reason, Field::Remark));
-        }
-        lines.push(Vec::new());
-        if let Some(why) = view.blocked_reason() {
-            lines.extend(view.marked(Mark::Failed, why));
+            body.fields.push(view.field(t!("reason"), &self.reason, Field::Remark));
+            body.details = view.sentences(&notes);
         } else {
-            let service = self.scope().map(|service| service.name.as_str());
-            lines.extend(view.sentences(&consequences::maintenance(node, service, self.enables)));
+            body.effects = notes;
         }
-        lines.push(Vec::new());
-        lines.extend(self.agent.lines(view, "", ""));
-        lines
+        body.fields.extend(self.agent.lines(view, "", ""));
+        Body { effects: view.unless_blocked(body.effects), ..body }
     }
 
     fn command(&self, model: &Model) -> Option<String> {
@@ -219,14 +198,16 @@ impl BatchPart for Maintain {
         self.describe(|service| &service.id)
     }
 
-    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn common_body(&self, view: &DialogView<'_>) -> Body {
         if !self.enables {
-            return view
-                .marked(Mark::Good, t!("Maintenance ends: queries return them again if their other checks pass."));
+            let text = t!("Maintenance ends: queries return them again if their other checks pass.");
+            return Body { effects: vec![marked(Mark::Good, text)], ..Body::default() };
         }
-        let mut lines = vec![view.field(t!("reason"), &self.reason, Field::Remark)];
-        lines.extend(view.marked(Mark::Warning, t!("They keep running, but DNS and health queries exclude them.")));
-        lines
+        Body {
+            fields: vec![view.field(t!("reason"), &self.reason, Field::Remark)],
+            details: view.marked(Mark::Warning, t!("They keep running, but DNS and health queries exclude them.")),
+            ..Body::default()
+        }
     }
 
     fn adopt(&mut self, first: &Self) {
@@ -235,6 +216,12 @@ impl BatchPart for Maintain {
 }
 
 impl Maintain {
+    /// The choice between the instance and its node. The title has their names.
+    fn scope_choice(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let scopes = [(t!("this instance"), !self.is_whole_node), (t!("the whole node"), self.is_whole_node)];
+        if self.service.is_some() { view.choice(t!("scope"), scopes) } else { Vec::new() }
+    }
+
     /// The service instance that the request names; `None` for the whole node.
     fn scope(&self) -> Option<&ServiceInstance> {
         if self.is_whole_node { None } else { self.service.as_ref() }

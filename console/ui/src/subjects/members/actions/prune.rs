@@ -2,7 +2,6 @@
 
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::impact::{self, QuorumImpact};
-use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::wording::consequences;
 use shared_i18n::t;
@@ -14,7 +13,7 @@ use crate::actions::target::{lan_members, member_status, unavailable_reason};
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::Model;
 use crate::model::operation::Operation;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -62,14 +61,9 @@ impl DialogAction for Prune {
         Some(Change::loss_of([self.subject()]))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let has_leader = view.model().cluster.raft.leader_info().is_some();
-        let mut lines = view.impact(self.subject(), self.kind(), self.impact(view.model()).as_ref());
-        lines.extend(match view.blocked_reason() {
-            Some(why) => view.marked(Mark::Failed, why),
-            None => view.sentences(&consequences::prune(&self.node, has_leader)),
-        });
-        lines
+    fn body(&self, view: &DialogView<'_>) -> Body {
+        let impact = view.impact(self.subject(), self.kind(), self.impact(view.model()).as_ref());
+        impact.and(notes(view, &self.node))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
@@ -90,7 +84,12 @@ impl BatchPart for Prune {
         impact::leaving(&model.cluster.servers, &self.node, true)
     }
 
-    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        view.sentences(&consequences::prune(t!("each"), view.model().cluster.raft.leader_info().is_some()))
+    fn common_body(&self, view: &DialogView<'_>) -> Body {
+        notes(view, t!("each"))
     }
+}
+
+fn notes(view: &DialogView<'_>, node: &str) -> Body {
+    let has_leader = view.model().cluster.raft.leader_info().is_some();
+    Body { effects: view.unless_blocked(consequences::prune(node, has_leader)), ..Body::default() }
 }

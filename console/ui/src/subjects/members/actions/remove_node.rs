@@ -13,7 +13,7 @@ use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, St
 use crate::job::Job;
 use crate::kind::writable::Named;
 use crate::model::Model;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     marks: Marks::OF_NODES,
@@ -79,12 +79,16 @@ impl DialogAction for RemoveNode {
         Stakes::named(if let [node] = &self.nodes[..] { node.clone() } else { format!("all {}", self.nodes.len()) })
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn body(&self, view: &DialogView<'_>) -> Body {
         let text = t!(
             "Removes {nodes} with all services and checks, for good. A node without an agent may also be an external service that is in use.",
             nodes = self.nodes.join(", ")
         );
-        view.note_unless_blocked(Mark::Warning, &text)
+        Body {
+            effects: view.unless_blocked(Vec::new()),
+            evidence: view.marked(Mark::Warning, &text),
+            ..Body::default()
+        }
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

@@ -17,7 +17,7 @@ use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Stakes, T
 use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::msg::Screen;
-use crate::view::dialog::{DialogView, Line};
+use crate::view::dialog::{Body, DialogView};
 
 /// How long a removed server is watched for its return. A leader adds a running server again after at most a minute.
 const RETURN_US: u64 = 75_000_000;
@@ -72,18 +72,12 @@ impl DialogAction for RemovePeer {
         Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn body(&self, view: &DialogView<'_>) -> Body {
         let model = view.model();
-        let name = &self.name;
-        let mut lines = view.impact(self.subject(), self.kind(), self.impact(model).as_ref());
-        if let Some(why) = view.blocked_reason() {
-            lines.extend(view.marked(Mark::Failed, why));
-            return lines;
-        }
         let up = find_server(model, &self.raft_id).and_then(|row| row.up);
         let has_leader = model.cluster.raft.leader_info().is_some();
-        lines.extend(view.sentences(&consequences::remove_peer(name, up, has_leader)));
-        lines
+        let effects = view.unless_blocked(consequences::remove_peer(&self.name, up, has_leader));
+        view.impact(self.subject(), self.kind(), self.impact(model).as_ref()).and(Body { effects, ..Body::default() })
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

@@ -6,7 +6,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::{ServerRole, ServerRow};
-use shared_cluster::wording::consequences;
+use shared_cluster::wording::consequences::{self, marked};
 use shared_events::Pool;
 use shared_i18n::t;
 use shared_text::format;
@@ -19,10 +19,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::msg::Screen;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::dialog::{DialogView, Line};
-use crate::widget::{Piece, piece};
+use crate::view::dialog::{Body, DialogView};
 
 /// The first version of Consul with `/v1/operator/raft/transfer-leader`.
 const TRANSFER_SINCE: (u32, u32) = (1, 15);
@@ -127,27 +124,21 @@ impl DialogAction for Transfer {
         (row.up == Some(false)).then(|| t!("{name} is {word}: it cannot lead", name, word))
     }
 
-    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+    fn body(&self, view: &DialogView<'_>) -> Body {
         let model = view.model();
-        let mut lines = self.candidates(view);
-        lines.push(Vec::new());
-        if let Some(why) = view.blocked_reason() {
-            lines.extend(view.marked(Mark::Failed, why));
-        } else if let Some(row) = self.target.as_deref().and_then(|id| find_server(model, id)) {
-            lines.extend(view.sentences(&consequences::successor(Some(row))));
-        } else {
-            lines.extend(view.sentences(&consequences::successor(None)));
-        }
         let last_outage = match model.cluster.raft.election_outage() {
             Some(OutageDuration::Millis(ms)) => Some(ms),
             Some(OutageDuration::Unknown) | None => None,
         };
-        lines.extend(view.sentences(&[consequences::transfer(last_outage)]));
+        let mut effects = vec![consequences::transfer(last_outage)];
+        effects.extend(consequences::successor(self.target.as_deref().and_then(|id| find_server(model, id))));
         if let Some(version) = version_without_transfer(model) {
             let text = t!("Consul {version} cannot transfer the leadership: that needs 1.15 or later", version);
-            lines.extend(view.marked(Mark::Warning, &text));
+            effects.push(marked(Mark::Warning, text));
         }
-        lines
+        let servers = transfer_targets(model).map(|row| (row.name(), self.target.as_ref() == Some(&row.id)));
+        let fields = view.choice(t!("to"), std::iter::once((t!("newest log"), self.target.is_none())).chain(servers));
+        Body { effects: view.unless_blocked(effects), fields, ..Body::default() }
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
@@ -204,32 +195,6 @@ impl DialogAction for Transfer {
         } else if now.micros_since(operation.started) > FOLLOW_US {
             operation.end(now, Mark::Warning, t!("no response, and {name} still leads", name));
         }
-    }
-}
-
-impl Transfer {
-    /// The choice of the new leader, wrapped: `to   (•) newest log   ( ) srv-2   ( ) srv-3`.
-    fn candidates(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let model = view.model();
-        let servers = transfer_targets(model).map(|row| (Some(row.id.as_str()), row.name()));
-        let all = std::iter::once((None, t!("newest log"))).chain(servers);
-        let is_here = view.has_focus(Field::Choice);
-        let mut lines: Vec<Line> = vec![vec![view.faint(t!("to  "))]];
-        let mut used = 4;
-        for (id, name) in all {
-            let is_chosen = self.target.as_deref() == id;
-            let text = format!("({}) {}", view.radio(is_chosen), format::clean(name));
-            let width = text_width::of(&text) + 3;
-            if used + width > view.columns && used > 4 {
-                lines.push(vec![view.faint("    ")]);
-                used = 4;
-            }
-            used += width;
-            let part = if is_here && is_chosen { Part::Selected } else { Part::Text };
-            let last = lines.len() - 1;
-            lines[last].extend::<[Piece<'static>; 2]>([piece(text, view.theme().part(part)), view.text("   ")]);
-        }
-        lines
     }
 }
 
