@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from lab.credentials import secret
 from lab.launcher import wait_for
 
-from .shop import CONFIG, FOLLOWER, KEYS, LEADER, Shop
+from .shop import ATTACHED, CONFIG, FAILING_NODE, FOLLOWER, HEALTHY_NODE, KEYS, LEADER, Shop
 from .terminal import Terminal
 
 HEALTHY = r"QUORUM OK  3 of 3 voters up"
@@ -49,15 +49,15 @@ def without_features(cluster: Shop) -> Iterator[None]:
 
 
 def attach(cluster: Shop) -> str:
-    with connected(cluster, 15) as terminal:
+    with connected(cluster, 16) as terminal:
         terminal.press("2")
-        return terminal.picture("Members", r"web-3 +10\.0\.1\.3:8301 +alive")
+        return terminal.picture("Members", rf"{FAILING_NODE} +10\.0\.2\.11 +alive")
 
 
 def overview(cluster: Shop) -> str:
     with connected(cluster, 23) as terminal:
         return terminal.picture(
-            HEALTHY, "can lose 1", "payments-api 1/2 up", "Needs attention", "503 Service Unavailable"
+            HEALTHY, "can lose 1", "payments-api 1/2 up", "connection refused", "503 Service Unavailable"
         )
 
 
@@ -69,15 +69,15 @@ def doctor(cluster: Shop) -> str:
 
 
 def failing_check(cluster: Shop) -> str:
-    with connected(cluster, 16) as terminal:
-        terminal.press("4", "Enter")
-        return terminal.picture("Instances of payments-api", "web-2 .* critical", "db-1:5432 refused the connection")
+    with connected(cluster, 18) as terminal:
+        terminal.press("4", "j", "j", "Enter")
+        return terminal.picture("Instances of payments-api", "x7k2 .* critical", "503 Service", "postgres-orders:5432")
 
 
 def drain(cluster: Shop) -> str:
     with connected(cluster, 25) as terminal:
         terminal.press("2")
-        terminal.run("goto web-1")
+        terminal.run(f"goto {HEALTHY_NODE}")
         terminal.press("M")
         terminal.shows("Your token is withheld")
         # The console accepts Ctrl-T only once its note about the token has been on the screen for a moment.
@@ -89,11 +89,11 @@ def drain(cluster: Shop) -> str:
 def log(cluster: Shop) -> str:
     with connected(cluster, 16) as terminal:
         terminal.press("2")
-        terminal.run("goto web-2")
+        terminal.run(f"goto {FAILING_NODE}")
         terminal.press("f")
         terminal.shows("D tries")
         terminal.press("D")
-        return terminal.picture("Log of web-2", "following", "Check is now critical")
+        return terminal.picture(f"Log of {FAILING_NODE}", "following", "Check is now critical")
 
 
 def edit_key(cluster: Shop) -> str:
@@ -154,10 +154,10 @@ def tokens(cluster: Shop) -> str:
 
 def scripts(cluster: Shop) -> str:
     with cluster.shell(40) as terminal:
-        terminal.enter('console services; echo "exit code $?"')
+        terminal.enter('console get services --filter status!=passing; echo "exit code $?"')
         terminal.shows("exit code 2")
-        terminal.enter("console impact web-1 srv-3")
-        return terminal.picture("payments-api loses its last healthy instance", r"\n\$ *\n")
+        terminal.enter(f"console impact {FOLLOWER}")
+        return terminal.picture("no service loses", r"\n\$ *\n")
 
 
 def apply(cluster: Shop) -> str:
@@ -192,7 +192,7 @@ def election(cluster: Shop) -> str:
         # The recording runs for a while, so that the timeline fills.
         terminal.record(8, "Elections")
         with killed(cluster, LEADER):
-            terminal.record(5, rf"★ (?!{LEADER})srv-\d leads")
+            terminal.record(5, rf"★ (?!{LEADER})\S+ (leads )?term")
             return terminal.picture("2 of 3 voters up", "no writes for", "won")
 
 
@@ -213,7 +213,7 @@ def recovery(cluster: Shop) -> str:
     with connected(cluster, 32) as terminal, killed(cluster, LEADER, FOLLOWER):
         terminal.shows("NO QUORUM")
         terminal.press("o")
-        return terminal.picture("peers.json", "srv-1")
+        return terminal.picture("peers.json", ATTACHED)
 
 
 def console(cluster: Shop) -> str:

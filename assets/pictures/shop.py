@@ -1,13 +1,16 @@
-"""The cluster in the pictures: three servers and three clients with TLS and ACLs, and the services of a shop.
+"""The cluster in the pictures: the nodes and services of `shop.json`, with TLS and ACLs.
 
 Each agent has an address of its own on the loopback of a private network namespace.
 """
 
 import json
 import os
+import re
 import subprocess
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
+from socketserver import ThreadingTCPServer
 from typing import Any
 
 from lab.cluster import Cluster, until
@@ -17,18 +20,21 @@ from lab.launcher import Settings
 
 from .terminal import Terminal
 
-SERVERS = {f"srv-{number}": f"10.0.0.{number}" for number in (1, 2, 3)}
-CLIENTS = {f"web-{number}": f"10.0.1.{number}" for number in (1, 2, 3)}
+DATA = json.loads(Path(__file__).with_suffix(".json").read_text(encoding="utf-8"))
+SERVERS = {node["name"]: node["address"] for node in DATA["nodes"] if node["is_server"]}
+CLIENTS = {node["name"]: node["address"] for node in DATA["nodes"] if not node["is_server"]}
 ADDRESSES = SERVERS | CLIENTS
-# The console is attached to srv-1, so the scenes can kill these two servers without cutting it off.
-LEADER, FOLLOWER = "srv-2", "srv-3"
-SERVICES = {
-    "web-1": [("web", 8080, "v1"), ("payments-api", 9090, "stable"), ("search-api", 9200, "internal")],
-    "web-2": [("web", 8080, "v1"), ("payments-api", 9090, "canary"), ("redis", 6379, "primary")],
-    "web-3": [("web", 8080, "v2"), ("search-api", 9200, "internal"), ("redis", 6379, "replica")],
+# The console is attached to the first server, so the scenes can kill the other two without cutting it off.
+ATTACHED, LEADER, FOLLOWER = SERVERS
+INSTANCES = DATA["instances"]
+# The nodes of the two instances of payments-api.
+HEALTHY_NODE, FAILING_NODE = (it["node"] for it in INSTANCES if it["service"] == "payments-api")
+# The status and the body with which each instance answers its check. The others refuse the connection.
+RESPONSES = {
+    (ADDRESSES[it["node"]], it["port"]): (int(found[1]), found[2])
+    for it in INSTANCES
+    if (found := re.search(r": (\d{3}) .* Output: (.*)", it["output"]))
 }
-# The one instance whose check fails.
-FAILING = "10.0.1.2:9090"
 # The description of each token, with the name and the rules of its policy.
 TOKENS = {
     "deploy pipeline": ("shop-deploy", 'key_prefix "shop/" { policy = "write" }\n' + grant("read", "service", "node")),
@@ -51,10 +57,10 @@ class Health(BaseHTTPRequestHandler):
     """Answers the HTTP checks of all services."""
 
     def do_GET(self) -> None:
-        is_failing = self.headers["Host"] == FAILING
-        self.send_response(503 if is_failing else 200)
+        status, body = RESPONSES[self.connection.getsockname()]
+        self.send_response(status)
         self.end_headers()
-        self.wfile.write(b"db-1:5432 refused the connection" if is_failing else b"ok")
+        self.wfile.write(body.encode())
 
     def log_message(self, *_: object) -> None:
         pass
@@ -70,7 +76,7 @@ class Shop(Cluster):
         self.token = TOKEN
         # The console gets its cluster from the environment, as from the file that `agent secure init` writes.
         self.console_env = dict(self.env) | {
-            "CONSUL_HTTP_ADDR": f"https://{SERVERS['srv-1']}:8501",
+            "CONSUL_HTTP_ADDR": f"https://{SERVERS[ATTACHED]}:8501",
             "EDITOR": f"{directory}/bin/editor",
             "CONSUL_HTTP_TOKEN": TOKEN,
             "CONSUL_CACERT": f"{directory}/ca.pem",
@@ -82,8 +88,8 @@ class Shop(Cluster):
         """Starts all agents, and returns when services, tokens, keys and a lock are in place."""
         for address in ADDRESSES.values():
             subprocess.run(["ip", "address", "add", f"{address}/32", "dev", "lo"], check=True)
-        for port in {port for services in SERVICES.values() for _, port, _ in services}:
-            threading.Thread(target=ThreadingHTTPServer(("", port), Health).serve_forever, daemon=True).start()
+        for address in RESPONSES:
+            threading.Thread(target=ThreadingTCPServer(address, Health).serve_forever, daemon=True).start()
         certify(self.directory, "ca")
         certify(self.directory, "operator")
         for node in SERVERS:
@@ -97,12 +103,13 @@ class Shop(Cluster):
         self.put("kv-history/shop/")
         for key, value in KEYS.items():
             self.deploy(key, value)
-        instances = sum(map(len, SERVICES.values()))
-        passing = len(ADDRESSES) + instances - 1
-        until("the checks pass", lambda: len(self.get("health/state/passing")) == passing)
-        session = self.put("session/create", {"Name": "payments-settlement", "Node": "web-1"})
-        self.put(f"kv/service/payments-api/leader?acquire={session['ID']}", "web-1")
+        until("all checks have run", lambda: self.checks_with_output() == len(ADDRESSES) + len(INSTANCES))
+        session = self.put("session/create", {"Name": "payments-settlement", "Node": HEALTHY_NODE})
+        self.put(f"kv/service/payments-api/leader?acquire={session['ID']}", HEALTHY_NODE)
         self.restore_leader()
+
+    def checks_with_output(self) -> int:
+        return sum(bool(check["Output"]) for check in self.get("health/state/any"))
 
     def add(self, node: str) -> None:
         address = ADDRESSES[node]
@@ -119,7 +126,7 @@ class Shop(Cluster):
             "addresses": {"http": loopback(node)},
             # The default of 5 minutes would delay the output of checks.
             "check_update_interval": "1s",
-            "services": [service(address, *it) for it in SERVICES.get(node, [])],
+            "services": [service(it) for it in INSTANCES if it["node"] == node],
         }
         self.configure(node, settings)
         self.start(node)
@@ -128,7 +135,8 @@ class Shop(Cluster):
         for description, (policy, rules) in TOKENS.items():
             self.create_token(policy, rules, Description=description, SecretID=secret(description))
         for node in ADDRESSES:
-            self.create_token(node, agent_rules(node), Description=f"agent {node}", SecretID=secret(node))
+            policy = node.split(".")[0]
+            self.create_token(policy, agent_rules(node), Description=f"agent {node}", SecretID=secret(node))
 
     def client(self, host: str, seconds: float) -> Client:
         return Client(loopback(host), timeout_s=seconds)
@@ -167,6 +175,8 @@ def loopback(node: str) -> str:
     return ADDRESSES[node].replace("10.", "127.", 1)
 
 
-def service(address: str, name: str, port: int, tag: str) -> Settings:
-    check = {"name": "health", "http": f"http://{address}:{port}/health", "interval": "3s", "timeout": "2s"}
-    return {"name": name, "port": port, "tags": [tag], "token": secret("service registration"), "check": check}
+def service(instance: dict[str, Any]) -> Settings:
+    url = f"http://{ADDRESSES[instance['node']]}:{instance['port']}/health"
+    check = {"name": "health", "http": url, "interval": "5s", "timeout": "4s"}
+    own = {key: instance[key] for key in ("id", "port", "tags")}
+    return own | {"name": instance["service"], "token": secret("service registration"), "check": check}
