@@ -16,6 +16,8 @@ from .shop import ATTACHED, CONFIG, FAILING_NODE, FOLLOWER, HEALTHY_NODE, KEYS, 
 from .terminal import Terminal
 
 HEALTHY = r"QUORUM OK  3 of 3 voters up"
+# Long names make the verdict take its short form.
+ONE_LOST = r"QUORUM OK +2( of 3 voters|/3) up"
 DEPLOY = secret("deploy pipeline")
 
 
@@ -193,7 +195,7 @@ def election(cluster: Shop) -> str:
         terminal.record(8, "Elections")
         with killed(cluster, LEADER):
             terminal.record(5, rf"★ (?!{LEADER})\S+ (leads )?term")
-            return terminal.picture("2 of 3 voters up", "no writes for", "won")
+            return terminal.picture(ONE_LOST, "no writes for", "won")
 
 
 def replay(cluster: Shop) -> str:
@@ -206,7 +208,7 @@ def replay(cluster: Shop) -> str:
     with cluster.screen(28, "replay", "recording") as terminal:
         terminal.shows(HEALTHY)
         terminal.press("{", "Space")
-        return terminal.picture("◀|▶|recorded", "QUORUM OK  2 of 3 voters up", f"leader {LEADER} lost")
+        return terminal.picture("◀|▶|recorded", ONE_LOST, "election: .* leads term")
 
 
 def recovery(cluster: Shop) -> str:

@@ -21,8 +21,8 @@ from lab.launcher import Settings
 from .terminal import Terminal
 
 DATA = json.loads(Path(__file__).with_suffix(".json").read_text(encoding="utf-8"))
-SERVERS = {node["name"]: node["address"] for node in DATA["nodes"] if node["is_server"]}
-CLIENTS = {node["name"]: node["address"] for node in DATA["nodes"] if not node["is_server"]}
+SERVERS: dict[str, str] = {node["name"]: node["address"] for node in DATA["nodes"] if node["is_server"]}
+CLIENTS: dict[str, str] = {node["name"]: node["address"] for node in DATA["nodes"] if not node["is_server"]}
 ADDRESSES = SERVERS | CLIENTS
 # The console is attached to the first server, so the scenes can kill the other two without cutting it off.
 ATTACHED, LEADER, FOLLOWER = SERVERS
