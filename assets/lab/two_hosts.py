@@ -43,6 +43,8 @@ class Shell(Terminal):
     def __init__(self, directory: Path, machine: str) -> None:
         super().__init__(directory, "vagrant", "ssh", machine)
         self.prompt = rf"vagrant@{machine}:~\$\s*\Z"
+        # Vagrant locks the machine while it connects, and refuses a second login meanwhile.
+        self.shows(self.prompt)
 
     def run(self, command: str, output: str) -> None:
         """Waits for the prompt, and runs the command on an empty screen."""
