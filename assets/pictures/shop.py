@@ -88,8 +88,8 @@ class Shop(Cluster):
         """Starts all agents, and returns when services, tokens, keys and a lock are in place."""
         for address in ADDRESSES.values():
             subprocess.run(["ip", "address", "add", f"{address}/32", "dev", "lo"], check=True)
-        for address in RESPONSES:
-            threading.Thread(target=ThreadingTCPServer(address, Health).serve_forever, daemon=True).start()
+        for listener in RESPONSES:
+            threading.Thread(target=ThreadingTCPServer(listener, Health).serve_forever, daemon=True).start()
         certify(self.directory, "ca")
         certify(self.directory, "operator")
         for node in SERVERS:
