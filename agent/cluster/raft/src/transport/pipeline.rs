@@ -1,7 +1,7 @@
 //! Replicates to one follower without waiting for the answer to each batch.
 //!
-//! A request without entries is a commit notice. It is held back for a moment, since the next batch carries the commit
-//! index too.
+//! A request without entries is a commit notice. While writes follow each other, it is held back for a moment, since
+//! the next batch carries the commit index too. That of a lone write goes at once, since readers at the follower wait.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,6 +25,8 @@ const ENTRIES_IN_FLIGHT_MAX: usize = 8;
 const BYTES_IN_FLIGHT_MAX: u32 = 64 << 10;
 /// How long a commit notice waits for a batch to replace it. Timers round it up to the next millisecond.
 const NOTICE_LINGER: Duration = Duration::from_micros(500);
+/// Writes follow each other if a batch comes within this time after the answer to the previous one.
+const WRITE_GAP_MAX: Duration = Duration::from_millis(2);
 
 type Request = AppendEntriesRequest<Config>;
 pub(super) type Acknowledgement = Result<AppendResult<Config>, RpcError>;
@@ -47,6 +49,10 @@ struct Pipeline<'c> {
     takes_requests: bool,
     /// The commit notice that is held back, with the time at which it is due.
     notice: Option<(Request, Moment)>,
+    /// The time at which a batch was last answered.
+    answered_at: Option<Moment>,
+    /// Whether the last batch came within [`WRITE_GAP_MAX`].
+    is_busy: bool,
     in_flight: VecDeque<InFlight>,
     /// The awaited answers, in the order of `in_flight`.
     answers: FuturesOrdered<BoxFuture<'c, Acknowledgement>>,
@@ -65,6 +71,8 @@ pub(super) fn run<'c>(
         requests,
         takes_requests: true,
         notice: None,
+        answered_at: None,
+        is_busy: false,
         in_flight: VecDeque::new(),
         answers: FuturesOrdered::new(),
     });
@@ -117,7 +125,8 @@ impl Pipeline<'_> {
         for earlier in &mut self.in_flight {
             earlier.is_success_withheld |= earlier.last == notice.prev_log_id;
         }
-        let due = self.notice.as_ref().map_or_else(|| clock::now() + NOTICE_LINGER, |(_, due)| *due);
+        let linger = if self.is_busy { NOTICE_LINGER } else { Duration::ZERO };
+        let due = self.notice.as_ref().map_or_else(|| clock::now() + linger, |(_, due)| *due);
         self.notice = Some((notice, due));
     }
 
@@ -147,13 +156,19 @@ impl Pipeline<'_> {
             self.takes_requests = false;
         }
         let follows_batch = self.entries_in_flight() > 0;
+        if entries > 0 {
+            self.is_busy = follows_batch || self.answered_at.is_some_and(|at| clock::now().since(at) < WRITE_GAP_MAX);
+        }
         let last = request.last_log_id();
         self.in_flight.push_back(InFlight { last, entries, bytes, is_success_withheld: false });
         self.answers.push_back(self.client.append(request, follows_batch).boxed());
     }
 
     fn acknowledge(&mut self, answer: Acknowledgement) -> Option<Acknowledgement> {
-        let InFlight { last, is_success_withheld, .. } = self.in_flight.pop_front()?;
+        let InFlight { last, entries, is_success_withheld, .. } = self.in_flight.pop_front()?;
+        if entries > 0 {
+            self.answered_at = Some(clock::now());
+        }
         if matches!(answer, Ok(Ok(matched)) if matched == last) {
             return (!is_success_withheld).then_some(answer);
         }
