@@ -11,7 +11,7 @@ from pathlib import Path
 from lab import programs
 from lab.isolation import isolate
 from lab.launcher import ExitedError
-from upgrade import storage
+from upgrade import reads, storage
 from upgrade.interfaces import interfaces, lost
 from upgrade.state import FIRST_RELEASE
 
@@ -55,6 +55,8 @@ def main() -> int:
     agent = args.agent or programs.built("agent")
     if args.rolling_from:
         results = list(storage.rolling(args.rolling_from, agent, args.release))
+        if not args.release:
+            results += reads.in_mixed_cluster(args.rolling_from, agent)
     elif args.record:
         console, out = args.console or programs.built("console"), DATA / args.record
         if out.exists():

@@ -11,7 +11,6 @@ use tempfile::TempDir;
 
 use crate::{Agent, Answer, Host, Lan, SHORT_INTERVALS, eventually, http_request_with, run_command, scratch};
 
-const MANAGEMENT_TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000001";
 const AGENT_TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000002";
 const AGENT_RULES: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { policy = "read" }"#;
 const READ_ONLY_RULES: &str = r#"operator = "read" agent_prefix "" { policy = "read" }
@@ -31,6 +30,7 @@ pub struct Production {
 impl Production {
     /// The address of the HTTP API on each agent's own host. Other hosts reach HTTPS at port 8501.
     pub const HTTP: &str = "127.0.0.1:8500";
+    pub const MANAGEMENT_TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000001";
     pub const READ_ONLY_TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000003";
     /// The name in the certificate of the servers.
     pub const SERVER_NAME: &str = "server.fra.consul";
@@ -78,7 +78,7 @@ impl Production {
 
     /// Sends a request with the management token to an agent, from its own host.
     pub fn ask(&self, at: usize, line: &str, body: &str, timeout: Duration) -> io::Result<Answer> {
-        self.ask_as(MANAGEMENT_TOKEN, at, line, body, timeout)
+        self.ask_as(Self::MANAGEMENT_TOKEN, at, line, body, timeout)
     }
 
     pub fn ask_as(&self, token: &str, at: usize, line: &str, body: &str, timeout: Duration) -> io::Result<Answer> {
@@ -105,7 +105,7 @@ impl Production {
         let name = format!("s{at}");
         let home = self.dir.path().join(&name);
         let [cert_file, key_file] = self.identity(if is_server { "server" } else { "client" });
-        let tokens = json!({ "initial_management": MANAGEMENT_TOKEN, "agent": AGENT_TOKEN });
+        let tokens = json!({ "initial_management": Self::MANAGEMENT_TOKEN, "agent": AGENT_TOKEN });
         let config = json!({
             "node_name": name,
             "datacenter": "fra",

@@ -1,4 +1,5 @@
-//! Writes and reads that follow each other through the client agent of a production cluster, under faults.
+//! Writes and reads that follow each other through the client agent of a production cluster, under faults and
+//! restores.
 //!
 //! The client answers a repeated read from its own rendering if a server confirms the tag. Such a read must still have
 //! the last acknowledged write, and exactly the rows that its token may read at that time.
@@ -9,7 +10,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::supervision::{LIMIT, alarm};
-use crate::support::{Answer, Production, simulate, within};
+use crate::support::secured::command;
+use crate::support::{Answer, Production, scratch, simulate, within};
 
 const SERVERS: [usize; 3] = [0, 1, 2];
 /// Each node has an instance of `web`, and the only instance of a service with the node's name.
@@ -30,14 +32,18 @@ fn reads_through_a_client_have_the_last_write_and_the_rows_of_their_token() {
     let mut run = Run::new(&cluster);
     run.round("without a fault", BOTH_MODES);
     run.check_cache("without a fault");
+    run.restore("without a fault");
 
     // Each server is killed in turn, so that the leader and the client's server are among them.
     for server in SERVERS {
         let ended = agents[server].stop(Signal::KILL);
         assert_eq!(ended.code, None, "server {server} had ended unasked: {}", ended.output);
         run.round(&format!("with server {server} killed"), BOTH_MODES);
+        run.restore(&format!("with server {server} killed"));
+        // The server returns with the state from before the restore.
         agents[server].launch_again();
         agreed_leader(&cluster, &SERVERS);
+        run.check_readers(&format!("after the return of server {server}"), BOTH_MODES);
     }
 
     // The client still reaches the deposed leader, which may answer default reads until its lease ends.
@@ -86,23 +92,53 @@ impl<'a> Run<'a> {
         // after the token is deleted, and must not serve it to that token.
         let doomed = self.create_token(self.readers[0].policy.clone(), self.readers[0].nodes.clone());
         self.register_next_version();
-        for reader in self.readers.iter().chain([&doomed]) {
-            self.check_rows(reader, when, modes);
-        }
+        self.check_readers(when, modes);
+        self.check_rows(&doomed, when, modes);
 
         // A changed policy changes the token's rows, but not the index of the catalog.
         let nodes = if self.readers[1].nodes.len() == 1 { vec!["b", "c"] } else { vec!["c"] };
         let id = &self.readers[1].policy;
         self.write(&format!("PUT /v1/acl/policy/{id}"), &json!({ "Name": id, "Rules": rules(&nodes) }));
         self.readers[1].nodes = nodes;
+        self.check_readers(when, modes);
+
+        self.write(&format!("DELETE /v1/acl/token/{}", doomed.accessor), &Value::Null);
+        self.check_refusal(&doomed, when, modes);
+    }
+
+    /// Saves a backup, makes a round and a token, and restores the backup: the rows and the policy are those of the
+    /// backup again, and the token is unknown.
+    fn restore(&mut self, when: &str) {
+        let dir = scratch();
+        let backup = dir.path().join("backup.snap");
+        self.run_command(&format!("snapshot save {}", backup.display()));
+        let saved_version = self.version;
+        let saved_nodes = self.readers[1].nodes.clone();
+
+        self.round(when, BOTH_MODES);
+        let later = self.create_token(self.readers[0].policy.clone(), self.readers[0].nodes.clone());
+        self.check_rows(&later, when, BOTH_MODES);
+        self.check_cache(when);
+
+        self.run_command(&format!("snapshot restore {}", backup.display()));
+        self.version = saved_version;
+        self.readers[1].nodes = saved_nodes;
+        let when = &format!("after a restore {when}");
+        self.check_readers(when, BOTH_MODES);
+        self.check_refusal(&later, when, BOTH_MODES);
+        self.check_cache(when);
+    }
+
+    fn check_readers(&self, when: &str, modes: &[&str]) {
         for reader in &self.readers {
             self.check_rows(reader, when, modes);
         }
+    }
 
-        self.write(&format!("DELETE /v1/acl/token/{}", doomed.accessor), &Value::Null);
+    fn check_refusal(&self, reader: &Reader, when: &str, modes: &[&str]) {
         for path in paths(modes) {
-            let answer = self.read(&doomed, &path);
-            assert_eq!(answer.status, 403, "{path} with a deleted token, {when}: {}", answer.body);
+            let answer = self.read(reader, &path);
+            assert_eq!(answer.status, 403, "{path} with a token that is gone, {when}: {}", answer.body);
         }
     }
 
@@ -140,6 +176,12 @@ impl<'a> Run<'a> {
 
     fn write(&self, line: &str, body: &Value) -> Value {
         self.cluster.succeed(self.cluster.client(), line, &body.to_string())
+    }
+
+    fn run_command(&self, line: &str) {
+        let host = &self.cluster.lan.hosts[self.cluster.client()];
+        let run = || host.within(|| command(Production::HTTP, Production::MANAGEMENT_TOKEN, line));
+        within(LIMIT, line, run, Result::is_ok).expect("a success");
     }
 
     fn register_next_version(&mut self) {
