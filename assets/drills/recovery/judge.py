@@ -73,7 +73,7 @@ class Reason:
     name: str
     kind: str
     applies: Callable[[Steps, Finding], bool]
-    # A text from the row of compat.md that documents the refusal.
+    # A text from the entry of compat.md that documents the refusal.
     compat: str
     advice: str
 

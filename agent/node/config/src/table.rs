@@ -1,7 +1,7 @@
 //! The keys of configuration files: one row for each key of Consul 1.8.7 and of later releases, sorted by path.
 //!
-//! To add a key, add its row here and read it in `builder.rs`. A test then prints the line that
-//! `assets/docs/configuration.md` needs.
+//! To add a key, add its row here and read it in `builder.rs`. Then `UPDATE_DOCS=1 cargo test -p
+//! agent-config` rewrites `assets/docs/configuration.md`.
 
 use super::key::Kind::{
     Address, Addresses, Block, Blocks, Bool, Duration, Float, Hosts, Int, Text, TextList, TextMap, Uint, Uint32, Uint64,
