@@ -8,6 +8,7 @@ use shared_text::format;
 use shared_time::WallTime;
 
 use crate::timeline::{Phase, Timeline};
+use crate::wording::short_name::shorten;
 
 const WIDTH: f64 = 1_000.0;
 const LABELS: f64 = 130.0;
@@ -56,10 +57,15 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
     let mut labelled = f64::MIN;
     let mut has_room = |at: f64| (at - labelled >= TERM_SPACING).then(|| labelled = at).is_some();
     let tick = |part: i64| WallTime::from_micros(start.micros() + end.micros_since(start).cast_signed() / 4 * part);
+    let name_of = |node: &str| {
+        let all = timeline.nodes_since(start).map(|(node, _)| node);
+        let name = if node.chars().count() > NAME_CHARS_MAX { shorten(node, all, "…") } else { node.to_owned() };
+        format::clean(&name).chars().take(NAME_CHARS_MAX).collect::<String>()
+    };
     html! {
         svg .timeline role="img" aria-label=(t!("the role of each server over time")) viewBox=(format!("0 0 {WIDTH} {}", middle(legend) + ROW / 2.0)) {
             @for (row, (node, intervals)) in timeline.nodes_since(start).enumerate() {
-                (label("", 0.0, middle(row), "start", &format::clean(node).chars().take(NAME_CHARS_MAX).collect::<String>()))
+                (label("", 0.0, middle(row), "start", &name_of(node)))
                 @for (at, interval) in intervals.iter().enumerate().filter(|(_, it)| it.phase != Phase::Unknown) {
                     @let until = intervals.get(at + 1).map_or(end, |next| next.at);
                     @let (class, thickness, word) = style(interval.phase);

@@ -6,6 +6,7 @@ pub mod consequences;
 pub mod election_text;
 pub mod event_text;
 pub mod member_text;
+pub mod short_name;
 pub mod verdict_line;
 
 use std::borrow::Cow;

@@ -4,6 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::timeline::{Interval, Phase, Span, Timeline, phase_at};
+use shared_cluster::wording::short_name::shorten;
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
@@ -111,7 +112,7 @@ impl TimelineView<'_> {
         for &(node, stretches) in &nodes {
             let all = self.timeline.nodes().map(|(node, _)| node);
             let is_cut = text_width::of(node) > usize::from(name);
-            let short = is_cut.then(|| super::short_names::shorten(node, all, self.theme.lines().ellipsis));
+            let short = is_cut.then(|| shorten(node, all, self.theme.lines().ellipsis));
             label(buf, at, short.as_deref().unwrap_or(node), Part::Text);
             self.draw_phases(line(at), buf, stretches);
             self.draw_wins(line(at), buf, node);
