@@ -290,6 +290,11 @@ async fn subscribe(request: Request<RecvStream>, out: &mut SendStream<Bytes>, co
             () = &mut permissions_changed => return Err(Status::Aborted),
             _ = poll_fn(|context| out.poll_reset(context)) => return Ok(()),
         };
+        // The watch misses a change that is undone within its pause. Rows that were read meanwhile would stay with the
+        // client, since no later event corrects them.
+        if !permissions.holds().await {
+            return Err(Status::Aborted);
+        }
         if send(out, frames).await.is_none() {
             out.send_reset(Reason::CANCEL);
             return Ok(());

@@ -28,11 +28,16 @@ impl PermissionWatch {
         Self { backend, initial }
     }
 
+    /// Whether the token has its initial permissions now.
+    pub async fn holds(&self) -> bool {
+        self.backend.authorizer().boxed().await.ok() == self.initial
+    }
+
     /// Returns once the permissions differ. The leader deletes an expired token within a second.
-    pub async fn changed(self) {
+    pub async fn changed(&self) {
         let Some(server) = &self.backend.local else { return std::future::pending().await };
         let mut changes = server.acl_changes();
-        while self.backend.authorizer().boxed().await.ok() == self.initial {
+        while self.holds().await {
             sleep(PAUSE).await;
             // If the primary datacenter or the leader has resolved the token, a change shows on this server only when
             // the token's cache entry expires. Nothing signals that, so such a token is polled.
