@@ -75,9 +75,11 @@ impl AgentCache {
 impl Feed {
     async fn run<C: Call>(&self, call: &C) {
         let Self { cache, backend, key, states } = self;
-        // An entry of a remote datacenter is refreshed at least once in the token's TTL, because only a reply shows
-        // that the token is still accepted there.
-        let token_ttl = backend.acl_settings().filter(|_| backend.is_remote()).map(|it| it.ttl.max(FAILURE_PAUSE));
+        // A blocking query waits no longer than the token's TTL. A change of permissions does not wake it, and this
+        // agent misses one that is undone within the TTL.
+        let token_ttl = backend.acl_settings().map(|it| it.ttl.max(FAILURE_PAUSE));
+        // Only a reply shows that a remote datacenter still accepts the token, so the rate limit yields to the TTL.
+        let delay_max = token_ttl.filter(|_| backend.is_remote()).unwrap_or(IDLE_TIME_MAX);
         let mut bucket = TokenBucket::new(backend.call_limits().cache_refresh, clock::now());
         let mut next_view_at = clock::now();
         loop {
@@ -96,7 +98,7 @@ impl Feed {
             }
             let has_begun = !matches!(*states.borrow(), State::Starting);
             if has_begun {
-                await_rate_limit(backend, &mut bucket, token_ttl.unwrap_or(IDLE_TIME_MAX)).await;
+                await_rate_limit(backend, &mut bucket, delay_max).await;
             }
             match self.poll(call, token_ttl.unwrap_or_default()).boxed().await {
                 Some(pause) => sleep(pause).await,
