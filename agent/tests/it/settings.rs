@@ -128,6 +128,21 @@ fn entry_fetch_rate_holds_refreshes_back_until_a_reload_lifts_it() {
 }
 
 #[test]
+fn entry_fetch_rate_does_not_count_a_blocking_query_that_timed_out() {
+    simulate!();
+    let dirs = [scratch(), scratch()];
+    let server = server_with_acls(dirs[0].path());
+    let acl = r#"-hcl=acl { enabled = true default_policy = "deny" token_ttl = "1s" }"#;
+    let rate = "-hcl=cache { entry_fetch_rate = 0.001 entry_fetch_max_burst = 1 }";
+    let client = client(dirs[1].path(), &server, &[acl, rate]);
+    let cached = || client.get(&format!("/v1/catalog/service/web?cached&{ROOT}")).json().as_array().map(Vec::len);
+    throughout(Duration::from_secs(5), "no instance", cached, |count| *count == Some(0));
+    let body = r#"{"Node": "a", "Address": "127.0.0.1", "Service": {"Service": "web"}}"#;
+    assert_eq!(server.put(&format!("/v1/catalog/register?{ROOT}"), body).status, 200);
+    eventually("the refresh", cached, |count| *count == Some(1));
+}
+
+#[test]
 fn a_client_learns_of_a_deleted_role_within_role_ttl() {
     simulate!();
     let dirs = [scratch(), scratch()];

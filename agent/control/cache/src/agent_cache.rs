@@ -16,7 +16,7 @@ use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
 use crate::revalidation::{CacheControl, Slot, count_read, survives};
-use crate::store::{Key, Store, list_weight};
+use crate::store::{Key, Store, Visit, list_weight};
 use crate::subscriptions::{FAILURE_PAUSE, Frequency, State, States, Subscriptions};
 use crate::{Answer, ConditionalRead};
 
@@ -64,8 +64,8 @@ impl AgentCache {
     }
 
     /// Begins a read from the servers, for which they send only what the cache lacks.
-    pub fn begin_read<C: Read>(&self, backend: &Backend, call: &C, is_blocking: bool) -> ConditionalRead<'_> {
-        self.0.store.begin(backend, call, is_blocking)
+    pub fn begin_read<C: Read>(&self, backend: &Backend, call: &C) -> ConditionalRead<'_> {
+        self.0.store.begin(backend, call)
     }
 
     pub(crate) async fn read<C: Call>(
@@ -74,7 +74,7 @@ impl AgentCache {
         call: &C,
         options: ReadOptions,
     ) -> Result<Reply<Answer>, Error> {
-        let read = self.begin_read(backend, call, options.min_index > 0);
+        let read = self.begin_read(backend, call);
         let reply = backend.call_lazy(call, options, read.reuse()).await?;
         read.complete(reply).await
     }
@@ -99,11 +99,11 @@ impl AgentCache {
         let slot = Slot::new(self, backend, Key::of_call(backend, call)).await?;
         // The state is read first, since a subscription stores an answer before it publishes it.
         let state = self.0.subscriptions.find(&slot.key).map(|states| states.borrow().clone());
-        let (last, reads) = slot.visit::<Cached<Answer>>();
+        let Visit { last, reads, is_first } = slot.visit::<Cached<Answer>>();
         match (state, &last) {
             (Some(State::Current(cached)), Some(_)) => return Ok(Cached { age: Some(Duration::ZERO), ..cached }),
-            // The server of a view follows the token's permissions.
-            (Some(State::Current(cached)), None) if cached.is_streamed => {
+            // A blocking query has started this view, and its server follows the token's permissions.
+            (Some(State::Current(cached)), None) if cached.is_streamed && is_first => {
                 slot.put(cached.clone(), list_weight(&cached.reply.answer));
                 return Ok(cached);
             }

@@ -14,8 +14,7 @@ use shared_time::Moment;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::store::{Key, is_same};
-use crate::subscriptions::Frequency;
+use crate::store::{Key, Visit, is_same};
 use crate::{AgentCache, Cached};
 
 /// How long a request waits for the servers if its last result could be served instead. The time is below the shortest
@@ -65,7 +64,7 @@ impl AgentCache {
         weigh: fn(&T) -> usize,
     ) -> Result<Cached<T>, Error> {
         let slot = Slot::new(self, backend, Key::new(backend, request)).await?;
-        let (last, _) = slot.visit();
+        let last = slot.visit().last;
         let (value, age) = slot.revalidate(backend, last, control, fetch, weigh).await?;
         count_read(age.is_some());
         Ok(Cached::new(Reply::without_index(value), age))
@@ -93,7 +92,7 @@ impl Slot {
         Ok(Self { cache: cache.clone(), key, authorizer, is_unrestricted })
     }
 
-    pub(crate) fn visit<T: Clone + 'static>(&self) -> (Option<LastResult<T>>, Frequency) {
+    pub(crate) fn visit<T: Clone + 'static>(&self) -> Visit<T> {
         self.cache.0.store.visit(&self.key, self.authorizer.as_ref(), self.is_unrestricted)
     }
 

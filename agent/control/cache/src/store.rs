@@ -36,7 +36,7 @@ const READERS_MAX: usize = 4_096;
 /// The approximate memory that a query, a token's result and a row take in addition to their content.
 const QUERY_BYTES: usize = 1_024;
 const READER_BYTES: usize = 512;
-const ROW_BYTES: usize = 80;
+const ROW_BYTES: usize = 104;
 const EVICTIONS: &str = "quorate.cache.evicted";
 
 /// A request, and the digest of the token that makes it.
@@ -75,12 +75,23 @@ struct Query {
 #[derive(Default)]
 struct Known {
     /// The rows that are in use, in the order of their IDs.
-    rows: Vec<Arc<Row>>,
+    rows: Vec<Arc<KeptRow>>,
     ids: Option<KnownRows>,
     /// The servers' tags, and at the same positions their answers.
     etags: Vec<ETag>,
     answers: Vec<Reply<Answer>>,
     weight: usize,
+}
+
+/// The store's one reference to a row. All versions of a [`Known`] share it, so that further references are those of
+/// answers, however many versions the reads in flight hold.
+struct KeptRow(Arc<Row>);
+
+/// The state of a token's entry at a read.
+pub(crate) struct Visit<T> {
+    pub(crate) last: Option<LastResult<T>>,
+    pub(crate) reads: Frequency,
+    pub(crate) is_first: bool,
 }
 
 /// A token that reads a query from the cache.
@@ -115,7 +126,7 @@ impl ConditionalRead<'_> {
         let Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } = reply;
         let sent = answer.encode().await?;
         let to_row = |element: &[u8]| match rows::position(element) {
-            Some(position) => known?.rows.get(position).cloned(),
+            Some(position) => known?.rows.get(position).map(|kept| Arc::clone(&kept.0)),
             None => Some(Row::new(self.store.row_key, element)),
         };
         bulk::run_now(sent.len(), || {
@@ -149,11 +160,10 @@ impl Default for Query {
 }
 
 impl Store {
-    /// Begins a read. Adds no entry, because the request is not authorized yet. A blocking query names nothing, since
-    /// its server would keep that while it waits.
-    pub(crate) fn begin<C: Read>(&self, backend: &Backend, call: &C, is_blocking: bool) -> ConditionalRead<'_> {
+    /// Begins a read. Adds no entry, because the request is not authorized yet.
+    pub(crate) fn begin<C: Read>(&self, backend: &Backend, call: &C) -> ConditionalRead<'_> {
         let query = query_key(backend, &(C::METHOD, call));
-        let found = if is_blocking { None } else { self.queries.lock().get(&query).cloned() };
+        let found = self.queries.lock().get(&query).cloned();
         ConditionalRead { store: self, query, known: found.map(|it| Arc::clone(&it.lock().known)) }
     }
 
@@ -170,14 +180,14 @@ impl Store {
         let reply = Reply { etag: Some(ETag(self.row_key.id_of(&ids))), ..reply };
         self.change(query, |query| {
             let before = &query.known;
-            let find = |row: &Arc<Row>| before.rows.binary_search_by_key(&row.id, |it| it.id).ok();
+            let find = |row: &Arc<Row>| before.rows.binary_search_by_key(&row.id, |it| it.0.id).ok();
             let mut new_rows = Vec::new();
             let mut share = |row: Arc<Row>| {
                 let Some(at) = find(&row) else {
-                    new_rows.push(Arc::clone(&row));
+                    new_rows.push(Arc::new(KeptRow(Arc::clone(&row))));
                     return row;
                 };
-                Arc::clone(&before.rows[at])
+                Arc::clone(&before.rows[at].0)
             };
             let reply = reply.map(|rows| Answer { rows: rows.into_iter().map(&mut share).collect(), is_list });
             if servers_tag.is_some() || !new_rows.is_empty() {
@@ -187,16 +197,20 @@ impl Store {
         })
     }
 
-    /// Counts a read by a token with these permissions. Returns its last result, and its number of recent reads.
-    /// `is_unrestricted`: the token may read everything, such as by `acl.down_policy = "allow"`.
+    /// Counts a read by a token with these permissions. `is_unrestricted`: the token may read everything, such as by
+    /// `acl.down_policy = "allow"`.
     pub(crate) fn visit<T: Clone + 'static>(
         &self,
         key: &Key,
         authorizer: Option<&Arc<Authorizer>>,
         is_unrestricted: bool,
-    ) -> (Option<LastResult<T>>, Frequency) {
+    ) -> Visit<T> {
         self.change(&key.query, |query| {
             query.forget_idle_readers();
+            let is_first = !query.readers.contains(&key.token);
+            if !is_first {
+                self.queries.lock().give_second_chance(&key.query);
+            }
             let reader = query.readers.get_or_insert_mut(key.token, || Reader {
                 authorizer: None,
                 last: None,
@@ -209,7 +223,8 @@ impl Store {
                 reader.last = None;
             }
             reader.reads.count();
-            (reader.last.as_ref().and_then(|last| last.downcast_ref().cloned()), reader.reads)
+            let last = reader.last.as_ref().and_then(|last| last.downcast_ref().cloned());
+            Visit { last, reads: reader.reads, is_first }
         })
     }
 
@@ -276,17 +291,17 @@ impl Query {
 
 impl Known {
     /// Adds an answer, and drops those of lower indexes and the rows that nothing else refers to.
-    fn with(&self, key: RowKey, mut rows: Vec<Arc<Row>>, servers_tag: Option<ETag>, new: &Reply<Answer>) -> Self {
-        rows.extend(self.rows.iter().filter(|row| Arc::strong_count(row) > 1).cloned());
-        rows.sort_by_key(|row| row.id);
-        rows.dedup_by_key(|row| row.id);
+    fn with(&self, key: RowKey, mut rows: Vec<Arc<KeptRow>>, servers_tag: Option<ETag>, new: &Reply<Answer>) -> Self {
+        rows.extend(self.rows.iter().filter(|kept| Arc::strong_count(&kept.0) > 1).cloned());
+        rows.sort_by_key(|kept| kept.0.id);
+        rows.dedup_by_key(|kept| kept.0.id);
         let others = self.etags.iter().copied().zip(&self.answers);
         let others = others.filter(|(tag, it)| it.index >= new.index && Some(*tag) != servers_tag);
         let tagged = servers_tag.map(|tag| (tag, new)).into_iter().chain(others).take(TAGS_MAX);
         let (etags, answers): (Vec<_>, Vec<_>) = tagged.map(|(tag, reply)| (tag, reply.clone())).unzip();
-        let rows_weight: usize = rows.iter().map(|row| ROW_BYTES + row.bytes.len()).sum();
+        let rows_weight: usize = rows.iter().map(|kept| ROW_BYTES + kept.0.bytes.len()).sum();
         let lists_weight: usize = answers.iter().map(|it| list_weight(&it.answer)).sum();
-        let ids = (!rows.is_empty()).then(|| KnownRows::new(key, rows.iter().map(|row| row.id)));
+        let ids = (!rows.is_empty()).then(|| KnownRows::new(key, rows.iter().map(|kept| kept.0.id)));
         Self { rows, ids, etags, answers, weight: rows_weight + lists_weight }
     }
 }
@@ -331,11 +346,22 @@ mod tests {
     }
 
     #[test]
+    fn reads_in_flight_keep_no_dead_rows_in_the_store() {
+        let store = Store::default();
+        let mut in_flight = Vec::new();
+        for number in 0..10 {
+            add(&store, &key(0, 1), &[&number.to_string()]);
+            in_flight.push(store.change(&key(0, 0).query, |query| Arc::clone(&query.known)));
+        }
+        assert_eq!(in_flight[9].rows.len(), 1);
+    }
+
+    #[test]
     fn a_result_is_only_for_its_token_and_permissions() {
         let store = Store::default();
         let [before, after] = [(); 2].map(|()| Arc::new(Authorizer::unrestricted()));
         let last = |token, authorizer, is_unrestricted| {
-            store.visit::<u8>(&key(0, token), Some(authorizer), is_unrestricted).0.map(|last| last.value)
+            store.visit::<u8>(&key(0, token), Some(authorizer), is_unrestricted).last.map(|last| last.value)
         };
         assert_eq!(last(1, &before, false), None);
         store.put(&key(0, 1), 7_u8, 0, |_| true);
@@ -344,14 +370,16 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_limited_and_a_query_in_use_stays() {
+    fn the_bytes_are_limited_and_a_frequent_query_outlasts_a_scan() {
         let store = Store::default();
-        for query in 0..100 {
+        for _ in 0..20 {
             store.visit::<()>(&key(0, 0), None, false);
+        }
+        for query in 0..1_000 {
             store.visit::<()>(&key(query, 0), None, false);
             store.put(&key(query, 0), (), 1 << 20, |_| true);
         }
-        let kept: Vec<_> = (0..100).filter(|query| store.has_reader(&key(*query, 0))).collect();
-        assert_eq!((kept.len(), kept[0], kept[1]), (63, 0, 38));
+        let kept: Vec<_> = (0..1_000).filter(|query| store.has_reader(&key(*query, 0))).collect();
+        assert_eq!((kept.len(), kept[0], kept[1]), (63, 0, 938));
     }
 }

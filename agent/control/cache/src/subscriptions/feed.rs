@@ -82,6 +82,7 @@ impl Feed {
         let delay_max = token_ttl.filter(|_| backend.is_remote()).unwrap_or(IDLE_TIME_MAX);
         let mut bucket = TokenBucket::new(backend.call_limits().cache_refresh, clock::now());
         let mut next_view_at = clock::now();
+        let mut has_timed_out = false;
         loop {
             let is_down = matches!(*states.borrow(), State::Down(_));
             if !is_down
@@ -97,13 +98,23 @@ impl Feed {
                 return sleep(VIEW_PAUSE).await;
             }
             let has_begun = !matches!(*states.borrow(), State::Starting);
-            if has_begun {
+            // A blocking query that has timed out was no refresh, and goes on at once.
+            if has_begun && !has_timed_out {
                 await_rate_limit(backend, &mut bucket, delay_max).await;
             }
+            let index = self.current_index();
             match self.poll(call, token_ttl.unwrap_or_default()).boxed().await {
                 Some(pause) => sleep(pause).await,
                 None => return,
             }
+            has_timed_out = index.is_some() && self.current_index() == index;
+        }
+    }
+
+    fn current_index(&self) -> Option<u64> {
+        match &*self.states.borrow() {
+            State::Current(cached) => Some(cached.reply.index),
+            _ => None,
         }
     }
 

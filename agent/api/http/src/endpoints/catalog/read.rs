@@ -241,7 +241,7 @@ impl ApiRequest {
                 None => {}
             }
         }
-        let read = cache.begin_read(&self.backend, call, params.index > 0);
+        let read = cache.begin_read(&self.backend, call);
         let reply = self.read_lazy(call, params, read.reuse()).await?;
         Ok(Cached::new(read.complete(reply).await?, None))
     }
