@@ -84,6 +84,6 @@ fn finding(facts: &Facts<'_>, changes: &[&Change]) -> Option<Finding> {
         Kind::Role => t!("the role was deleted {age} ago", age),
     };
     let labels: BTreeSet<&str> = changes.iter().map(|change| label(&change.object)).collect();
-    let fix = t!("if that is not meant, `console changes` lists what else happened at that time");
+    let fix = t!("if that is not meant, `console get changes` lists what else happened at that time");
     Some(Finding::new(Advice, &masked(&names(labels)), joined([Some(what)].into_iter().chain(origin(changes))), fix))
 }

@@ -48,7 +48,7 @@ impl Interrupted {
                 "if that was not planned, read its log and its host's journal; a restart loses tokens that are not persisted"
             ),
             Self::Reload => t!("if that was not planned, look for the program that sends `reload` or SIGHUP"),
-            Self::Lock => t!("if its holder has not deleted it, `console changes` names the token that has"),
+            Self::Lock => t!("if its holder has not deleted it, `console get changes` names the token that has"),
             Self::Check => {
                 t!("if the instance was well, raise the check's `timeout` or TTL, or set `failures_before_critical`")
             }

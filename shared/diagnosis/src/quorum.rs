@@ -95,7 +95,7 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
             Critical,
             CLUSTER,
             t!("enough voters run, and have elected no leader"),
-            t!("open port 8300 between the servers; `console elections` has the refused votes"),
+            t!("open port 8300 between the servers; `console get elections` has the refused votes"),
         )
         .since(since)
         .listed("leader"),

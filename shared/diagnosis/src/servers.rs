@@ -212,7 +212,8 @@ pub(super) fn lagging(facts: &Facts<'_>) -> Vec<Finding> {
             Some(behind) if behind > 0 => t!("unhealthy: {behind} entries behind", behind),
             _ => t!("unhealthy according to autopilot").to_owned(),
         };
-        let fix = t!("check its disk, its CPU and its link to the leader; `console raft` shows whether it catches up");
+        let fix =
+            t!("check its disk, its CPU and its link to the leader; `console get raft` shows whether it catches up");
         Finding::new(Warning, row.name(), evidence, fix).listed("raft")
     };
     facts.servers.iter().filter(|row| row.is_up_and_unhealthy()).map(finding).collect()
