@@ -14,7 +14,13 @@ fn shop() -> Scenario {
 
 #[test]
 fn screens_and_dialogs_fit_a_small_terminal() {
-    check("shop", shop, &["1", "2", "3", "4", "5", "6", "2 G M", "2 G M pgdn", "2 G L", "3 j T"], (80, 24));
+    check("shop", shop, &["1", "2", "3", "4", "5", "6"], (80, 24));
+    check("shop", shop, &["2 G M", "2 G M pgdn", "2 G L", "2 J", "3 j T", "3 j R"], (80, 24));
+}
+
+#[test]
+fn screens_use_a_large_terminal() {
+    check("shop", shop, &["1", "2", "3", "4", "6"], (120, 35));
 }
 
 #[test]

@@ -37,11 +37,13 @@ fn a_stopped_migration_runs_until_it_is_undone() {
 }
 
 #[test]
-fn the_result_stays_in_view_below_more_steps_than_fit() {
+fn the_result_comes_before_more_steps_than_fit() {
     let mut scenario = planned();
     let steps = (1..=60).map(|number| MigrationEvent::Step(Mark::Good, format!("step {number}")));
     for event in steps.chain([MigrationEvent::Ended { has_failed: false }]) {
         scenario.send(Msg::Migration { at: t(62_000), event });
     }
-    assert_shows(&mut scenario, &["1. Stop srv-2", "step 60"]);
+    let screen = scenario.screen(80, 24);
+    let position = |text| screen.find(text).expect(text);
+    assert!(position("step 60") < position("1. Stop srv-2"), "{screen}");
 }

@@ -98,6 +98,11 @@ impl MemberEvent {
     pub fn state(&self) -> &MemberState {
         &self.report().state
     }
+
+    /// Whether the event changes nothing but gossip tags, which agents write for each other.
+    pub fn changes_only_tags(&self) -> bool {
+        matches!(self, Self::Updated(report) if report.provenance.address_before.is_none())
+    }
 }
 
 /// A member's state after an event, and the event's provenance.

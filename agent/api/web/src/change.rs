@@ -21,7 +21,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// How many services, locks or tokens a dialog lists by name. The rest are only counted.
 const NAMED_MAX: usize = 20;
-/// How many of them it names outside the folded details.
+/// The most objects that a dialog names outside its folded details.
 const NAMED_FIRST_MAX: usize = 3;
 
 /// The result of a change.

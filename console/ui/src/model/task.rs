@@ -54,6 +54,20 @@ impl TaskRun {
         matches!(self.state, TaskState::Ended { .. })
     }
 
+    /// The position of the step that has the result of an ended task: its last failure, or else its last step. None for
+    /// an answer, whose lines are already in the order for reading.
+    pub fn result_position(&self) -> Option<usize> {
+        let last = self.steps.len().checked_sub(1).filter(|_| !self.is_answer())?;
+        let has_failed = matches!(self.state, TaskState::Ended { has_failed: true, .. });
+        let failure = self.steps.iter().rposition(|step| has_failed && step.mark == Mark::Failed);
+        Some(failure.unwrap_or(last))
+    }
+
+    /// Whether the task answers a question, and changes nothing.
+    pub fn is_answer(&self) -> bool {
+        matches!(self.task, Task::ExplainToken | Task::Datacenters)
+    }
+
     pub fn step(&mut self, at: WallTime, mark: Mark, text: String) {
         self.steps.truncate(STEPS_MAX - 1);
         self.steps.push(Step { at, mark, text });

@@ -270,15 +270,15 @@ fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_dupl
     match event {
         RaftEvent::State(state) => raft_state(model, time, node, state),
         RaftEvent::LeaderLost { term, leader_id, cause } => {
-            if is_authoritative(model, node)
-                && model.cluster.raft.term.is_none_or(|known| known <= term)
-                && !is_duplicate
-            {
+            let is_successor_logged = model.cluster.raft.last_logged_leader_term > Some(term);
+            if is_authoritative(model, node) && !is_successor_logged && !is_duplicate {
                 let leader = server_names::resolve(model, leader_id);
                 log_entries::leader_lost(model, time, node, &leader, &cause);
             }
         }
         RaftEvent::LeaderElected { term, leader, .. } => {
+            // A server that has no configuration yet knows only the leader's ID.
+            let leader = server_names::resolve(model, leader);
             log_entries::new_leader(model, time, node, &leader, term);
             if model.cluster.raft.elections.find(term, &leader).is_some() {
                 let election = model.cluster.raft.elections.entry(term, &leader, time);

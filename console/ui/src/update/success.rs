@@ -4,7 +4,6 @@
 //! the closing is dropped if it is one of these.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::Task;
 use shared_i18n::t;
 
 use super::dialog;
@@ -59,6 +58,5 @@ fn result_of_operation(operation: &Operation) -> Option<&str> {
 fn result_of_task(run: &TaskRun) -> Option<&str> {
     let [step] = &run.steps[..] else { return None };
     let has_succeeded = matches!(run.state, TaskState::Ended { has_failed: false, .. }) && step.mark == Mark::Good;
-    let is_answer = matches!(run.task, Task::ExplainToken | Task::Datacenters);
-    (has_succeeded && !is_answer).then_some(&step.text)
+    (has_succeeded && !run.is_answer()).then_some(&step.text)
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::event_text;
-use shared_events::{Event, KINDS, Level};
+use shared_events::{Body, Event, KINDS, Level};
 use shared_i18n::t;
 use shared_text::row_filter::RowFilter;
 
@@ -50,7 +50,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
 }
 
 /// Returns the newest events that the user may see, described in the user's language. Events without a description are
-/// skipped, and repeated texts are merged.
+/// skipped, as are changes of gossip tags unless a kind is given. Repeated texts are merged.
 pub(super) fn lines(
     request: &PageRequest,
     kind: Option<&'static str>,
@@ -68,7 +68,8 @@ pub(super) fn lines(
         node: None,
         own_only: false,
     });
-    let newest = newest.filter(|event| request.reader.may_read(event));
+    let is_routine = |event: &Event| matches!(&event.body, Body::Member(event) if event.changes_only_tags());
+    let newest = newest.filter(|event| request.reader.may_read(event) && (kind.is_some() || !is_routine(event)));
     request.say(|| {
         let lines = newest.filter_map(|event| {
             let (mark, text) = event_text::line(&event.body)?;

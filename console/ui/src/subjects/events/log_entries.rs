@@ -222,12 +222,7 @@ fn push(model: &mut Model, is_folded: bool, entry: NewEntry) {
 }
 
 pub(super) fn is_routine(model: &Model, event: &MemberEvent) -> bool {
-    changes_only_tags(event) || is_wan_double(model, event.state())
-}
-
-/// Whether the event changes nothing but gossip tags, which agents write for each other.
-pub(crate) fn changes_only_tags(event: &MemberEvent) -> bool {
-    matches!(event, MemberEvent::Updated(report) if report.provenance.address_before.is_none())
+    event.changes_only_tags() || is_wan_double(model, event.state())
 }
 
 /// Whether this is the WAN entry of a server of this datacenter. Such a server is in both pools, and each pool reports

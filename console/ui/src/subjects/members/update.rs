@@ -54,7 +54,7 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
     let suspicion = suspicion(time, &state, &provenance);
     model.cluster.members.put(state, Some(time));
     model.cluster.members.set_suspicion(pool, &name, suspicion);
-    if let Some(change) = change.filter(|_| !log_entries::changes_only_tags(&event)) {
+    if let Some(change) = change.filter(|_| !event.changes_only_tags()) {
         let MemberChangeText { mark, word, text } = change;
         let change = MemberChange { at: time, mark, word: word.to_owned(), text };
         let note = (!change.text.is_empty()).then(|| change.sentence());

@@ -14,6 +14,7 @@ use super::layout;
 use super::state::Network;
 use crate::msg::Source;
 use crate::subjects::compare;
+use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, labels, placeholder};
@@ -27,6 +28,7 @@ const FAR: u64 = 3;
 const FAR_MIN_US: u64 = 2_000;
 /// The most nodes that are compared for the median and for the shared column. More would not change the result.
 const SAMPLE_MAX: usize = 200;
+const NAME_WIDTH_MAX: u16 = 20;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let layout::Network { compare, suspicions: upper, round_trips: lower } = layout::network(scene.model);
@@ -47,7 +49,7 @@ struct Matrix<'a> {
 impl<'a> Matrix<'a> {
     fn new(scene: Scene<'a>, width: u16) -> Self {
         let Network { nodes, servers, .. } = &scene.model.cluster.network;
-        let names = labels::column_width(nodes.iter().map(String::as_str), 8, 20);
+        let names = labels::column_width(nodes.iter().map(String::as_str), 8, NAME_WIDTH_MAX);
         let cell = labels::column_width(nodes.iter().map(String::as_str), 7, 9);
         // Reserve room for the pointer, the glyph, the name and the shared column. The rest is for single nodes.
         let room = usize::from(width.saturating_sub(names + 14) / (cell + 1));
@@ -87,7 +89,10 @@ impl<'a> Matrix<'a> {
         let selected = if focused { list.selected_index() } else { None };
         let rows = (list.top, network.nodes.len(), selected);
         table.draw(area, buf, rows, mark, |at, column| match column {
-            0 => Cell::new(network.nodes[at].as_str(), scene.theme.part(Part::Strong)),
+            0 => {
+                let name = short_names::fit_cell(scene.model, &network.nodes[at], NAME_WIDTH_MAX, scene.ellipsis());
+                Cell::new(name, scene.theme.part(Part::Strong))
+            }
             column if column + 1 == self.columns.len() => Cell::new("", scene.theme.part(Part::Text)),
             column => cell(node(at), self.single.get(column - 1).map(String::as_str)),
         });

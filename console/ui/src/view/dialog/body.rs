@@ -78,7 +78,7 @@ fn gravity(sentence: &Sentence) -> u8 {
 }
 
 /// Joins the sections that have lines, with one blank line between two.
-fn sections<const N: usize>(mut sections: [Vec<Line>; N]) -> Vec<Line> {
+pub(super) fn sections<const N: usize>(mut sections: [Vec<Line>; N]) -> Vec<Line> {
     for section in &mut sections {
         section.pop_if(|line| line.is_empty());
     }

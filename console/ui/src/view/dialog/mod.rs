@@ -233,11 +233,12 @@ impl<'a> DialogView<'a> {
     }
 
     /// A dialog with one text field and a harmless effect. If the input is invalid, the reason replaces the effect;
-    /// until the operator has typed something, that reason is styled as a hint instead of an error.
+    /// until the operator has typed a name, that reason follows it as a hint.
     pub(crate) fn prompt(&self, label: &str, input: &TextField, field: Field, effect: &str) -> Body {
         let is_untouched = self.model().form().is_some_and(|form| ["", form.subject()].contains(&input.text()));
+        let is_folder = input.text().ends_with('/');
         let effects = match self.blocked_reason() {
-            Some(hint) if is_untouched => vec![marked(Mark::Quiet, hint)],
+            Some(hint) if is_untouched || is_folder => vec![marked(Mark::Quiet, effect), marked(Mark::Quiet, hint)],
             _ => self.unless_blocked(vec![marked(Mark::Good, effect)]),
         };
         Body { effects, fields: vec![self.field(label, input, field)], ..Body::default() }

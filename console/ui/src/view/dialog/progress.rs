@@ -1,10 +1,10 @@
 //! The steps of a confirmed action.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::Task;
 use shared_i18n::t;
 use shared_text::format;
 
+use super::body::sections;
 use super::{DialogView, Line};
 use crate::model::dialog::{Disclosure, TaskDialog};
 use crate::model::operation::{Operation, Step};
@@ -75,15 +75,14 @@ impl DialogView<'_> {
         (lines.split_off(lines.len().saturating_sub(room)), footer)
     }
 
-    /// The lines of a finished task, and its footer. The last step of a migration has the result, and stays in view
-    /// while the others scroll.
-    fn task_result(&self, run: &TaskRun, offers: Vec<Line>) -> (Vec<Line>, Vec<Line>) {
-        let pinned = usize::from(matches!(run.task, Task::Migrate));
-        let (earlier, last) = run.steps.split_at(run.steps.len().saturating_sub(pinned));
-        let mut footer = self.steps(last);
-        footer.extend(offers);
+    /// The lines of a finished task, which begin with its result, and its footer.
+    fn task_result(&self, run: &TaskRun, mut footer: Vec<Line>) -> (Vec<Line>, Vec<Line>) {
         footer.push(self.close());
-        (self.steps(earlier), footer)
+        let mut others = run.steps.clone();
+        let Some(result) = run.result_position().map(|at| others.remove(at)) else {
+            return (self.steps(&others), footer);
+        };
+        (sections([self.steps(&[result]), self.steps(&others)]), footer)
     }
 
     /// The keys that work after the end of a task.

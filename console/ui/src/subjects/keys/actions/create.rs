@@ -51,7 +51,7 @@ impl DialogAction for CreateKey {
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
-        view.prompt(t!("Name"), &self.name, NAME, t!("your editor opens for its value"))
+        view.prompt(t!("Name"), &self.name, NAME, t!("Creates a key; your editor opens for its value."))
     }
 
     fn command(&self, model: &Model) -> Option<String> {

@@ -95,7 +95,10 @@ impl DialogAction for Join {
         let effects = match join_addresses(self.addresses.value()) {
             Err(error) => vec![marked(Mark::Failed, error.text())],
             Ok(addresses) if addresses.is_empty() => {
-                vec![marked(Mark::Quiet, t!("addresses separated by spaces, each host or host:port"))]
+                vec![
+                    marked(Mark::Quiet, t!("Joins the pool of the agents at these addresses.")),
+                    marked(Mark::Quiet, t!("addresses separated by spaces, each host or host:port")),
+                ]
             }
             Ok(addresses) => {
                 addresses.into_iter().enumerate().flat_map(|(at, it)| self.prospect(view.model(), at, it)).collect()
