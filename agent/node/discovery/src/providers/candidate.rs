@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Why a listed instance is not joined. Its text follows a count in the log.
+/// The reason to skip a listed instance. Its text follows a count in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum Skip {
     #[error("without the tag")]
