@@ -126,7 +126,7 @@ fn a_snapshot_is_verified_and_the_gossip_key_replaced() {
     for prompt in ["[ Begin  y ]", "Next: all members encrypt", "Last: remove the other keys"] {
         confirm(&console, prompt, "y");
     }
-    close_after(&console, "it is the only key");
+    close_after(&console, "the new key is the only one");
     let pools = agent.get("operator/keyring").expect("the keyring");
     let keys = pools[0]["Keys"].as_object().expect("keys");
     assert!(keys.len() == 1 && !keys.contains_key(GOSSIP_KEY), "{pools}");

@@ -72,7 +72,7 @@ pub(super) async fn run(client: &Client, step: KeyringStep, new_key: &NewKey) ->
         KeyringStep::Install => t!("all {count} members have the new key", count),
         KeyringStep::Use => t!("all {count} members encrypt with it", count),
         KeyringStep::RemoveOthers => {
-            t!("it is the only key; `keyring -list` prints it, for `encrypt` in the configuration").to_owned()
+            t!("the new key is the only one; `keyring -list` prints it, for `encrypt` in the configuration").to_owned()
         }
     })
 }
