@@ -54,13 +54,15 @@ impl TaskRun {
         matches!(self.state, TaskState::Ended { .. })
     }
 
-    /// The position of the step that has the result of an ended task: its last failure, or else its last step. None for
-    /// an answer, whose lines are already in the order for reading.
-    pub fn result_position(&self) -> Option<usize> {
-        let last = self.steps.len().checked_sub(1).filter(|_| !self.is_answer())?;
+    /// Splits the steps of an ended task into the earlier ones and the result: its last failure with the steps after
+    /// that, or else its last step. All steps of an answer are its result.
+    pub fn split_at_result(&self) -> (&[Step], &[Step]) {
+        if self.is_answer() {
+            return (&[], &self.steps);
+        }
         let has_failed = matches!(self.state, TaskState::Ended { has_failed: true, .. });
         let failure = self.steps.iter().rposition(|step| has_failed && step.mark == Mark::Failed);
-        Some(failure.unwrap_or(last))
+        self.steps.split_at(failure.unwrap_or(self.steps.len().saturating_sub(1)))
     }
 
     /// Whether the task answers a question, and changes nothing.

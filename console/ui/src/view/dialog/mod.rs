@@ -233,7 +233,7 @@ impl<'a> DialogView<'a> {
     }
 
     /// A dialog with one text field and a harmless effect. If the input is invalid, the reason replaces the effect;
-    /// until the operator has typed a name, that reason follows it as a hint.
+    /// until the operator has typed a name, the effect stays and the reason is a hint.
     pub(crate) fn prompt(&self, label: &str, input: &TextField, field: Field, effect: &str) -> Body {
         let is_untouched = self.model().form().is_some_and(|form| ["", form.subject()].contains(&input.text()));
         let is_folder = input.text().ends_with('/');

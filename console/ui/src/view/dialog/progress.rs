@@ -78,11 +78,8 @@ impl DialogView<'_> {
     /// The lines of a finished task, which begin with its result, and its footer.
     fn task_result(&self, run: &TaskRun, mut footer: Vec<Line>) -> (Vec<Line>, Vec<Line>) {
         footer.push(self.close());
-        let mut others = run.steps.clone();
-        let Some(result) = run.result_position().map(|at| others.remove(at)) else {
-            return (self.steps(&others), footer);
-        };
-        (sections([self.steps(&[result]), self.steps(&others)]), footer)
+        let (earlier, result) = run.split_at_result();
+        (sections([self.steps(result), self.steps(earlier)]), footer)
     }
 
     /// The keys that work after the end of a task.
