@@ -30,9 +30,11 @@ UPSTREAM, ORDINARY_NAME, ORDINARY_ADDRESS = "n1", "www.example.com", "192.0.2.7"
 EDITOR = """#!/bin/bash
 sed -i 's/^#server/server/; s/^#bootstrap_expect.*/bootstrap_expect = 1/' "${@: -1}"
 """
-# The programs are compiled already, so `true` stands in for cargo.
-BUILD = """
-ln -s /bin/true /usr/local/bin/cargo
+# The programs are compiled already, so this host's cargo only lists their crates.
+BUILD = r"""
+printf '#!/bin/sh\n[ "$1" = build ] || exec /rust/bin/cargo --offline "$@"\n' >/usr/local/bin/cargo
+chmod +x /usr/local/bin/cargo
+export CARGO_HOME=/cargo RUSTC=/rust/bin/rustc
 apt-get -qq update
 CARGO_TARGET_DIR=/target QUORATE_PROFILE=release DPKG_DEB_COMPRESSOR_LEVEL=0 /source/assets/package/build /OUT
 """
@@ -116,6 +118,8 @@ def image(machine: Machine, _: Manual) -> None:
     machine.run(
         f"cd /image/usr/share/doc; {licences}; ls {{busybox-static,quorate}}/copyright ../common-licenses/GPL-2"
     )
+    notices = "zcat /image/usr/share/doc/quorate/third-party-licences.gz"
+    machine.expect(notices, "openraft v", "Copyright (c) Tokio Contributors", "aws-lc/LICENSE")
 
 
 def paths(machine: Machine, manual: Manual) -> None:
@@ -202,6 +206,10 @@ CHECKS: dict[str, Check] = {
 def build(root: Path, source: Path, built: Path, out: Path) -> None:
     """Builds the packages in the machines' root, on the network of this host."""
     binds = [f"--bind-ro={source}:/source", f"--bind-ro={built}:/target/release", f"--bind={out}:/OUT"]
+    output(["cargo", "fetch", "--locked", f"--manifest-path={source}/Cargo.toml"], SLOW_LIMIT_S)
+    toolchain = output(["rustc", "--print=sysroot"]).strip()
+    crates = os.environ.get("CARGO_HOME") or Path.home() / ".cargo"
+    binds += [f"--bind-ro={toolchain}:/rust", f"--bind-ro={crates}:/cargo"]
     network = ["--resolv-conf=replace-host", "--bind-ro=/etc/hosts"]
     with nspawn(root, "build") as command:
         output([*command, *binds, *network, "--console=pipe", "sh", "-ec", BUILD], SLOW_LIMIT_S)

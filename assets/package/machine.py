@@ -13,7 +13,8 @@ from pathlib import Path
 from lab.launcher import Launcher, wait_for
 
 PACKAGES = (
-    "systemd-sysv,dbus,sudo,ca-certificates,iproute2,bind9-dnsutils,systemd-resolved,unbound,dns-root-data,dnsmasq"
+    "systemd-sysv,dbus,sudo,ca-certificates,iproute2,python3,"
+    "bind9-dnsutils,systemd-resolved,unbound,dns-root-data,dnsmasq"
 )
 ENV = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin",
