@@ -206,6 +206,7 @@ CHECKS: dict[str, Check] = {
 def build(root: Path, source: Path, built: Path, out: Path) -> None:
     """Builds the packages in the machines' root, on the network of this host."""
     binds = [f"--bind-ro={source}:/source", f"--bind-ro={built}:/target/release", f"--bind={out}:/OUT"]
+    # Cargo's directory is read-only in the root, so it must hold every crate beforehand.
     output(["cargo", "fetch", "--locked", f"--manifest-path={source}/Cargo.toml"], SLOW_LIMIT_S)
     toolchain = output(["rustc", "--print=sysroot"]).strip()
     crates = os.environ.get("CARGO_HOME") or Path.home() / ".cargo"
