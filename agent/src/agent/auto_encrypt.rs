@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent_backend::acl::token_offers::TokenOffer;
+use agent_backend::TokenOffer;
 use agent_backend::{Backend, ReadOptions};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};

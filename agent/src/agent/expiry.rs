@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_backend::Backend;
-use agent_backend::operations::topology;
+use agent_backend::topology;
 use agent_gossip::Gossip;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, weighted_cache};

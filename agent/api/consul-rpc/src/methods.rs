@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
 use agent_backend::operations::session::RenewSession;
-use agent_backend::operations::topology;
+use agent_backend::topology;
 use agent_backend::{ReadOptions, id};
 use agent_definitions::{catalog, txn};
 use agent_filter::INSTANCE;

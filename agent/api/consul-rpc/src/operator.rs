@@ -1,6 +1,6 @@
 //! The methods of `Status` and `Operator`: the Raft configuration, autopilot and the gossip keys.
 
-use agent_backend::operations::keyring::KeyringOperation;
+use agent_backend::keyring::KeyringOperation;
 use agent_backend::{Consistency, Error, PeerSelector};
 use agent_rpc::msgpack::{EMPTY, encode};
 use agent_store::command::AutopilotCommand;

@@ -5,25 +5,16 @@
 //! packages of their own, which give the [`server::LocalServer`] the handlers of their operations.
 
 pub mod acl;
-pub mod calls;
+mod backend;
 mod conditions;
-mod consul;
-mod error;
-pub mod id;
-pub mod operations;
-mod options;
-mod reply;
+mod requests;
 mod routing;
-pub mod rows;
 pub mod server;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod traffic;
-pub mod views;
-mod wire;
-pub mod writes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,27 +29,29 @@ use tokio_util::task::TaskTracker;
 use crate::acl::identity::Identity;
 use crate::server::LocalServer;
 
-pub use self::acl::permission_watch::PermissionWatch;
 pub use self::acl::resolver::{ANONYMOUS_SECRET, AccessControl, AccessSettings, READER_TOKENS_MAX};
-pub use self::acl::token_expansion::synthetic_policy;
-pub use self::calls::reading::Reuse;
-pub use self::consul::ArchiveStream;
-pub use self::error::{ACL_DISABLED, Error, QUERY_NOT_FOUND, Throttled};
-pub use self::operations::prepared_query::{EXECUTE_REMOTE, ExecutedQuery, QueryExecution};
-pub use self::operations::raft::{Peer, PeerSelector, RaftPeers, Status};
-pub use self::options::{CallLimits, Options};
-pub use self::reply::{Consistency, ETag, LazyAnswer, ReadOptions, Reply, SharedWatch};
+pub use self::backend::observer::{note_change, observe_changes};
+pub use self::backend::permission_watch::PermissionWatch;
+pub use self::backend::token_expansion::synthetic_policy;
+pub use self::backend::token_offers::TokenOffer;
+pub use self::backend::{keyring, topology, views};
+pub use self::requests::consul::ArchiveStream;
+pub use self::requests::operations::prepared_query::{EXECUTE_REMOTE, ExecutedQuery, QueryExecution};
+pub use self::requests::operations::raft::{Peer, PeerSelector, RaftPeers, Status};
+pub use self::requests::wire::expected::Expected;
+pub use self::requests::wire::sent_change::SentChange;
+pub use self::requests::{
+    ACL_DISABLED, CallLimits, Consistency, ETag, Error, LazyAnswer, Options, QUERY_NOT_FOUND, RateLimit, ReadOptions,
+    Reply, SharedWatch, Throttled, TokenBucket, calls, id, operations, rows, writes,
+};
 pub use self::routing::deadlines::PROBE_WAIT;
-pub use self::routing::rate_limit::{RateLimit, TokenBucket};
+pub use self::routing::reading::Reuse;
 pub use self::routing::route::{AttemptError, RETRY_PAUSE, RequestKind};
 pub use self::routing::secondary::{PRIMARY_TAG, Primary};
 pub use self::routing::server_pool::ServerPool;
 pub use self::server::freshness::STATE_AGE_MAX;
 pub use self::server::request_limits::RequestLimits;
 pub use self::server::watches::{WAITING_MAX, Waiter, WatchCounts, Watches};
-pub use self::wire::expected::Expected;
-pub use self::wire::sent_change::SentChange;
-pub use self::writes::observer::{note_change, observe_changes};
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
 pub const JITTER_FRACTION: u32 = 16;

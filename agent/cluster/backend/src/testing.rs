@@ -10,7 +10,11 @@ use agent_store::command::{Command, KvCommand};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::{AccessControl, Backend, Options, ServerPool, WAITING_MAX, Waiter, Watches};
+use crate::Backend;
+use crate::acl::resolver::AccessControl;
+use crate::requests::Options;
+use crate::routing::server_pool::ServerPool;
+use crate::server::watches::{WAITING_MAX, Waiter, Watches};
 
 /// The time limit of every wait in a test.
 pub const PATIENCE: Duration = Duration::from_secs(10);

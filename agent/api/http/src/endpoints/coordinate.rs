@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use agent_backend::Consistency;
-use agent_backend::operations::topology;
+use agent_backend::topology;
 use agent_gossip::Distances;
 use axum::http::StatusCode;
 use axum::response::Response;

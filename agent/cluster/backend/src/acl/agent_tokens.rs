@@ -8,8 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use agent_runtime::atomic_file;
-use agent_runtime::conditions;
+use agent_runtime::{atomic_file, conditions};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Map, Value};

@@ -11,12 +11,13 @@ use shared_acl::{Access, Authorizer, DefaultPolicy, Denial, Resource};
 use shared_api::prepared_query::ServiceQuery;
 use tokio::sync::watch;
 
+use crate::Backend;
 use crate::acl::agent_tokens::AgentTokens;
-use crate::acl::credentials::{Credentials, Execution};
-use crate::acl::permission::{Extent, Permission};
+use crate::acl::resolver::{AccessControl, AccessSettings};
+use crate::requests::permission::{Extent, Permission};
+use crate::requests::{ACL_DISABLED, Credentials, Error, Execution, ReadOptions};
 use crate::routing::secondary::Resolved;
 use crate::server::LocalServer;
-use crate::{ACL_DISABLED, AccessControl, AccessSettings, Backend, Error, ReadOptions};
 
 /// How long [`Backend::lookup_denial`] waits for the token to be resolved.
 const DENIAL_TIME_MAX: Duration = Duration::from_millis(200);
@@ -162,7 +163,7 @@ impl Backend {
             execution,
             is_required,
             is_of_console: self.serves_console,
-            is_of_cache: self.waiter == crate::Waiter::Cache,
+            is_of_cache: self.waiter == crate::server::watches::Waiter::Cache,
         }
     }
 

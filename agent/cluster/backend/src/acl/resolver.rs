@@ -24,14 +24,16 @@ use shared_time::{Moment, WallTime};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
+use crate::Backend;
 use crate::acl::agent_tokens::AgentTokens;
-use crate::acl::token_offers::TokenOffer;
-use crate::calls::Read;
-use crate::calls::acl::ResolveToken;
-use crate::calls::reading::Reading;
-use crate::error::UNRESOLVED;
+use crate::backend::token_offers::TokenOffer;
+use crate::requests::calls::Read;
+use crate::requests::calls::acl::ResolveToken;
+use crate::requests::{Error, ReadOptions, UNRESOLVED};
+use crate::routing::reading::Reading;
+use crate::routing::route::AttemptError;
+use crate::routing::secondary::Primary;
 use crate::routing::server_pool::NETWORK_TIME_MAX;
-use crate::{AttemptError, Backend, Error, Primary, ReadOptions};
 
 /// The secret of the token for requests without one.
 pub const ANONYMOUS_SECRET: &str = "anonymous";

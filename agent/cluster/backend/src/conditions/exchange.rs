@@ -16,12 +16,13 @@ use shared_events::consul_server::ConsulServer;
 use tokio::sync::broadcast::error::RecvError;
 use uuid::Uuid;
 
-use super::Collector;
-use super::report::{Message, Poll, Report};
+use super::report::{Message, Poll};
 use super::table::TICK;
+use super::{Collector, Report};
+use crate::Backend;
+use crate::requests::wire::{Request, Response};
+use crate::requests::{Error, ReadOptions};
 use crate::routing::server_pool::NETWORK_TIME_MAX;
-use crate::wire::{Request, Response};
-use crate::{Backend, Error, ReadOptions};
 
 /// The most reports that are on their way to port 8300 at once. A further one goes by gossip.
 const CALLS_MAX: usize = 16;

@@ -25,14 +25,17 @@ use shared_acl::{Authorizer, Denial};
 use shared_api::conditions::{Condition, Conditions, Kind};
 use shared_time::WallTime;
 
-pub(crate) use self::report::Report;
 use self::report::shift;
 use self::table::{Listing, Table};
-use crate::consul::{Server, unsupported};
-use crate::operations::{Attempted, Encoding, Operation};
+use crate::Backend;
+use crate::requests::consul::{Server, unsupported};
+use crate::requests::operations::{Attempted, Encoding, Operation};
+use crate::requests::wire::{Request, Response, expected};
+use crate::requests::{Consistency, Error, ReadOptions};
+use crate::routing::route::{AttemptError, RequestKind};
 use crate::server::{Handler, Invocation};
-use crate::wire::{Request, Response, expected};
-use crate::{AttemptError, Backend, Consistency, Error, ReadOptions, RequestKind};
+
+pub(crate) use self::report::Report;
 
 /// A client that gets no answer in this time lists only its own conditions.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);

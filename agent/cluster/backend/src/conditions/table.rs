@@ -11,7 +11,8 @@ use shared_events::consul_server::keeps_conditions;
 use shared_events::{MemberState, MemberStatus};
 use shared_time::{Moment, WallTime};
 
-use super::report::{Poll, Report, shift};
+use super::Report;
+use super::report::{Poll, shift};
 
 pub(super) const TICK: Duration = Duration::from_secs(1);
 /// A member is polled this often, unless the pool is too large for that.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use shared_time::Moment;
 
-use crate::Options;
+use crate::requests::Options;
 
 /// The wait of a blocking query that is to return at once. 0 would mean the default.
 pub const PROBE_WAIT: Duration = Duration::from_millis(1);

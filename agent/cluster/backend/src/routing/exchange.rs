@@ -8,12 +8,12 @@ use shared_time::Moment;
 use uuid::Uuid;
 
 use crate::acl::identity::Permissions;
-use crate::consul::Server;
-use crate::routing::route::Replica;
+use crate::requests::consul::Server;
+use crate::requests::wire::{Request, Response};
+use crate::requests::{Consistency, Error, Options};
+use crate::routing::route::{AttemptError, Replica, RequestKind};
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
-use crate::wire::{Request, Response};
-use crate::{AttemptError, Consistency, Error, Options, RequestKind};
 
 /// One attempt at a request. On success, the exchange has stored its reply.
 pub(crate) type Attempting<'a> = BoxFuture<'a, Result<(), AttemptError>>;

@@ -7,16 +7,17 @@ use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
+use crate::Backend;
+use crate::requests::{Consistency, Error};
 use crate::routing::deadlines::Deadlines;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::federation::CrossDcCall;
 use crate::routing::follower_reads::FollowerRead;
-use crate::routing::route::{self, Attempts, Destination, LocalRole, Origin, Route};
+use crate::routing::route::{self, AttemptError, Attempts, Destination, LocalRole, Origin, RequestKind, Route};
 use crate::routing::secondary::Resolved;
 use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
 use crate::server::LocalServer;
 use crate::server::freshness::Staleness;
-use crate::{AttemptError, Backend, Consistency, Error, RequestKind};
 
 const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
 

@@ -17,12 +17,14 @@ use shared_events::{MemberState, MemberStatus};
 use shared_time::Moment;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::consul::{Caller, Server};
+use crate::Backend;
+use crate::requests::Error;
+use crate::requests::consul::{Caller, Server};
 use crate::routing::exchange::Exchange;
-use crate::routing::route::{DATACENTER_UNREACHABLE, Destination};
+use crate::routing::route::{AttemptError, DATACENTER_UNREACHABLE, Destination};
 use crate::routing::secondary::AnsweredBy;
 use crate::routing::server_pool::hold_time_max;
-use crate::{AttemptError, Backend, Error, Waiter};
+use crate::server::watches::Waiter;
 
 /// The limits on calls in progress to one datacenter. `BLOCKING_MAX` applies to the blocking queries of callers, and
 /// separately to those of agent caches. `CALLS_MAX` applies to all other calls.

@@ -12,12 +12,13 @@ use shared_time::Moment;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use crate::operations::performing::Performing;
-use crate::operations::read_index::ReadIndex;
+use crate::Backend;
+use crate::requests::Consistency;
+use crate::requests::operations::read_index::ReadIndex;
+use crate::routing::performing::Performing;
 use crate::routing::route::LocalRole;
 use crate::server::LocalServer;
 use crate::server::freshness::Staleness;
-use crate::{Backend, Consistency};
 
 const MODES: [Consistency; 2] = [Consistency::Default, Consistency::Consistent];
 /// Reads count as concurrent for this long after two have overlapped.

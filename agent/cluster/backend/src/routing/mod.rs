@@ -3,14 +3,13 @@
 pub(crate) mod deadlines;
 pub(crate) mod exchange;
 pub(crate) mod execute;
-pub(crate) mod failure;
 pub(crate) mod federation;
 pub(crate) mod follower_reads;
-pub(crate) mod rate_limit;
+pub(crate) mod performing;
+pub(crate) mod reading;
 pub(crate) mod route;
 pub(crate) mod secondary;
 mod server_choice;
 pub(crate) mod server_pool;
-mod server_probe;
 pub(crate) mod server_rotation;
-pub(crate) mod translation;
+mod writing;

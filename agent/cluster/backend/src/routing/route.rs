@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use crate::requests::{Consistency, Error};
 use crate::server::freshness::Staleness;
-use crate::{Consistency, Error};
 
 /// Consul's error for a remote datacenter in which no server answers.
 pub(crate) const DATACENTER_UNREACHABLE: &str = "Remote DC has no server currently reachable";
@@ -298,7 +298,7 @@ mod tests {
         let unsent = AttemptError::NotApplied(Error::Unreachable("refused".to_owned()));
         let silent = AttemptError::MaybeApplied(Error::Unreachable("timed out".to_owned()));
         let leaderless = AttemptError::NotApplied(Error::NoLeader.passed(0));
-        let throttled = AttemptError::Permanent(crate::Throttled::Elsewhere.into());
+        let throttled = AttemptError::Permanent(crate::requests::Throttled::Elsewhere.into());
         let cases = [
             (remote(false), RequestKind::Write, &unsent, false, 3),
             (remote(false), RequestKind::Write, &silent, false, 1),

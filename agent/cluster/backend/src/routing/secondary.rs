@@ -9,8 +9,9 @@ use agent_store::query::AclTokenRow;
 use shared_acl::Authorizer;
 use uuid::Uuid;
 
+use crate::Backend;
 use crate::acl::identity::Identity;
-use crate::{Backend, Error};
+use crate::requests::Error;
 
 /// The WAN gossip tag in which the servers of a secondary datacenter name their primary.
 pub const PRIMARY_TAG: &str = "primary";

@@ -15,13 +15,14 @@ use shared_time::Moment;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::calls::acl::ResolveToken;
-use crate::calls::reading::Reading;
+use crate::acl::resolver::ANONYMOUS_SECRET;
+use crate::requests::calls::acl::ResolveToken;
+use crate::requests::wire::CALL_FORMAT;
+use crate::requests::{Options, ReadOptions, Reply};
 use crate::routing::exchange::Exchange;
+use crate::routing::reading::Reading;
 use crate::routing::route::Origin;
-use crate::routing::server_pool::NETWORK_TIME_MAX;
-use crate::wire::CALL_FORMAT;
-use crate::{ANONYMOUS_SECRET, Options, ReadOptions, Reply, ServerPool};
+use crate::routing::server_pool::{NETWORK_TIME_MAX, ServerPool};
 
 /// The shortest time between two surveys from one server, and the time limit of each.
 const SURVEY_INTERVAL: Duration = NETWORK_TIME_MAX;

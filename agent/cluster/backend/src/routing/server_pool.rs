@@ -25,18 +25,18 @@ use shared_time::{Moment, millis};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::timeout;
 
-use crate::acl::credentials::Credentials;
-use crate::consul::{self, Caller};
+use crate::requests::consul::{self, Caller};
+use crate::requests::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
+use crate::requests::{
+    CallLimits, Consistency, Credentials, Error, Options, RateLimit, TokenBucket, classify_remote_error,
+    classify_rpc_error,
+};
 use crate::routing::exchange::Exchange;
-use crate::routing::failure::{classify_remote_error, classify_rpc_error};
-use crate::routing::route::Origin;
+use crate::routing::route::{AttemptError, Origin, RequestKind};
 use crate::routing::server_choice::{self, Surveys};
 use crate::routing::server_rotation::{Rotation, ServerEntry};
+use crate::server::freshness::STATE_AGE_MAX;
 use crate::traffic::Traffic;
-use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
-use crate::{
-    AttemptError, CallLimits, Consistency, Error, Options, RateLimit, RequestKind, STATE_AGE_MAX, TokenBucket,
-};
 
 /// Time for the network, added to the time for which a server may hold a request.
 /// A call on a new connection with TLS takes four round trips, each of up to 600 ms.
@@ -223,7 +223,7 @@ impl ServerPool {
     }
 
     /// The server that gets the next request.
-    pub(super) fn first(&self) -> Option<ServerEntry> {
+    pub(crate) fn first(&self) -> Option<ServerEntry> {
         self.lock().order.first().cloned()
     }
 
@@ -562,8 +562,8 @@ mod tests {
     use shared_events::MemberStatus;
 
     use super::*;
+    use crate::requests::wire::released::Query;
     use crate::routing::server_rotation::tests::member;
-    use crate::wire::released::Query;
 
     /// A server that is lost at once, answers after `after_ms` and may respond to probes, on a paused clock.
     #[track_caller]
@@ -594,7 +594,7 @@ mod tests {
         check_lost(RequestKind::Write, true, 2_000, "maybe applied");
         check_lost(RequestKind::Write, false, 100, "answered");
         check_lost(RequestKind::Write, false, 900, "maybe applied");
-        check_lost(RequestKind::Read(crate::Consistency::Default), true, 1, "not applied");
+        check_lost(RequestKind::Read(crate::requests::Consistency::Default), true, 1, "not applied");
     }
 
     /// Starts a server that gives each read an empty reply from a state of this age. It has a leader if the age is 0.
@@ -618,7 +618,7 @@ mod tests {
         let mut server = member(&age_ms.to_string(), "consul", MemberStatus::Alive);
         server.address = "127.0.0.1".to_owned();
         server.tags.insert("port".to_owned(), port);
-        server.tags.insert("state".to_owned(), crate::wire::CALL_FORMAT.to_string());
+        server.tags.insert("state".to_owned(), crate::requests::wire::CALL_FORMAT.to_string());
         server
     }
 
@@ -652,7 +652,7 @@ mod tests {
         let pool =
             ServerPool::start(agent_rpc::Pool::new(None, &tasks), members, "dc1".to_owned(), "x".to_owned(), &tasks);
         let check = |address: &str, query: Query, expected: &str| {
-            let request = Request::read(query, crate::ReadOptions::default());
+            let request = Request::read(query, crate::requests::ReadOptions::default());
             let format = pool.check_format(address.parse().expect("an address"), &request, false);
             let found = format.map_or_else(|error| error.error().to_string(), |format| format.to_string());
             assert_eq!(found, expected, "{address}: {request:?}");

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use shared_events::MemberState;
 use shared_events::consul_server::ConsulServer;
 
-use crate::wire::CALL_FORMAT;
+use crate::requests::wire::CALL_FORMAT;
 
 /// A server as gossip reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,9 +6,11 @@ use std::path::Path;
 use agent_store::command::{AclCommand, AclOutcome, AdoptedAcl, Outcome, Secret};
 use uuid::Uuid;
 
+use crate::Backend;
+use crate::requests::ACL_DISABLED;
+use crate::requests::writes::Written;
+use crate::routing::route::AttemptError;
 use crate::server::LocalServer;
-use crate::writes::Written;
-use crate::{ACL_DISABLED, AttemptError, Backend};
 
 /// The file in the leader's data directory by which an operator permits another ACL bootstrap.
 const RESET_FILE: &str = "acl-bootstrap-reset";

@@ -13,8 +13,8 @@ use agent_rpc::payload;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use shared_acl::{Authorizer, Holder, ReadFilter};
 
-use crate::calls::Read;
-use crate::{ETag, Error};
+use crate::requests::calls::Read;
+use crate::requests::{ETag, Error};
 
 /// The pairs of a call and a limited token whose last tag is kept. Any other pair costs one run of its call.
 const PAIRS_MAX: NonZeroUsize = NonZeroUsize::new(32_768).expect("not 0");
@@ -112,9 +112,9 @@ mod tests {
     use shared_time::WallTime;
 
     use super::*;
-    use crate::calls::catalog::{ListNodes, ListServices, NodeDump, ServiceNodes};
-    use crate::calls::health::ServiceHealth;
-    use crate::calls::kv::KvList;
+    use crate::requests::calls::catalog::{ListNodes, ListServices, NodeDump, ServiceNodes};
+    use crate::requests::calls::health::ServiceHealth;
+    use crate::requests::calls::kv::KvList;
 
     const NAMES: [&str; 3] = ["a", "b", "c"];
 

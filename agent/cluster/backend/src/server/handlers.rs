@@ -13,9 +13,10 @@ use shared_acl::Authorizer;
 use shared_time::Moment;
 
 use crate::acl::identity::Permissions;
-use crate::operations::{Attempted, Operation};
+use crate::requests::Consistency;
+use crate::requests::operations::{Attempted, Operation};
+use crate::routing::route::AttemptError;
 use crate::server::LocalServer;
-use crate::{AttemptError, Consistency};
 
 /// Executes an operation that is authorized, on the server to which it was routed.
 pub trait Handler<O: Operation>: Send + Sync + 'static {

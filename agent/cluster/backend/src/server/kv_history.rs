@@ -12,7 +12,7 @@ use shared_api::kv_history::Author;
 use shared_events::Role;
 
 use super::LocalServer;
-use crate::AttemptError;
+use crate::routing::route::AttemptError;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest time between two ticks while keys have versions. A change of the leader delays the ageing of versions by

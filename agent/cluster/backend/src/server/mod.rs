@@ -43,9 +43,11 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::conditions::Collector;
+use crate::requests::operations::raft::Status;
+use crate::requests::{Consistency, Error, Options};
 use crate::routing::federation::Federation;
 use crate::routing::follower_reads::FollowerReads;
-use crate::routing::route::LocalRole;
+use crate::routing::route::{AttemptError, LocalRole};
 use crate::server::author_quota::AuthorQuota;
 use crate::server::etags::ETags;
 use crate::server::handlers::Handlers;
@@ -53,7 +55,7 @@ use crate::server::latencies::Latencies;
 use crate::server::open_lists::OpenLists;
 use crate::server::read_gate::ReadGate;
 use crate::server::request_limits::Limiter;
-use crate::{AttemptError, Consistency, Error, Options, Status, Watches};
+use crate::server::watches::Watches;
 
 pub use self::handlers::{Handler, Invocation, LoginValidator};
 
@@ -70,7 +72,7 @@ pub struct LocalServer {
     pub(crate) open_lists: OpenLists,
     clock_watch: Mutex<clock_watch::ClockWatch>,
     author_quota: Mutex<AuthorQuota>,
-    servers: crate::ServerPool,
+    servers: crate::routing::server_pool::ServerPool,
     options: Options,
     /// The last term in which this server, as the leader, has applied everything that earlier leaders acknowledged.
     caught_up_term: AtomicU64,
@@ -92,7 +94,12 @@ fn millis(span: Duration) -> f64 {
 }
 
 impl LocalServer {
-    pub(crate) fn new(raft: Raft, watches: Watches, servers: crate::ServerPool, options: Options) -> Self {
+    pub(crate) fn new(
+        raft: Raft,
+        watches: Watches,
+        servers: crate::routing::server_pool::ServerPool,
+        options: Options,
+    ) -> Self {
         let state = raft.state();
         let (health, _) = watch::channel(None);
         let store = raft.store();

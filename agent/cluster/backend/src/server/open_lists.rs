@@ -11,9 +11,9 @@ use agent_store::query::KvEntry;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::AttemptError;
-use crate::operations::Attempted;
-use crate::operations::pieces::{Piece, ReadPiece, Rest};
+use crate::requests::operations::Attempted;
+use crate::requests::operations::pieces::{Piece, ReadPiece, Rest};
+use crate::routing::route::AttemptError;
 use crate::server::{Handler, Invocation};
 
 /// A piece ends with the key that takes it beyond this size. Each agent on its way needs about a millisecond for it.

@@ -9,11 +9,14 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::millis;
-use crate::operations::Attempted;
-use crate::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
-use crate::operations::read_index::ReadIndex;
+use crate::requests::Error;
+use crate::requests::operations::Attempted;
+use crate::requests::operations::raft::{
+    ListPeers, Peer, PeerSelector, RaftPeers, Reconfigure, RemovePeer, ServerHealth, Status,
+};
+use crate::requests::operations::read_index::ReadIndex;
+use crate::routing::route::AttemptError;
 use crate::server::{Handler, Invocation, LocalServer};
-use crate::{AttemptError, Error, Peer, PeerSelector, RaftPeers, Status};
 
 pub(super) fn install(server: &LocalServer) {
     server.set_handler::<ListPeers>(RaftHandler);

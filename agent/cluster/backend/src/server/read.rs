@@ -14,15 +14,15 @@ use shared_time::{Moment, millis};
 use tokio::time::timeout;
 
 use super::too_large;
+use crate::JITTER_FRACTION;
 use crate::acl::identity::{Grant, Permissions};
-use crate::calls::Read;
+use crate::requests::calls::Read;
+use crate::requests::{Consistency, ETag, Error, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use crate::routing::route::AttemptError;
 use crate::server::LocalServer;
 use crate::server::etags::Tagged;
 use crate::server::freshness::{Freshness, Staleness};
-use crate::{
-    AttemptError, Consistency, ETag, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX,
-    Waiter,
-};
+use crate::server::watches::{WAITING_MAX, Waiter};
 
 /// The longest wait of a stale blocking query on a state that is not current. The age in the reply then tells the
 /// caller to try another server.

@@ -15,7 +15,8 @@ use tokio::time::sleep;
 
 use super::freshness::{Evidence, Freshness, Leader, Staleness};
 use super::{LocalServer, knows_leader};
-use crate::{Backend, Error};
+use crate::Backend;
+use crate::requests::Error;
 
 /// How often the gate's task checks the staleness. It has to poll, because a state ages without any event.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

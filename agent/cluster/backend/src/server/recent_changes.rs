@@ -12,9 +12,9 @@ use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_api::changes::{ChangeLog, Kind, Object, RecentChanges, WINDOW_US};
 use shared_time::WallTime;
 
-use crate::Consistency;
-use crate::operations::Attempted;
-use crate::operations::changes::ListChanges;
+use crate::requests::Consistency;
+use crate::requests::operations::Attempted;
+use crate::requests::operations::changes::ListChanges;
 use crate::server::{Handler, Invocation};
 
 /// Records the changes that this server applies. Clones share them.

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use shared_api::conditions::Kind;
 use shared_time::Moment;
 
-use crate::{RateLimit, Throttled, TokenBucket};
+use crate::requests::{RateLimit, Throttled, TokenBucket};
 
 /// Consul: after a pause, the requests of this many seconds may come at once.
 const BURST_SECONDS: f64 = 10.0;

@@ -14,13 +14,14 @@ use tokio::time::timeout;
 
 use super::{millis, session_ttl, too_large};
 use crate::acl::identity::Permissions;
+use crate::requests::wire::compatibility;
+use crate::requests::writes::{Decision, Written, change};
+use crate::requests::{Error, Throttled};
+use crate::routing::route::AttemptError;
 use crate::routing::secondary::keeping_replicated_acls;
 use crate::server::kv_history::{authored, restores_by_time};
 use crate::server::token_expiry::date_tokens;
 use crate::server::{Invocation, LocalServer};
-use crate::wire::compatibility;
-use crate::writes::{Decision, Written, change};
-use crate::{AttemptError, Error, Throttled};
 
 /// Consul gives an append 30 seconds. Later its outcome is unknown here.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 use super::report::RESOLUTION_TIME_MAX;
 use super::subject::{may_see_tokens, without_secret};
 use super::{RNG, Sample, Subject};
-use crate::{Backend, Error};
+use crate::Backend;
+use crate::requests::Error;
 
 const ENTRIES_MAX: usize = 128;
 /// How long a request stays in the list. That is longer than the longest wait of a blocking query.

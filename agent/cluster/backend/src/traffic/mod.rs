@@ -12,6 +12,7 @@ mod sketch;
 mod subject;
 #[cfg(test)]
 mod tests;
+pub(crate) mod top;
 
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,14 +24,15 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use self::misses::Misses;
-pub use self::misses::{Attempt, Ending, Target};
-pub use self::report::{ROWS_MAX, Selection, merge};
 use self::sampler::Sampler;
 use self::sketch::{Amount, Entry, Label, Sketch};
-pub use self::subject::{Subject, SubjectKind};
 use crate::Backend;
 use crate::acl::identity::Identity;
-use crate::wire::sent_change::of_command;
+use crate::requests::wire::sent_change::of_command;
+
+pub use self::misses::{Attempt, Ending, Target};
+pub use self::report::{ROWS_MAX, Selection, merge};
+pub use self::subject::{Subject, SubjectKind};
 
 /// A request weighs as much as this many bytes of a body.
 const REQUEST_WEIGHT: f64 = 4096.0;

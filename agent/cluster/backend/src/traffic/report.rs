@@ -14,7 +14,8 @@ use tokio::time::{Instant, timeout_at};
 use super::sketch::{Amount, Entry, Sketch};
 use super::subject::may_see_tokens;
 use super::{Direction, Source, grouping};
-use crate::{Backend, Error};
+use crate::Backend;
+use crate::requests::Error;
 
 /// The most writers in a list of callers, and the most readers.
 pub const ROWS_MAX: usize = 20;

@@ -7,10 +7,12 @@ use shared_api::self_test::{Outcome, RPC_METHOD};
 
 use super::subject::text_at;
 use super::{Attempt, Counted, Direction, Ending, Source, Subject, Target};
-use crate::operations::changes::ListChanges;
-use crate::operations::session::RENEW;
-use crate::wire::Request;
-use crate::{Backend, Error, SentChange, calls};
+use crate::Backend;
+use crate::requests::operations::changes::ListChanges;
+use crate::requests::operations::session::RENEW;
+use crate::requests::wire::Request;
+use crate::requests::wire::sent_change::SentChange;
+use crate::requests::{Error, calls};
 
 /// A read whose arguments are longer than this is counted without its subject.
 const ARGUMENT_BYTES_MAX: usize = 192;
@@ -86,7 +88,7 @@ impl Backend {
     /// is out of reach when its HTTP API listens on loopback.
     fn note_denial(&self, peer: IpAddr, method: &str, error: &Error) {
         let code = match error.origin() {
-            Error::AclNotFound(_) => crate::error::ACL_NOT_FOUND,
+            Error::AclNotFound(_) => crate::requests::ACL_NOT_FOUND,
             Error::PermissionDenied(_) => "Permission denied",
             _ => return,
         };

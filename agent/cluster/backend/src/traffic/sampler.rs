@@ -3,7 +3,8 @@
 //! Each second begins with all requests. The chance halves after every few samples, so that their number grows with the
 //! logarithm of the load. A sample counts for the inverse of its chance, which keeps sums unbiased.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rand::Rng;
 use rand::rngs::SmallRng;

@@ -2,7 +2,7 @@
 //!
 //! Only servers are in both pools, so a client sends the request to one.
 
-use agent_backend::operations::keyring::KeyringOperation;
+use agent_backend::keyring::KeyringOperation;
 use agent_swim::key_query::KeyAction;
 use axum::http::Method;
 use axum::response::Response;

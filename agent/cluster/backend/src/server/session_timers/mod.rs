@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use self::deadlines::SessionDeadlines;
-use crate::Consistency;
-use crate::operations::Attempted;
-use crate::operations::session::RenewSession;
+use crate::requests::Consistency;
+use crate::requests::operations::Attempted;
+use crate::requests::operations::session::RenewSession;
 use crate::server::{Handler, Invocation, LocalServer};
 
 /// A handle to the deadlines of the sessions. Clones share them.

@@ -1,0 +1,39 @@
+//! Views: copies of a service's health on a client, which a subscription keeps current (`use_streaming_backend`).
+//!
+//! `agent-cache` subscribes, and `agent-consul-rpc` is the server's end. A view has no errors: where it cannot answer,
+//! its reader asks the servers as it would without one.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use crate::Backend;
+use crate::server::freshness::STATE_AGE_MAX;
+
+pub use crate::requests::wire::views::{Edit, HealthQuery, MessageError, SUBSCRIBE_VIEW, ViewRequest, ViewUpdate};
+
+/// Servers that read this format of the state serve [`SUBSCRIBE_VIEW`].
+const VIEW_FORMAT: u32 = 5;
+
+/// The greatest age that a view's state can have. A view does not learn the age of its server's state, but leaves a
+/// server before that state is this old.
+pub const VIEW_AGE_MAX: Duration = STATE_AGE_MAX.saturating_add(Duration::from_secs(2));
+
+impl Backend {
+    /// The servers to subscribe at, in the order of the rotation.
+    pub fn view_servers(&self) -> Vec<SocketAddr> {
+        self.servers.addresses_for(VIEW_FORMAT)
+    }
+
+    /// Moves a server to the end of the rotation, so that requests try the other servers first.
+    pub fn demote_server(&self, address: SocketAddr) {
+        self.servers.demote(address);
+    }
+
+    /// Moves requests from a server whose state is not current to one with a better state, if there is one.
+    pub fn leave_outdated_server(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
+        self.servers.leave_for_better(address).boxed()
+    }
+}

@@ -1,0 +1,304 @@
+//! Reads of health checks, and of instances with their checks.
+
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::sync::Arc;
+
+use agent_rpc::msgpack::StructWriter;
+use agent_store::command::CheckStatus;
+use agent_store::list::CheckAges;
+use agent_store::query::{Check, InstanceHealth, NodeMeta};
+use agent_store::{Store, Topic, fold_name};
+use serde::{Deserialize, Serialize};
+use shared_acl::ReadFilter;
+use shared_api::health::{HealthCheck, ServiceEntry};
+use shared_api::prepared_query::ServiceQuery;
+
+use super::catalog::{service_arguments, with_node_meta, with_nodes};
+use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
+use crate::requests::calls::translation;
+use crate::requests::consul::{ReplyError, Server, reply, unsupported};
+use crate::requests::permission::{Permission, reads_node, reads_service};
+use crate::requests::wire::views::HealthQuery;
+use crate::requests::{Error, ReadOptions, Reply};
+use crate::routing::route::AttemptError;
+
+calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth, ListCheckAges]);
+
+/// The checks of a node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeChecks {
+    pub node: String,
+}
+
+impl Read for NodeChecks {
+    type Reply = Vec<Arc<Check>>;
+    const METHOD: &'static str = "Health.NodeChecks";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::NodeChecks(fold_name(&self.node))
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.node_checks(&self.node)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(readable_checks(self.run(store), token))
+    }
+}
+
+impl ConsulMethod for NodeChecks {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Node", &self.node)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_checks(body)
+    }
+}
+
+/// The checks of a service's instances.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ServiceChecks {
+    pub service: String,
+    pub node_meta: NodeMeta,
+}
+
+impl Read for ServiceChecks {
+    type Reply = Vec<Arc<Check>>;
+    const METHOD: &'static str = "Health.ServiceChecks";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        with_nodes(Topic::ServiceChecks(fold_name(&self.service)), &self.node_meta)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.service_checks(&self.service, &self.node_meta)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(readable_checks(self.run(store), token))
+    }
+}
+
+impl ConsulMethod for ServiceChecks {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        service_arguments(with_node_meta(out, &self.node_meta), &self.service, None)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_checks(body)
+    }
+}
+
+/// The checks in a state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ChecksInState {
+    /// The status of the listed checks. None: any.
+    pub state: Option<CheckStatus>,
+    pub node_meta: NodeMeta,
+}
+
+impl Read for ChecksInState {
+    type Reply = Vec<Arc<Check>>;
+    const METHOD: &'static str = "Health.ChecksInState";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        with_nodes(Topic::Checks(self.state), &self.node_meta)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.checks_in_state(self.state, &self.node_meta)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(readable_checks(self.run(store), token))
+    }
+}
+
+impl ConsulMethod for ChecksInState {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        with_node_meta(out, &self.node_meta).field("State", self.state.map_or("any", CheckStatus::as_str))
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_checks(body)
+    }
+}
+
+/// Reads since when each check has had its status. Servers that started at different times may give different answers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListCheckAges;
+
+impl Read for ListCheckAges {
+    type Reply = CheckAges;
+    const METHOD: &'static str = "Quorate.CheckAges";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Checks(None)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.check_ages(&|_| true)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(store.check_ages(&|check| reads_check(token, check)))
+    }
+}
+
+impl Composed for ListCheckAges {
+    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(unsupported("the ages of checks")))
+    }
+}
+
+fn readable_checks(checks: Vec<Arc<Check>>, token: &ReadFilter<'_>) -> Vec<Arc<Check>> {
+    retained(checks, |check| reads_check(token, check))
+}
+
+/// Whether the token may read a check: its node, and its service unless it is a check of the node.
+fn reads_check(token: &ReadFilter<'_>, check: &Check) -> bool {
+    reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
+}
+
+fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {
+    reply::rows(body, "HealthChecks", |check: HealthCheck| Ok(Arc::new(check.into())))
+}
+
+/// The instances of a service that have the tag, with their nodes and checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ServiceHealth {
+    pub service: String,
+    pub tag: Option<String>,
+    /// Only clients before 0.6.0 set this. Later ones share the rows with the queries for all instances.
+    pub passing_only: bool,
+    pub node_meta: NodeMeta,
+}
+
+impl ServiceHealth {
+    /// All instances of a service.
+    pub fn of(service: impl Into<String>) -> Self {
+        Self { service: service.into(), ..Self::default() }
+    }
+
+    fn wanted(&self, instances: Vec<InstanceHealth>) -> Vec<InstanceHealth> {
+        retained(instances, |instance| !self.passing_only || instance.is_passing())
+    }
+}
+
+impl Read for ServiceHealth {
+    type Reply = Vec<InstanceHealth>;
+    const METHOD: &'static str = "Health.ServiceNodes";
+
+    fn to_health_query(&self) -> Option<HealthQuery> {
+        Some(HealthQuery::Service(self.clone()))
+    }
+
+    fn translate(reply: &mut Self::Reply) {
+        translation::instances(reply);
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Instances(&self.service)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::ServiceHealth(fold_name(&self.service))
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        self.wanted(store.service_health(&self.service, self.tag.as_deref(), &self.node_meta))
+    }
+
+    /// Applies the token before `passing_only`. In the other order, the flag that rows were left out would reveal the
+    /// health of hidden instances.
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let instances = store.service_health(&self.service, self.tag.as_deref(), &self.node_meta);
+        Ok(self.wanted(readable_instances(instances, token)))
+    }
+
+    fn select(instances: &mut Self::Reply, query: &ServiceQuery) {
+        agent_query_rules::select(query, instances);
+    }
+}
+
+impl ConsulMethod for ServiceHealth {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        service_arguments(with_node_meta(out, &self.node_meta), &self.service, self.tag.as_deref())
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        Ok(reply::rows::<ServiceEntry, _>(body, "Nodes", InstanceHealth::try_from)?
+            .map(|instances| self.wanted(instances)))
+    }
+}
+
+fn readable_instances(instances: Vec<InstanceHealth>, token: &ReadFilter<'_>) -> Vec<InstanceHealth> {
+    retained(instances, |it| reads_node(token, &it.node.fields.name) && reads_service(token, &it.service.fields.name))
+}
+
+/// Reads the proxies of a service, and its Connect-native instances.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ConnectHealth {
+    pub service: String,
+    pub node_meta: NodeMeta,
+}
+
+impl Read for ConnectHealth {
+    type Reply = Vec<InstanceHealth>;
+    const METHOD: &'static str = "Quorate.ConnectHealth";
+
+    fn to_health_query(&self) -> Option<HealthQuery> {
+        Some(HealthQuery::Connect(self.clone()))
+    }
+
+    fn translate(reply: &mut Self::Reply) {
+        translation::instances(reply);
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Catalog
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.connect_health(&self.service, &self.node_meta)
+    }
+
+    /// Consul: the service must be readable as well as its proxies.
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(readable_instances(retained(self.run(store), |_| reads_service(token, &self.service)), token))
+    }
+}
+
+impl Composed for ConnectHealth {
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        let all = ServiceHealth { node_meta: self.node_meta.clone(), ..ServiceHealth::of(&self.service) };
+        let arguments = all.arguments(server.caller.read_arguments(options)).field("Connect", &true);
+        server.ask(ServiceHealth::METHOD, arguments, |body| all.decode(body, server.caller.datacenter)).await
+    }
+}

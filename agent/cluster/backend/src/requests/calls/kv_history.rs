@@ -1,0 +1,91 @@
+//! Reads of the history of keys.
+
+use agent_store::history::{HistoryError, HistoryQuery, RestoreTarget, Selection};
+use agent_store::{Store, Topic};
+use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
+use shared_api::kv_history::{History, RestorePlan};
+
+use super::{Attempt, Composed, Read, calls};
+use crate::requests::consul::{Server, unsupported};
+use crate::requests::permission::{Permission, reads_key};
+use crate::requests::{Error, ReadOptions};
+use crate::routing::route::AttemptError;
+
+calls!(methods: [], composed: [HistoryQuery, RestoreTarget]);
+
+impl Read for HistoryQuery {
+    type Reply = History;
+    const METHOD: &'static str = "Quorate.KeyHistory";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        permission(&self.keys)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::KvHistory
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.kv_history(self, &|_| true)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(store.kv_history(self, &|key| reads_key(token, key)))
+    }
+}
+
+impl Composed for HistoryQuery {
+    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(needs_our_servers()))
+    }
+}
+
+/// Reads the preview of a restore of keys from their history.
+impl Read for RestoreTarget {
+    type Reply = Result<RestorePlan, HistoryError>;
+    const METHOD: &'static str = "Quorate.PreviewRestore";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        permission(&self.keys)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::KvHistory
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.preview_restore(self)
+    }
+
+    /// Refuses a token that may not read all selected keys, because a part of a restore's plan would mislead.
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        require(token.token(), &self.keys, Access::Read)?;
+        Ok(self.run(store))
+    }
+}
+
+impl Composed for RestoreTarget {
+    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(needs_our_servers()))
+    }
+}
+
+fn permission(keys: &Selection) -> Permission<'_> {
+    match keys {
+        Selection::Key(key) => Permission::Key(key),
+        Selection::Prefix(prefix) => Permission::KeyPrefix(prefix),
+    }
+}
+
+pub(crate) fn require(token: &Authorizer, keys: &Selection, access: Access) -> Result<(), Denial> {
+    match keys {
+        Selection::Key(key) => token.require(Resource::Key, key, access),
+        Selection::Prefix(prefix) => token.require_all_below(Resource::Key, prefix, access),
+    }
+}
+
+pub(crate) fn needs_our_servers() -> Error {
+    unsupported("the history of keys")
+}

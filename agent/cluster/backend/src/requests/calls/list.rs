@@ -1,0 +1,191 @@
+//! A page of a list, for the web UI. The store counts and orders the rows of a page. So for a token that may read only
+//! some rows, and for the answers of HashiCorp's servers, a temporary store with just those rows is built first.
+
+use std::sync::Arc;
+
+use agent_store::command::{Command, Deregistration, KvCommand, SessionCommand};
+use agent_store::list::{ListOf, ListPage, ListQuery};
+use agent_store::query::{KvEntry, NodeHealth, Session};
+use agent_store::{PieceWriter, Store, Topic, fold_name};
+use shared_acl::{ReadFilter, Resource};
+use shared_time::WallTime;
+
+use super::catalog::{NodeDump, NodeInfo};
+use super::kv::KvList;
+use super::session::SessionList;
+use super::{Attempt, Composed, Read, calls};
+use crate::requests::consul::{ReplyError, Server};
+use crate::requests::permission::{Permission, reads_key, reads_node, reads_service, reads_session};
+use crate::requests::{Error, ReadOptions};
+
+calls!(methods: [], composed: [ListQuery]);
+
+impl Read for ListQuery {
+    type Reply = ListPage;
+    const METHOD: &'static str = "Quorate.ListPage";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Rows(&[Resource::Node, Resource::Service, Resource::Key, Resource::Session])
+    }
+
+    fn topic(&self) -> Topic {
+        match &self.of {
+            ListOf::Keys { prefix } => Topic::KvPrefix(prefix.clone()),
+            ListOf::Instances { service } => Topic::ServiceHealth(fold_name(service)),
+            ListOf::Node { node } => Topic::NodeHealth(fold_name(node)),
+            ListOf::Sessions => Topic::Sessions,
+            ListOf::Locks => Topic::KvPrefix(String::new()),
+            ListOf::Services | ListOf::Nodes { .. } | ListOf::Problems => Topic::Catalog,
+        }
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.list(self)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let mut list = self.clone();
+        // The asking agent has added these members from gossip, so the token must filter them too.
+        if let ListOf::Nodes { members, .. } = &mut list.of {
+            members.retain(|member| reads_node(token, &member.name));
+        }
+        Ok(visible_state(store, &list.of, token).list(&list))
+    }
+
+    /// Estimates the work for a token with limited permissions, since filtering visits more rows than the list has.
+    fn weight(&self, store: &Store) -> usize {
+        match &self.of {
+            ListOf::Keys { prefix } => store.weight_of_prefix(prefix),
+            ListOf::Sessions | ListOf::Locks => store.weight_of_prefix("") + store.weight_of_topic(&Topic::Sessions),
+            _ => store.weight_of_topic(&Topic::Catalog),
+        }
+    }
+
+    fn index(&self, store: &Store) -> u64 {
+        match self.of {
+            ListOf::Keys { .. } => store.kv_index(),
+            ListOf::Sessions | ListOf::Locks => store.kv_index().max(store.index_of(&Topic::Sessions)),
+            _ => store.index_of(&self.topic()),
+        }
+    }
+}
+
+impl Composed for ListQuery {
+    /// Builds the list from several reads of a HashiCorp server. Only the first of them blocks.
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        let now = ReadOptions { min_index: 0, ..options };
+        let all_keys = KvList::default();
+        let sources = match &self.of {
+            ListOf::Keys { prefix } => {
+                let keys = server.read(&KvList { prefix: prefix.clone() }, options).await?;
+                keys.map(|keys| Sources { keys, ..Sources::default() })
+            }
+            ListOf::Sessions => {
+                let sessions = server.read(&SessionList, options).await?;
+                let keys = server.read(&all_keys, now).await?.answer;
+                sessions.map(|sessions| Sources { sessions, keys, ..Sources::default() })
+            }
+            ListOf::Locks => {
+                let keys = server.read(&all_keys, options).await?;
+                let sessions = server.read(&SessionList, now).await?.answer;
+                keys.map(|keys| Sources { sessions, keys, ..Sources::default() })
+            }
+            ListOf::Node { node } => {
+                let node = server.read(&NodeInfo { node: node.clone() }, options).await?;
+                node.map(|node| Sources { nodes: node.into_iter().collect(), ..Sources::default() })
+            }
+            ListOf::Services | ListOf::Instances { .. } | ListOf::Nodes { .. } | ListOf::Problems => {
+                server.read(&NodeDump, options).await?.map(|nodes| Sources { nodes, ..Sources::default() })
+            }
+        };
+        sources.try_map(|sources| sources.page(self)).map_err(|error| server.garbage(&error))
+    }
+}
+
+/// The rows that a list shows.
+#[derive(Default)]
+pub(crate) struct Sources {
+    pub(crate) nodes: Vec<NodeHealth>,
+    pub(crate) sessions: Vec<Arc<Session>>,
+    pub(crate) keys: Vec<Arc<KvEntry>>,
+}
+
+impl Sources {
+    pub(crate) fn page(&self, list: &ListQuery) -> Result<ListPage, ReplyError> {
+        let mut records = PieceWriter::default();
+        for found in &self.nodes {
+            records.node(&found.node);
+            found.services.iter().for_each(|service| records.service(service));
+            found.checks.iter().for_each(|check| records.check(check));
+        }
+        self.sessions.iter().for_each(|session| records.session(session));
+        // Keys are added after the sessions that hold their locks.
+        self.keys.iter().for_each(|entry| records.key(entry));
+        Ok(Store::of(records).map_err(|error| ReplyError::Rows(error.to_string()))?.list(list))
+    }
+}
+
+/// Returns a copy of the state without those rows of the list `of` that the token may not read.
+fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
+    let mut visible = store.clone();
+    let mut remove = |command| {
+        visible.apply(0, WallTime::from_micros(0), command);
+    };
+    let delete = |entry: &KvEntry| Command::Kv(KvCommand::Delete { key: entry.key.clone() });
+    match of {
+        ListOf::Keys { prefix } => {
+            for entry in store.kv_entries(prefix).iter().filter(|entry| !reads_key(token, &entry.key)) {
+                remove(delete(entry));
+            }
+        }
+        ListOf::Sessions | ListOf::Locks => {
+            for session in store.sessions().iter().filter(|session| !reads_session(token, &session.fields.node)) {
+                remove(Command::Session(SessionCommand::Destroy { id: session.fields.id }));
+            }
+            let locked = store.kv_entries("").into_iter().filter(|entry| entry.session.is_some());
+            locked.filter(|entry| !reads_key(token, &entry.key)).for_each(|entry| remove(delete(&entry)));
+        }
+        ListOf::Services | ListOf::Instances { .. } | ListOf::Nodes { .. } | ListOf::Node { .. } | ListOf::Problems => {
+            for found in store.node_dump() {
+                let node = &found.node.fields.name;
+                if !reads_node(token, node) {
+                    remove(Command::Deregister(Deregistration::Node { node: node.clone() }));
+                    continue;
+                }
+                for service in found.services.iter().filter(|service| !reads_service(token, &service.fields.name)) {
+                    let node = node.clone();
+                    let service_id = service.fields.id.clone();
+                    remove(Command::Deregister(Deregistration::Service { node, service_id }));
+                }
+            }
+            visible.copy_registrations(store);
+        }
+    }
+    visible
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::command::{NodeFields, Registration, ServiceFields};
+    use shared_acl::{Authorizer, DefaultPolicy, Rules};
+    use shared_api::registration::{AGENT_METADATA, UNREGISTERED_META};
+
+    use super::*;
+
+    #[test]
+    fn a_client_stays_registered_in_the_states_that_lists_are_made_of() {
+        let meta = |name: &str| [(name.to_owned(), String::new())].into();
+        let node = NodeFields { name: "n".to_owned(), meta: meta(AGENT_METADATA), ..NodeFields::default() };
+        let service = Some(ServiceFields { id: "db".to_owned(), name: "db".to_owned(), ..ServiceFields::default() });
+        let mut whole = Store::default();
+        whole.apply(5, WallTime::from_micros(0), Registration { node, service, ..Registration::default() }.into());
+        let token =
+            Authorizer::new([&Rules::parse(r#"node "n" { policy = "read" }"#).expect("rules")], DefaultPolicy::Deny);
+        let visible = visible_state(&whole, &ListOf::Node { node: "n".to_owned() }, &ReadFilter::new(&token));
+        let mut answered = PieceWriter::default();
+        answered.node(&visible.node_health("n").expect("visible").node);
+        for state in [visible, Store::of(answered).expect("a state")] {
+            assert_eq!(state.nodes(&meta(UNREGISTERED_META)), []);
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! The table of calls. A call is a type with its reply, Consul's method name, the permission that it needs, the topic
+//! that wakes it, the filter of its reply, and its form for HashiCorp's servers.
+//!
+//! Each file has one family. To add a call, in the file of its family:
+//!
+//! 1. Define a type with its arguments, and implement [`Read`].
+//! 2. Implement [`ConsulMethod`], or [`Composed`] if it is not one method of Consul's.
+//! 3. Name it in `calls!`. Without any of these, [`Backend::call`] does not accept it.
+
+pub mod acl;
+pub mod ca;
+pub mod catalog;
+pub mod health;
+pub mod kv;
+pub(crate) mod kv_history;
+pub(crate) mod list;
+pub mod login;
+pub mod operator;
+pub mod prepared_query;
+pub mod replication;
+pub mod session;
+pub(crate) mod token_identity;
+pub(crate) mod translation;
+pub mod txn;
+
+use std::fmt::Debug;
+use std::future::Future;
+use std::sync::Arc;
+
+use agent_rpc::msgpack::StructWriter;
+use agent_store::query::KvEntry;
+use agent_store::{Store, TooLarge, Topic};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shared_acl::ReadFilter;
+use shared_api::prepared_query::ServiceQuery;
+use shared_time::WallTime;
+
+use crate::Backend;
+use crate::requests::consul::{ReplyError, Server};
+use crate::requests::permission::Permission;
+use crate::requests::wire::Response;
+use crate::requests::wire::views::HealthQuery;
+use crate::requests::{Error, LazyAnswer, ReadOptions, Reply};
+use crate::routing::reading::{Reading, RequestedReuse};
+use crate::routing::route::{AttemptError, Origin};
+use crate::routing::secondary::AnsweredBy;
+
+pub(crate) static FAMILIES: [&[Row]; 13] = [
+    acl::ROWS,
+    ca::ROWS,
+    catalog::ROWS,
+    health::ROWS,
+    kv::ROWS,
+    kv_history::ROWS,
+    list::ROWS,
+    login::ROWS,
+    operator::ROWS,
+    prepared_query::ROWS,
+    replication::ROWS,
+    session::ROWS,
+    txn::ROWS,
+];
+
+/// A read of the replicated state. Between our agents, its serde form carries the arguments and the reply.
+pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
+    type Reply: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The name of the call in Consul's RPC, and between Quorate agents. It begins with `Quorate.` if Consul has no
+    /// such method.
+    const METHOD: &'static str;
+
+    /// Set if the reply is a list of keys, which may travel in pieces.
+    const INTO_KEYS: Option<IntoKeys<Self>> = None;
+
+    /// Set if the call visits all rows of its topic, which may be many.
+    const IS_SCAN: bool = false;
+
+    fn permission(&self) -> Permission<'_>;
+
+    /// The call as a client can subscribe to it, if its reply is the health of a service.
+    fn to_health_query(&self) -> Option<HealthQuery> {
+        None
+    }
+
+    /// The topic that wakes a blocking query. Every command that changes the reply must touch it.
+    fn topic(&self) -> Topic;
+
+    /// Returns the whole reply.
+    fn run(&self, store: &Store) -> Self::Reply;
+
+    /// Returns the reply for a token that, by [`Self::permission`], may read only a part of it.
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error>;
+
+    /// The estimated work of [`Self::run`] or [`Self::filter`], for `agent_runtime::bulk`.
+    fn weight(&self, store: &Store) -> usize {
+        if Self::IS_SCAN { store.weight_of_topic(&self.topic()) } else { 0 }
+    }
+
+    /// The index of the reply. It is at least 1, and grows whenever the reply changes.
+    fn index(&self, store: &Store) -> u64 {
+        store.index_of(&self.topic())
+    }
+
+    /// Whether a blocking query that has seen `index` returns.
+    fn has_changed(&self, store: &Store, index: u64) -> bool {
+        self.index(store) > index
+    }
+
+    /// Whether the entry that the call reads does not exist. A blocking query then waits until the entry exists,
+    /// whatever else changes in its topic. Needed only where entries share a topic.
+    fn is_absent(&self, _store: &Store) -> bool {
+        false
+    }
+
+    /// Refuses a call whose reply would be too large.
+    fn check_size(&self, _store: &Store) -> Result<(), TooLarge> {
+        Ok(())
+    }
+
+    /// Removes the rows that have expired. The leader deletes them a little later.
+    fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
+
+    /// The datacenter that answers the call when a secondary datacenter is asked.
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::ThisDatacenter
+    }
+
+    /// Replaces the addresses of nodes and services by their WAN addresses.
+    fn translate(_reply: &mut Self::Reply) {}
+
+    /// Keeps the rows that a prepared query selects. Required with [`Permission::Instances`].
+    fn select(_reply: &mut Self::Reply, _query: &ServiceQuery) {}
+}
+
+/// A read that is one method of Consul's RPC. `agent-consul-rpc` serves it to HashiCorp's clients.
+pub trait ConsulMethod: Read {
+    /// Adds the arguments for one of HashiCorp's servers to those that all reads have.
+    fn arguments(&self, out: StructWriter) -> StructWriter;
+
+    /// Decodes the reply of one of HashiCorp's servers in `datacenter`.
+    fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError>;
+
+    /// The reply that an error text stands for. Consul answers some reads of what does not exist with an error.
+    fn reply_for_error(_text: &str) -> Option<Self::Reply> {
+        None
+    }
+}
+
+/// A read that does not map to a single [`ConsulMethod`] of HashiCorp's servers, and so implements its own way to ask
+/// them.
+pub trait Composed: Read {
+    fn compose(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
+}
+
+/// A read that is listed in the table of calls, and so can be executed on Quorate's servers and on HashiCorp's. Only
+/// `calls!` implements it.
+///
+/// Its futures are boxed in functions without type parameters. Otherwise each package that reads would compile the
+/// whole path of a request again, for each of its calls.
+pub trait Call: Read {
+    fn execute<'a>(backend: &'a Backend, origin: Origin, reading: Reading<'a, Self>) -> BoxFuture<'a, Executed<Self>>;
+
+    fn ask_consul<'a>(&'a self, server: &'a Server<'_>, options: ReadOptions) -> BoxFuture<'a, Attempt<Self>>;
+}
+
+type IntoKeys<R> = fn(<R as Read>::Reply) -> Vec<Arc<KvEntry>>;
+type Executed<R> = Result<Reply<LazyAnswer<R>>, Error>;
+type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
+
+/// A call as a server finds it by its method.
+pub(crate) struct Row {
+    pub(crate) method: &'static str,
+    pub(crate) serve: Handler,
+}
+
+/// Serves a call of another Quorate agent.
+type Handler = fn(Backend, Origin, Bytes, ReadOptions, RequestedReuse) -> BoxFuture<'static, Result<Response, Error>>;
+
+pub(crate) fn find(method: &str) -> Option<&'static Row> {
+    FAMILIES.iter().copied().flatten().find(|row| row.method == method)
+}
+
+/// Lists the calls of a family: each [`ConsulMethod`], then each that is [`Composed`].
+macro_rules! calls {
+    (methods: [$($method:ty),* $(,)?], composed: [$($composed:ty),* $(,)?] $(,)?) => {
+        $(calls!(@call $method, |call, server, options| server.read(call, options));)*
+        $(calls!(@call $composed, |call, server, options| super::Composed::compose(call, server, options));)*
+        pub(super) const ROWS: &[super::Row] = &[
+            $(super::Row::new::<$method>(),)*
+            $(super::Row::new::<$composed>(),)*
+        ];
+    };
+    (@call $type:ty, |$call:ident, $server:ident, $options:ident| $ask_consul:expr) => {
+        impl super::Call for $type {
+            fn execute<'a>(
+                backend: &'a crate::Backend,
+                origin: super::Origin,
+                reading: super::Reading<'a, Self>,
+            ) -> super::BoxFuture<'a, super::Executed<Self>> {
+                Box::pin(reading.run(backend, origin))
+            }
+
+            fn ask_consul<'a>(
+                &'a self,
+                $server: &'a crate::requests::consul::Server<'_>,
+                $options: crate::requests::ReadOptions,
+            ) -> super::BoxFuture<'a, super::Attempt<Self>> {
+                let $call = self;
+                Box::pin($ask_consul)
+            }
+        }
+    };
+}
+use calls;
+
+impl Row {
+    const fn new<C: Call>() -> Self {
+        Self {
+            method: C::METHOD,
+            serve: |backend, origin, arguments, options, requested| {
+                Box::pin(backend.serve::<C>(origin, arguments, options, requested))
+            },
+        }
+    }
+}
+
+/// The rows that `keep` accepts.
+fn retained<T>(mut rows: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
+    rows.retain(keep);
+    rows
+}

@@ -1,0 +1,111 @@
+//! Operations on snapshot archives, for `agent-snapshots`. An archive has the secrets of all tokens.
+
+use std::fs::File;
+
+use agent_store::Store;
+use bytes::Bytes;
+use shared_acl::{Access, Authorizer, Denial, Scope};
+use uuid::Uuid;
+
+use super::{read_kind, sent_as};
+use crate::requests::consul::{ArchiveStream, Server, unsupported};
+use crate::requests::operations::{Attempted, Encoding, Operation};
+use crate::requests::wire::Request;
+use crate::requests::{Consistency, Reply};
+use crate::routing::route::{AttemptError, RequestKind};
+
+/// An archive that a server has begun to write.
+pub struct OpenedSnapshot {
+    /// The ID of the server that writes the archive.
+    pub server: Uuid,
+    pub id: Uuid,
+    /// Frees the archive, if this agent is the server that writes it. Another server notices by itself that nobody
+    /// reads any more.
+    pub close: Option<Box<dyn FnOnce() + Send + Sync>>,
+}
+
+/// Starts to read the archive of the leader's state, or if `stale` of any server's.
+pub struct OpenSnapshot {
+    pub stale: bool,
+}
+
+impl Operation for OpenSnapshot {
+    type Reply = Reply<OpenedSnapshot>;
+    const ENCODING: Option<Encoding<Self>> = sent_as(|it| Request::OpenSnapshot { stale: it.stale });
+    const IS_SLOW: bool = true;
+    const NEEDS_STATE: bool = true;
+
+    fn kind(&self) -> RequestKind {
+        read_kind(self.stale)
+    }
+
+    fn authorize(&self, _: &Store, token: &Authorizer) -> Result<(), Denial> {
+        token.require_scope(Scope::Acl, Access::Write)
+    }
+
+    async fn ask_consul(&self, _: &Server<'_>) -> Attempted<Self> {
+        Err(AttemptError::Permanent(unsupported("saving a snapshot through a client")))
+    }
+}
+
+/// Reads the next chunk of an archive, or the last one again. The reply is none at the end.
+pub struct ReadSnapshot {
+    /// The server that has opened the archive. None once the request has arrived there.
+    pub server: Option<Uuid>,
+    pub id: Uuid,
+    pub number: u32,
+}
+
+impl Operation for ReadSnapshot {
+    type Reply = Option<Bytes>;
+    const ENCODING: Option<Encoding<Self>> = sent_as(|it| Request::ReadSnapshot { id: it.id, number: it.number });
+    const IS_SLOW: bool = true;
+
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(Consistency::Stale)
+    }
+
+    fn authorize(&self, _: &Store, token: &Authorizer) -> Result<(), Denial> {
+        token.require_scope(Scope::Acl, Access::Write)
+    }
+
+    fn server(&self) -> Option<Uuid> {
+        self.server
+    }
+
+    async fn ask_consul(&self, _: &Server<'_>) -> Attempted<Self> {
+        Err(AttemptError::Permanent(unsupported("saving a snapshot through a client")))
+    }
+}
+
+/// Saves a snapshot by Consul's RPC.
+pub struct DownloadSnapshot {
+    pub stale: bool,
+}
+
+impl Operation for DownloadSnapshot {
+    type Reply = Reply<ArchiveStream>;
+
+    fn kind(&self) -> RequestKind {
+        read_kind(self.stale)
+    }
+
+    async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
+        server.save(self.stale).await
+    }
+}
+
+/// Restores a snapshot by Consul's RPC.
+pub struct UploadSnapshot(pub File);
+
+impl Operation for UploadSnapshot {
+    type Reply = ();
+
+    fn kind(&self) -> RequestKind {
+        RequestKind::Write
+    }
+
+    async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
+        server.restore(&self.0).await
+    }
+}

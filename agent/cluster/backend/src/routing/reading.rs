@@ -1,0 +1,272 @@
+//! Carries a call through the routing loop, which decides where it is executed and retries it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::payload;
+use agent_runtime::bulk;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use shared_time::Moment;
+
+use crate::Backend;
+use crate::acl::identity::Permissions;
+use crate::requests::calls::{Call, Read};
+use crate::requests::consul::Server;
+use crate::requests::operations::pieces::Rest;
+use crate::requests::permission::Permission;
+use crate::requests::rows::KnownRows;
+use crate::requests::wire::{CALL_FORMAT, Request, Response, expected, released};
+use crate::requests::{Consistency, ETag, Error, LazyAnswer, Options, ReadOptions, Reply, SharedWatch};
+use crate::routing::exchange::{Attempting, Exchange};
+use crate::routing::route::{Origin, Replica, RequestKind};
+use crate::routing::secondary::AnsweredBy;
+use crate::server::LocalServer;
+use crate::server::watches::Waiter;
+
+impl Backend {
+    /// Reads the state, with the token and in the datacenter of this backend.
+    pub async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
+        self.call_for(Origin::Client, call, options).await
+    }
+
+    /// Like [`Self::call`], but returns the answer unevaluated, so that the caller can skip computing or decoding it.
+    pub fn call_lazy<'a, C: Call>(
+        &'a self,
+        call: &'a C,
+        options: ReadOptions,
+        reuse: Reuse<'a>,
+    ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
+        C::execute(self, Origin::Client, Reading { reuse, ..Reading::new(call, options) })
+    }
+
+    /// Like [`Self::call_lazy`], but a server answers a stale read from its own state, however far that state lags
+    /// behind the leader's.
+    pub fn call_own_replica<'a, C: Call>(
+        &'a self,
+        call: &'a C,
+        options: ReadOptions,
+        reuse: Reuse<'a>,
+    ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
+        C::execute(self, Origin::Client, Reading { replica: Replica::Own, reuse, ..Reading::new(call, options) })
+    }
+
+    /// Checks on a server whether the cached answer with this `etag` is still valid. If a stale read would return the
+    /// same answer, returns that read's `last_contact_ms`. None if the answer has changed, or if only a read can tell.
+    pub fn revalidate(&self, call: &impl Read, etag: ETag) -> Option<u64> {
+        if self.is_remote() {
+            return None;
+        }
+        self.local.as_ref()?.revalidate(call, etag, self.permissions())
+    }
+
+    pub(crate) async fn call_for<C: Call>(
+        &self,
+        origin: Origin,
+        call: C,
+        options: ReadOptions,
+    ) -> Result<Reply<C::Reply>, Error> {
+        C::execute(self, origin, Reading::new(&call, options)).await?.evaluate().await
+    }
+
+    /// Executes the call of another agent.
+    pub(crate) async fn serve<C: Call>(
+        self,
+        origin: Origin,
+        arguments: Bytes,
+        options: ReadOptions,
+        requested: RequestedReuse,
+    ) -> Result<Response, Error> {
+        let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
+        let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
+        drop(arguments);
+        let reuse = Reuse { takes_pieces: requested.takes_pieces, ..Reuse::of_cache(&requested.known) };
+        let reading = Reading { reuse, ..Reading::new(&call, options) };
+        let Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } =
+            C::execute(&self, origin, reading).await?;
+        let is_known = etag.is_some_and(|etag| requested.known.contains(&etag));
+        let (answer, rest) = if is_known { (Bytes::new(), None) } else { self.encode(answer, &requested).await? };
+        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag, rest })
+    }
+
+    /// Encodes an answer for another agent: its first piece, or else the rows that the agent lacks.
+    async fn encode<C: Call>(
+        &self,
+        answer: LazyAnswer<C>,
+        requested: &RequestedReuse,
+    ) -> Result<(Bytes, Option<Box<Rest>>), Error> {
+        match (answer, self.local.as_ref().zip(C::INTO_KEYS).filter(|_| requested.takes_pieces)) {
+            (LazyAnswer::Partial { first, rest }, Some((server, _))) => {
+                Ok((first, Some(Box::new(Rest { via: server.id(), ..*rest }))))
+            }
+            (answer @ (LazyAnswer::Pending { .. } | LazyAnswer::Ready { .. }), Some((server, into_keys))) => {
+                let weight = answer.weight();
+                bulk::try_run(weight, || Ok(server.open_lists.open(server.id(), into_keys(answer.evaluate()?)))).await?
+            }
+            (answer, _) => {
+                let whole = answer.encode().await?;
+                let Some(rows) = &requested.rows else { return Ok((whole, None)) };
+                Ok((bulk::run_now(whole.len(), || rows.leave_out(whole)), None))
+            }
+        }
+    }
+}
+
+/// The [`Reuse`] of another agent's call.
+pub(crate) struct RequestedReuse {
+    pub(crate) known: Vec<ETag>,
+    pub(crate) rows: Option<Box<KnownRows>>,
+    pub(crate) takes_pieces: bool,
+}
+
+/// The work that a read may skip, share or defer: cached answers and rows, a shared watch, and later pieces.
+#[derive(Clone, Copy)]
+pub struct Reuse<'a> {
+    /// The tags of the answers that the caller has. Another server sends only the tag of such an answer, so the caller
+    /// must keep them until the reply is there.
+    pub known: &'a [ETag],
+    /// The rows that the caller has. The answer of another server then has their positions in their place.
+    pub rows: Option<&'a KnownRows>,
+    /// Whether the caller takes a [`LazyAnswer::Partial`].
+    pub takes_pieces: bool,
+    /// The watch that a blocking query shares with identical ones.
+    pub watch: Option<&'a Arc<dyn SharedWatch>>,
+}
+
+impl<'a> Reuse<'a> {
+    pub const NOTHING: Self = Self::of_cache(&[]);
+
+    pub const fn of_cache(known: &'a [ETag]) -> Self {
+        Self { known, rows: None, takes_pieces: false, watch: None }
+    }
+}
+
+/// A call with the options of its caller.
+pub struct Reading<'a, C: Read> {
+    call: &'a C,
+    options: ReadOptions,
+    reuse: Reuse<'a>,
+    replica: Replica,
+    waiter: Waiter,
+    is_state_confirmed: bool,
+    reply: Option<Reply<LazyAnswer<C>>>,
+}
+
+impl<'a, C: Call> Reading<'a, C> {
+    pub(crate) fn new(call: &'a C, options: ReadOptions) -> Self {
+        Self {
+            call,
+            options,
+            reuse: Reuse::NOTHING,
+            replica: Replica::Recent,
+            waiter: Waiter::Caller,
+            is_state_confirmed: false,
+            reply: None,
+        }
+    }
+
+    pub(crate) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
+        self.waiter = backend.waiter;
+        backend.execute(origin, &mut self).await?;
+        let mut reply = self.into_reply();
+        if let LazyAnswer::Ready { answer, .. } = &mut reply.answer
+            && backend.translates(backend.datacenter())
+        {
+            C::translate(answer);
+        }
+        Ok(reply)
+    }
+
+    pub(crate) fn into_reply(self) -> Reply<LazyAnswer<C>> {
+        // Every successful attempt stores its reply.
+        self.reply.expect("an attempt has succeeded")
+    }
+}
+
+impl<C: Call> Exchange for Reading<'_, C> {
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(self.options.consistency)
+    }
+
+    fn is_limited(&self) -> bool {
+        !matches!(self.call.permission(), Permission::Public | Permission::Operator)
+    }
+
+    fn is_public(&self) -> bool {
+        self.call.permission() == Permission::Public
+    }
+
+    fn is_scan(&self) -> bool {
+        C::IS_SCAN
+    }
+
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        self.call.answered_by()
+    }
+
+    fn replica(&self) -> Replica {
+        self.replica
+    }
+
+    fn consistency_for_follower(&self) -> Option<Consistency> {
+        Some(self.options.consistency).filter(|consistency| *consistency != Consistency::Stale)
+    }
+
+    fn confirm_state(&mut self) {
+        self.is_state_confirmed = true;
+    }
+
+    fn state_age(&self) -> Duration {
+        Duration::from_millis(self.reply.as_ref().map_or(0, |reply| reply.last_contact_ms))
+    }
+
+    fn wait(&mut self) -> Option<&mut Duration> {
+        (self.options.min_index > 0).then_some(&mut self.options.wait)
+    }
+
+    fn is_unchanged(&self) -> bool {
+        self.reply.as_ref().is_some_and(|reply| reply.index == self.options.min_index)
+    }
+
+    fn discard_reply(&mut self) {
+        self.reply = None;
+    }
+
+    fn execute_here<'a>(
+        &'a mut self,
+        server: &'a LocalServer,
+        hold_until: Moment,
+        permissions: Permissions<'a>,
+    ) -> Attempting<'a> {
+        let is_confirmed = std::mem::take(&mut self.is_state_confirmed);
+        let hold_until = (!is_confirmed).then_some(hold_until);
+        Box::pin(async move {
+            let reading = server.read(self.call, self.options, self.reuse.watch, self.waiter, hold_until, permissions);
+            self.reply = Some(reading.await?);
+            Ok(())
+        })
+    }
+
+    fn request(&self, format: u32) -> Option<Request> {
+        let query = if format < CALL_FORMAT { released::query(self.call) } else { None };
+        Some(match query {
+            Some(query) => Request::read(query, self.options),
+            None => Request::conditional_call(C::METHOD, payload::encode(self.call), self.options, self.reuse),
+        })
+    }
+
+    fn accept(&mut self, response: Response) -> Result<(), Error> {
+        self.reply = Some(expected::reply::<C>(response)?);
+        Ok(())
+    }
+
+    fn execute_by_consul_rpc<'a>(&'a mut self, server: &'a Server<'_>, limits: &'a Options) -> Attempting<'a> {
+        // The wait is always stated, because the server's default may differ from this agent's.
+        let options = ReadOptions { wait: limits.wait(self.options.wait), ..self.options };
+        Box::pin(async move {
+            let reply = self.call.ask_consul(server, options).await?;
+            self.reply = Some(reply.map(|answer| LazyAnswer::Ready { answer, weight: 0 }));
+            Ok(())
+        })
+    }
+}
