@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use agent_backend::calls::acl::{PolicyRead, RoleRead, TokenRead};
-use agent_backend::operations::acl::replication_status;
 use agent_backend::writes::acl::{AclSet, Bootstrap};
 use agent_backend::{Error, ReadOptions, id};
 use agent_definitions::acl;
@@ -170,5 +169,5 @@ pub(super) async fn logout(_: &Context, incoming: Incoming) -> Answered {
 }
 
 pub(super) async fn replication(_: &Context, incoming: Incoming) -> Answered {
-    Ok(encode(&replication_status(&incoming.backend).await?))
+    Ok(encode(&incoming.backend.replication_status().await?))
 }

@@ -163,9 +163,9 @@ async fn answer(
     };
     let reply_bytes = answer.as_ref().map_or(0, Vec::len);
     let counted = table::counted_as(&method);
-    context.backend.count_consul_call(peer.ip(), counted, &arguments, reply_bytes);
+    context.backend.traffic().count_consul_call(peer.ip(), counted, &arguments, reply_bytes);
     if let Err(MethodError::Backend(error)) = &answer {
-        context.backend.note_failed_consul_call(peer.ip(), counted.0, &arguments, error);
+        context.backend.traffic().note_failed_consul_call(peer.ip(), counted.0, &arguments, error);
     }
     drop((arguments, permits));
     let (error, body) = match answer {

@@ -6,13 +6,12 @@
 use std::fmt::{Debug, Display};
 use std::time::Duration;
 
-use agent_backend::calls::Call;
 use agent_backend::calls::acl::SeveralTokenFilters;
 use agent_backend::calls::operator::AUTOPILOT_NOT_INITIALIZED;
 use agent_backend::calls::replication::MeshRecords;
 use agent_backend::id::InvalidId;
 use agent_backend::{
-    ACL_DISABLED, Backend, Consistency, Error, QUERY_NOT_FOUND, ReadOptions, Reply, RequestKind, Waiter,
+    ACL_DISABLED, Backend, Call, Consistency, Error, QUERY_NOT_FOUND, ReadOptions, Reply, RequestKind, Waiter,
 };
 use agent_ca::NoMesh;
 use agent_filter::{Filter, Schema};

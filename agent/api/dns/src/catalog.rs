@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::Call;
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::{Backend, ETag, Error, LazyAnswer, ReadOptions, Reply, Reuse};
+use agent_backend::{Backend, Call, ETag, Error, LazyAnswer, ReadOptions, Reply, Reuse};
 use agent_cache::{AgentCache, Cached};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};

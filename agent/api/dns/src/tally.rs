@@ -30,11 +30,11 @@ pub(super) struct Exchange<'a> {
 impl Exchange<'_> {
     pub(super) fn count(&self, backend: &Backend, zone: &Zone) {
         let Self { request, client, packet, took, .. } = *self;
-        let sample = backend.sample(Direction::Read, packet.len());
+        let sample = backend.traffic().sample(Direction::Read, packet.len());
         if let Ok(header) = Header::from_bytes(packet) {
             let code = || format!("{:?}", header.metadata.response_code).to_ascii_uppercase();
             let describe = || (self.attempt(zone), code());
-            backend.note_ending(Ending { outcome: self.outcome(&header), took }, sample, &describe);
+            backend.traffic().note_ending(Ending { outcome: self.outcome(&header), took }, sample, &describe);
             if header.metadata.response_code == ResponseCode::NXDomain {
                 self.note_missing_name(zone);
             }
@@ -43,7 +43,9 @@ impl Exchange<'_> {
         let lookup = zone.parse(&request.name, request.record_type);
         let operation = if matches!(lookup, Lookup::OutsideZone) { "DNS recursion" } else { "DNS" };
         let subject = subject_of(&lookup);
-        backend.count(sample, Counted { operation, subject, source: Source::Program(client), bytes: packet.len() });
+        backend
+            .traffic()
+            .count(sample, Counted { operation, subject, source: Source::Program(client), bytes: packet.len() });
     }
 
     fn note_missing_name(&self, zone: &Zone) {

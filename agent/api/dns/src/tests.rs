@@ -256,7 +256,7 @@ fn a_and_srv_answers_have_the_wan_address_that_the_backend_chooses() {
     let node = Arc::make_mut(&mut found.node);
     node.fields.meta.clear();
     node.fields.tagged_addresses = tags.map(|(tag, address)| (tag.to_owned(), address.to_owned())).into();
-    node.fields.address = agent_backend::Backend::wan_address(node).unwrap().to_owned();
+    node.fields.address = agent_backend::wan_address(node).unwrap().to_owned();
     let answer = |record_type| {
         let request = request("web.service.consul.", record_type, None);
         lines(&exchange(&request, Transport::Udp, &config(), |builder| {

@@ -5,8 +5,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::Call;
-use agent_backend::{Consistency, LazyAnswer, ReadOptions, Reply, Reuse};
+use agent_backend::{Call, Consistency, LazyAnswer, ReadOptions, Reply, Reuse};
 use agent_runtime::bulk;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::Store;

@@ -10,8 +10,8 @@ use agent_store::command::{Command, KvCommand};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::Backend;
 use crate::acl::resolver::AccessControl;
+use crate::backend::Backend;
 use crate::requests::Options;
 use crate::routing::server_pool::ServerPool;
 use crate::server::watches::{WAITING_MAX, Waiter, Watches};

@@ -6,10 +6,9 @@ mod leaf_certificates;
 
 use std::fmt::Debug;
 
-use agent_backend::calls::Call;
 use agent_backend::calls::ca::{ConfigurationRead, RootList};
 use agent_backend::operations::ca::{ConfigureCa, CreateCa};
-use agent_backend::{Backend, Error, ReadOptions, Reply};
+use agent_backend::{Backend, Call, Error, ReadOptions, Reply};
 use agent_tls::ca;
 use futures_util::future::BoxFuture;
 use shared_api::ca::{Configuration, Roots};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::{Call, Read};
-use agent_backend::{Backend, Error, JITTER_FRACTION, PROBE_WAIT, ReadOptions, Reply};
+use agent_backend::calls::Read;
+use agent_backend::{Backend, Call, Error, JITTER_FRACTION, PROBE_WAIT, ReadOptions, Reply};
 use agent_runtime::clock;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

@@ -338,7 +338,7 @@ impl Syncer {
 
     async fn write(&self, write: &CatalogWrite) -> Result<(), Error> {
         let (backend, fallbacks) = self.writers(write);
-        backend.count_sync(&write.command);
+        backend.traffic().count_sync(&write.command);
         let mut written = backend.write(write.command.clone()).await;
         for fallback in fallbacks {
             if written.as_ref().is_err_and(Error::is_denied) {

@@ -111,6 +111,6 @@ impl ServerWatch {
             return None;
         }
         let server = self.backend.local_server()?;
-        Backend::wan_address(&server.store().node_health(node)?.node).map(str::to_owned)
+        agent_backend::wan_address(&server.store().node_health(node)?.node).map(str::to_owned)
     }
 }

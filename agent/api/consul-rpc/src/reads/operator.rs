@@ -21,5 +21,5 @@ pub(crate) async fn usage(_: &Context, mut incoming: Incoming) -> Answered {
     }
     let Args { global } = incoming.take_arguments()?;
     let (meta, usage) = incoming.read(Usage).await?;
-    Ok(meta.with("Usage", &Usage::by_datacenter(&incoming.backend, usage, global).await?))
+    Ok(meta.with("Usage", &incoming.backend.usage_by_datacenter(usage, global).await?))
 }

@@ -6,9 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::Call;
 use agent_backend::views::HealthQuery;
-use agent_backend::{Backend, Error, LazyAnswer, ReadOptions, Reuse, WAITING_MAX, Waiter};
+use agent_backend::{Backend, Call, Error, LazyAnswer, ReadOptions, Reuse, WAITING_MAX, Waiter};
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::Call;
+use agent_backend::Call;
 use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_backend::operations::session::RenewSession;
 use agent_store::SERF_HEALTH;

@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::Call;
-use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, Reuse, SharedWatch};
+use agent_backend::{Backend, Call, Consistency, LazyAnswer, ReadOptions, Reply, Reuse, SharedWatch};
 use agent_cache::CacheControl;
 use axum::body::{Body, Bytes};
 use axum::http::Method;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use agent_backend::traffic::{Change, Counted, Direction, Ending, Requester, Sample, Source};
-use agent_backend::{Backend, SharedWatch};
+use agent_backend::traffic::{Change, Counted, Direction, Ending, Sample, Source};
+use agent_backend::{Backend, Requester, SharedWatch};
 use agent_runtime::clock;
 use axum::body::HttpBody;
 use axum::extract::Request;
@@ -179,7 +179,7 @@ impl<'a> Tally<'a> {
             let code = || self.status.map(|status| status.as_str().to_owned()).unwrap_or_default();
             let ignored = if ending.outcome == Some(Outcome::Ignored) { self.unread.as_ref() } else { None };
             let describe = || (attempt::routed(self.endpoint, self.log, ignored), code());
-            self.backend.with_requester(&self.requester).note_ending(ending, sample, &describe);
+            self.backend.with_requester(&self.requester).traffic().note_ending(ending, sample, &describe);
         }
     }
 }
@@ -205,12 +205,12 @@ impl Drop for Tally<'_> {
             source: Source::Program(self.log.peer.ip()),
             bytes: request_bytes + self.response_bytes,
         };
-        self.backend.with_requester(&self.requester).count(sample, counted);
+        self.backend.with_requester(&self.requester).traffic().count(sample, counted);
     }
 }
 
 fn sample(backend: &Backend, request: &RequestLog<'_>, direction: Direction, bytes: usize) -> Option<Sample> {
-    if request.is_from_console { None } else { backend.sample(direction, bytes) }
+    if request.is_from_console { None } else { backend.traffic().sample(direction, bytes) }
 }
 
 impl Api {
@@ -218,10 +218,12 @@ impl Api {
     pub(super) fn count_invalid(&self, peer: SocketAddr, headers: &HeaderMap) {
         let backend = &self.context.backend;
         if !outcome::is_from_console(headers)
-            && let Some(sample) = backend.sample(Direction::Read, 0)
+            && let Some(sample) = backend.traffic().sample(Direction::Read, 0)
         {
             let source = Source::Program(peer.ip());
-            backend.count_without_token(sample, Counted { operation: "invalid HTTP", subject: None, source, bytes: 0 });
+            backend
+                .traffic()
+                .count_without_token(sample, Counted { operation: "invalid HTTP", subject: None, source, bytes: 0 });
         }
     }
 
@@ -231,7 +233,7 @@ impl Api {
         self.count_invalid(peer, request.headers());
         if !status.is_success() && !outcome::is_from_console(request.headers()) {
             let attempt = || attempt::unrouted(request.method(), request.uri(), peer.ip());
-            self.context.backend.note_miss_without_token(&|| (attempt(), status.as_str().to_owned()));
+            self.context.backend.traffic().note_miss_without_token(&|| (attempt(), status.as_str().to_owned()));
         }
     }
 }

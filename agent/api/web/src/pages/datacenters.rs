@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use agent_backend::calls::acl::{PolicyList, RoleList, TokenList};
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::operations::acl::replication_status;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::clock;
 use agent_store::command::CheckStatus;
@@ -66,7 +65,7 @@ async fn ask(backend: Backend, service: &str) -> Datacenter {
             found.instances = Some((reply.answer.iter().filter(is_passing).count(), reply.answer.len()));
         }
         if backend.has_access_control()
-            && let Ok(it) = replication_status(&backend).await
+            && let Ok(it) = backend.replication_status().await
         {
             let lag = lag(&backend, &it).await;
             found.acls = Some(Acls::new(it.is_stalled(), it.source_datacenter, it.last_error_message, lag));

@@ -1,26 +1,15 @@
-//! The identity behind the requests of a [`Backend`]: the agent itself, or a client with a token.
+//! The identity behind the requests of a backend: the agent itself, or a client with a token.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use agent_store::Store;
-use agent_store::command::{PreparedQueryFields, Secret};
-use futures_util::future::BoxFuture;
-use shared_acl::{Access, Authorizer, DefaultPolicy, Denial, Resource};
+use agent_store::command::PreparedQueryFields;
+use shared_acl::Authorizer;
 use shared_api::prepared_query::ServiceQuery;
-use tokio::sync::watch;
 
-use crate::Backend;
-use crate::acl::agent_tokens::AgentTokens;
-use crate::acl::resolver::{AccessControl, AccessSettings};
+use crate::acl::resolver::AccessControl;
 use crate::requests::permission::{Extent, Permission};
-use crate::requests::{ACL_DISABLED, Credentials, Error, Execution, ReadOptions};
-use crate::routing::secondary::Resolved;
-use crate::server::LocalServer;
-
-/// How long [`Backend::lookup_denial`] waits for the token to be resolved.
-const DENIAL_TIME_MAX: Duration = Duration::from_millis(200);
+use crate::requests::{Error, Execution};
 
 #[derive(Clone)]
 pub(crate) enum Identity {
@@ -64,6 +53,14 @@ impl Identity {
 #[derive(Clone, Copy)]
 pub(crate) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>, Option<&'a Resolved>);
 
+/// The permissions of a request's tokens, as the primary datacenter or the leader has resolved them.
+#[derive(Default)]
+pub(crate) struct Resolved {
+    pub(crate) own: Option<Arc<Authorizer>>,
+    /// The permissions of the executed prepared query's token.
+    pub(crate) delegated: Option<Arc<Authorizer>>,
+}
+
 /// How much of a reply a caller gets.
 pub(crate) enum Grant {
     Whole,
@@ -76,8 +73,11 @@ pub(crate) enum Grant {
 }
 
 impl<'a> Permissions<'a> {
-    /// The permissions of a caller who may do everything.
-    pub(crate) const ALL: Self = Self(None, None);
+    /// Without ACLs, and for the agent itself, these permit everything.
+    pub(crate) fn of(identity: &'a Identity, access: &'a AccessControl) -> Self {
+        let is_checked = access.settings().is_some() && !matches!(identity, Identity::Agent);
+        Self(is_checked.then_some((identity, access)), None)
+    }
 
     pub(crate) fn with(self, resolved: &'a Resolved) -> Self {
         Self(self.0, Some(resolved))
@@ -136,203 +136,5 @@ impl<'a> Permissions<'a> {
     /// Whether this server is in a secondary datacenter, whose ACLs are bootstrapped in the primary.
     pub(crate) fn is_secondary(self) -> bool {
         self.0.is_some_and(|(_, access)| access.primary().is_some())
-    }
-}
-
-impl Backend {
-    pub(crate) fn permissions(&self) -> Permissions<'_> {
-        match self.identity {
-            _ if self.access.settings().is_none() => Permissions::ALL,
-            Identity::Agent => Permissions::ALL,
-            Identity::AgentToken
-            | Identity::NoToken
-            | Identity::Dns
-            | Identity::Token(_)
-            | Identity::Execution { .. } => Permissions(Some((&self.identity, &self.access)), None),
-        }
-    }
-
-    pub(crate) fn credentials(&self) -> Credentials {
-        let is_required = self.access.settings().is_some();
-        let execution = match &self.identity {
-            Identity::Execution { execution, .. } => Some(execution.clone()),
-            _ => None,
-        };
-        Credentials {
-            secret: self.identity.secret(&self.access),
-            execution,
-            is_required,
-            is_of_console: self.serves_console,
-            is_of_cache: self.waiter == crate::server::watches::Waiter::Cache,
-        }
-    }
-
-    /// Returns a backend with the permissions of a token. An empty secret stands for a client without a token.
-    pub fn with_token(&self, secret: &str) -> Self {
-        let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };
-        Self { identity, ..self.clone() }
-    }
-
-    /// Returns a backend with the permissions of DNS queries.
-    pub fn for_dns(&self) -> Self {
-        Self { identity: Identity::Dns, ..self.clone() }
-    }
-
-    /// Returns a backend with the permissions of a token that another agent has sent. An empty secret stands for the
-    /// anonymous token.
-    pub fn with_sent_token(&self, secret: &str) -> Self {
-        Self { identity: Identity::sent(secret, None), ..self.clone() }
-    }
-
-    /// Returns the secret of the token in effect, which may be one of the agent's own. Empty: the anonymous token.
-    pub fn secret(&self) -> Arc<str> {
-        self.identity.secret(&self.access)
-    }
-
-    /// Returns a backend that may read the service of a prepared query. `name` is the name under which this backend's
-    /// token executes the query.
-    pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
-        let execution = (!query.token.is_empty()).then(|| Execution { query: query.id, name: name.into() });
-        Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
-    }
-
-    /// Whether this is the agent's own work.
-    pub(crate) fn is_agent(&self) -> bool {
-        matches!(self.identity, Identity::Agent)
-    }
-
-    /// Returns a backend that acts as the agent itself.
-    pub fn as_agent(&self) -> Self {
-        Self { identity: Identity::Agent, ..self.clone() }
-    }
-
-    /// Returns a backend with the permissions of the agent's own token, for work that others have asked for.
-    pub fn with_agent_token(&self) -> Self {
-        Self { identity: Identity::AgentToken, ..self.clone() }
-    }
-
-    /// Returns the permissions of the token on this agent. A client asks the servers, unless it has the token in its
-    /// cache.
-    pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
-        self.check_path()?;
-        if self.access.settings().is_none() || self.is_agent() {
-            return Ok(self.access.unrestricted());
-        }
-        if self.is_remote() {
-            return self.resolve_remotely().await;
-        }
-        let secret = self.identity.secret(&self.access);
-        if let Some(of_agent) = self.access.of_agent(&secret) {
-            return Ok(of_agent);
-        }
-        match &self.local {
-            Some(server)
-                if (self.is_secondary() || !server.resolves_tokens())
-                    && let Some(token) = self.permissions_elsewhere(server).await? =>
-            {
-                Ok(token)
-            }
-            Some(server) => {
-                let authorizer = self.access.resolve(&server.store(), &secret)?;
-                Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
-            }
-            None => self.access.resolve_by_servers(self, &secret).await,
-        }
-    }
-
-    /// Has the primary datacenter or the leader resolve the token. Returns None if this server's own state decides what
-    /// the token may do.
-    pub(crate) fn permissions_elsewhere<'a>(
-        &'a self,
-        server: &'a LocalServer,
-    ) -> BoxFuture<'a, Result<Option<Arc<Authorizer>>, Error>> {
-        Box::pin(async move {
-            if self.is_agent() {
-                return Ok(None);
-            }
-            let Some(settings) = self.access.settings() else { return Ok(None) };
-            let secret = self.secret();
-            if self.lacks_tokens() || server.resolves_tokens() {
-                return self.permissions_at_primary(&secret).await;
-            }
-            self.access.resolve_by_leader(self, *settings, &secret).await.map(Some)
-        })
-    }
-
-    /// Resolves the permissions of the token in the datacenter that has the data.
-    fn resolve_remotely(&self) -> BoxFuture<'_, Result<Arc<Authorizer>, Error>> {
-        Box::pin(async move {
-            let call = self.access.call(&self.forwarded_token(), self.datacenter());
-            match self.call(call, ReadOptions::STALE).await {
-                Ok(reply) => Ok(self.access.compile(&*reply.answer.ok_or(Error::UNKNOWN_TOKEN)?)),
-                Err(error) if error.to_string().ends_with(ACL_DISABLED) => Ok(self.access.unrestricted()),
-                Err(error) => Err(error),
-            }
-        })
-    }
-
-    /// Returns the denial that explains why the token gets no instance of a service: it may not read the service, or
-    /// may not read any node. The agent works this out itself, because the servers do not tell an anonymous caller that
-    /// they have filtered an answer.
-    pub async fn lookup_denial(&self, service: &str) -> Option<Denial> {
-        if self.is_remote() {
-            return None;
-        }
-        // The wait is limited because it delays the caller's answer, which may have come from a cache while no server
-        // is reachable.
-        let token = tokio::time::timeout(DENIAL_TIME_MAX, self.authorizer()).await.ok()?.ok()?;
-        let reads_a_node = || token.as_prefixes(Resource::Node).values().any(|access| *access >= Access::Read);
-        match token.require(Resource::Service, service, Access::Read) {
-            Err(denial) => Some(denial),
-            Ok(()) if token.reads_all(Resource::Node) || reads_a_node() => None,
-            Ok(()) => token.require(Resource::Node, "", Access::Read).err(),
-        }
-    }
-
-    /// The accessor ID of the token, for the log. Empty if the token cannot be resolved.
-    pub async fn accessor(&self) -> String {
-        match self.authorizer().await {
-            Ok(_) => self.access.accessor(&self.secret()),
-            Err(_) => String::new(),
-        }
-    }
-
-    /// On a client, registers this backend's token, so that the client asks the servers for the events of the sessions
-    /// and locks that the token may read.
-    pub fn follow_events(&self) {
-        if self.local.is_none() && self.has_access_control() {
-            self.access.add_reader_token(&self.secret());
-        }
-    }
-
-    /// The tokens that [`Self::follow_events`] has registered most recently.
-    pub fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
-        self.access.reader_tokens()
-    }
-
-    /// The tokens that this agent uses itself.
-    pub fn agent_tokens(&self) -> &AgentTokens {
-        self.access.tokens()
-    }
-
-    /// Whether access control is on and refuses what no rule names.
-    pub fn denies_by_default(&self) -> bool {
-        self.access.settings().is_some_and(|settings| settings.default_policy == DefaultPolicy::Deny)
-    }
-
-    /// The settings of access control. None without ACLs.
-    pub fn acl_settings(&self) -> Option<&AccessSettings> {
-        self.access.settings()
-    }
-
-    /// Whether `authorizer` allows everything regardless of any token. That is so for the agent itself, without ACLs,
-    /// or by `acl.down_policy = "allow"`.
-    pub fn is_unrestricted(&self, authorizer: &Arc<Authorizer>) -> bool {
-        Arc::ptr_eq(authorizer, &self.access.unrestricted())
-    }
-
-    /// Whether access control is on.
-    pub fn has_access_control(&self) -> bool {
-        self.access.settings().is_some()
     }
 }

@@ -4,7 +4,6 @@
 //! client asks a server, caches the answer for a time, and goes by `acl.down_policy` when no server answers.
 
 use std::collections::VecDeque;
-use std::fmt::Debug;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,19 +20,14 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules, TokenInfo};
 use shared_time::{Moment, WallTime};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::Backend;
 use crate::acl::agent_tokens::AgentTokens;
-use crate::backend::token_offers::TokenOffer;
+use crate::acl::primary::Primary;
 use crate::requests::calls::Read;
 use crate::requests::calls::acl::ResolveToken;
-use crate::requests::{Error, ReadOptions, UNRESOLVED};
-use crate::routing::reading::Reading;
-use crate::routing::route::AttemptError;
-use crate::routing::secondary::Primary;
-use crate::routing::server_pool::NETWORK_TIME_MAX;
+use crate::requests::{Error, NETWORK_TIME_MAX, UNRESOLVED};
 
 /// The secret of the token for requests without one.
 pub const ANONYMOUS_SECRET: &str = "anonymous";
@@ -51,8 +45,6 @@ const ANSWER_TIME_MAX: Duration = NETWORK_TIME_MAX.saturating_mul(2);
 const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a server that is behind remembers the leader's answer.
 const LEADER_ANSWER_TTL: Duration = Duration::from_secs(1);
-/// How many servers are asked for a token before a client goes by `acl.down_policy`.
-const ATTEMPTS_MAX: usize = 3;
 /// While no server answers, one request in this time asks again. The others do not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -71,6 +63,24 @@ pub struct AccessSettings {
     pub needs_list: bool,
 }
 
+/// A way to read tokens at other servers, for an agent whose own state cannot resolve them.
+pub(crate) trait TokenReader: Clone + Send + Sync + 'static {
+    /// Reads a token for a server that is behind, and so passes stale reads on to its leader.
+    fn read_at_leader(&self, call: ResolveToken) -> TokenLookup<'_>;
+
+    /// Reads a token for a client, or for a server of a secondary datacenter. [`Error::NoServers`]: no server can
+    /// answer now.
+    fn read_at_servers(&self, call: ResolveToken) -> TokenLookup<'_>;
+
+    fn knows_servers(&self) -> bool;
+
+    /// Whether this client still waits for its `auto_encrypt` certificate.
+    fn lacks_certificate(&self) -> bool;
+}
+
+/// The read of a token. Its result is none if no token has the secret.
+pub(crate) type TokenLookup<'a> = BoxFuture<'a, Result<Option<Arc<AclIdentity>>, Error>>;
+
 /// Resolves tokens and caches the results. Clones share the cache.
 #[derive(Clone)]
 pub struct AccessControl(Arc<Inner>);
@@ -88,9 +98,6 @@ struct Inner {
     latency: Histogram,
     /// The tokens of those who read events on this client.
     reader_tokens: watch::Sender<VecDeque<Secret>>,
-    /// The queue of tokens that are offered for fetching this client's certificate. Open only while the client asks for
-    /// one.
-    token_offers: Mutex<Option<mpsc::Sender<TokenOffer>>>,
     /// The primary datacenter. Set only on the servers of a secondary datacenter.
     primary: OnceLock<Primary>,
     tasks: Tasks,
@@ -245,7 +252,6 @@ impl AccessControl {
             remembered: Mutex::new(remembered),
             latency: metrics::histogram!("consul.acl.ResolveToken"),
             reader_tokens: watch::Sender::default(),
-            token_offers: Mutex::default(),
             primary: OnceLock::new(),
             tasks: tasks.clone(),
         }))
@@ -270,10 +276,6 @@ impl AccessControl {
 
     pub(crate) fn tokens(&self) -> &AgentTokens {
         &self.0.tokens
-    }
-
-    pub(crate) fn token_offers(&self) -> &Mutex<Option<mpsc::Sender<TokenOffer>>> {
-        &self.0.token_offers
     }
 
     pub(crate) fn reset_backoff(&self) {
@@ -363,7 +365,7 @@ impl AccessControl {
     /// Resolves a token on a server that may not use its own state. `acl.down_policy` does not apply.
     pub(crate) async fn resolve_by_leader(
         &self,
-        backend: &Backend,
+        reader: &impl TokenReader,
         settings: AccessSettings,
         secret: &str,
     ) -> Result<Arc<Authorizer>, Error> {
@@ -372,15 +374,15 @@ impl AccessControl {
         if let Some(known) = known.filter(Known::is_fresh) {
             return known.authorizer(clock::wall());
         }
-        let reply = backend.call(self.call(secret, &self.0.datacenter), ReadOptions::STALE).await?;
-        let identity = reply.answer.or_else(|| anonymous_without_policies(secret));
+        let found = reader.read_at_leader(self.call(secret, &self.0.datacenter)).await?;
+        let identity = found.or_else(|| anonymous_without_policies(secret));
         self.remember(secret, identity, AccessSettings { ttl: LEADER_ANSWER_TTL, ..settings })
     }
 
     /// Resolves a token on a client, or on a server that has to ask its primary.
     pub(crate) fn resolve_by_servers<'a>(
         &'a self,
-        backend: &'a Backend,
+        reader: &'a impl TokenReader,
         secret: &'a str,
     ) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
         Box::pin(async move {
@@ -391,7 +393,7 @@ impl AccessControl {
             if let Some(known) = &known {
                 let is_fresh = known.is_fresh();
                 if !is_fresh && settings.down_policy == DownPolicy::AsyncCache {
-                    self.refresh(backend, settings, secret);
+                    self.refresh(reader, settings, secret);
                 }
                 if is_fresh || settings.down_policy == DownPolicy::AsyncCache {
                     return known.authorizer(clock::wall());
@@ -399,16 +401,14 @@ impl AccessControl {
             }
             let is_renewal = known.is_some() && settings.down_policy == DownPolicy::ExtendCache;
             let within = if is_renewal { RENEWAL_TIME_MAX } else { ANSWER_TIME_MAX };
-            match (self.ask(backend, settings, secret, within).await, settings.down_policy, known) {
+            match (self.ask(reader, settings, secret, within).await, settings.down_policy, known) {
                 (Lookup::Decided(answer), ..) => answer,
                 (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
                 (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
                     Err(Denial::with_cause(&format!("{UNRESOLVED}, and acl.down_policy is deny")).into())
                 }
                 (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
-                (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
-                    Err(Denial::with_cause(NO_CERTIFICATE).into())
-                }
+                (Lookup::Down, _, None) if reader.lacks_certificate() => Err(Denial::with_cause(NO_CERTIFICATE).into()),
                 (Lookup::Down, _, None) => Err(Error::unresolved_token()),
                 (Lookup::Failed(error), _, None) => Err(error),
             }
@@ -416,21 +416,21 @@ impl AccessControl {
     }
 
     /// Resolves a cached token again, in the background.
-    fn refresh(&self, backend: &Backend, settings: AccessSettings, secret: &str) {
+    fn refresh(&self, reader: &impl TokenReader, settings: AccessSettings, secret: &str) {
         // The entry counts as valid until the answer is there, so that other requests start no further refresh.
         if let Some(known) = self.0.remembered.lock().tokens.get_mut(&digest(secret)) {
             known.valid = Valid::Until(clock::now() + ANSWER_TIME_MAX);
         }
         let access = self.clone();
-        let backend = backend.clone();
+        let reader = reader.clone();
         let secret = secret.to_owned();
         self.0.tasks.spawn("refresh a token", async move {
-            access.ask(&backend, settings, &secret, ANSWER_TIME_MAX).await;
+            access.ask(&reader, settings, &secret, ANSWER_TIME_MAX).await;
         });
     }
 
     /// Asks the servers, and remembers their answer.
-    async fn ask(&self, backend: &Backend, settings: AccessSettings, secret: &str, within: Duration) -> Lookup {
+    async fn ask(&self, reader: &impl TokenReader, settings: AccessSettings, secret: &str, within: Duration) -> Lookup {
         {
             let mut remembered = self.0.remembered.lock();
             if remembered.retry_at.is_some_and(|at| clock::now() < at) {
@@ -440,7 +440,7 @@ impl AccessControl {
                 remembered.retry_at = Some(clock::now() + RETRY_AFTER);
             }
         }
-        let answer = timeout(within, ask_each(backend, &self.call(secret, &self.0.datacenter))).await;
+        let answer = timeout(within, reader.read_at_servers(self.call(secret, &self.0.datacenter))).await;
         let identity = match answer.unwrap_or(Err(Error::NoServers)) {
             Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
             Err(error) if matches!(error.origin(), Error::AclNotFound(_)) => None,
@@ -449,7 +449,7 @@ impl AccessControl {
             Err(Error::NoServers) => {
                 // The retry is delayed only if servers are known. Without any, no request has to wait for a time-out,
                 // and a delay would refuse tokens after a slow join.
-                let retry_at = backend.knows_servers().then(|| clock::now() + RETRY_AFTER);
+                let retry_at = reader.knows_servers().then(|| clock::now() + RETRY_AFTER);
                 self.0.remembered.lock().retry_at = retry_at;
                 return Lookup::Down;
             }
@@ -480,29 +480,6 @@ impl AccessControl {
         }
         authorizer
     }
-}
-
-/// Asks one server after the other. [`Error::NoServers`]: none can answer now.
-async fn ask_each(backend: &Backend, call: &ResolveToken) -> Result<Option<Arc<AclIdentity>>, Error> {
-    let Backend { servers, options, access, .. } = backend;
-    if access.primary().is_some() {
-        let reply = backend.in_primary()?.call(call.clone(), ReadOptions::STALE).await;
-        return reply.map(|reply| reply.answer).map_err(|error| match error {
-            Error::Remote(_) if !matches!(error.origin(), Error::NoLeader | Error::Unreachable(_)) => error,
-            Error::RateExceeded => error,
-            _ => Error::NoServers,
-        });
-    }
-    servers.first_known().await;
-    for _ in 0..servers.count().min(ATTEMPTS_MAX) {
-        let mut reading = Reading::new(call, ReadOptions::STALE);
-        match servers.send_to_any(&mut reading, None, options).await {
-            Ok(()) => return reading.into_reply().answer.evaluate(),
-            Err(AttemptError::Permanent(error)) => return Err(error),
-            Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
-        }
-    }
-    Err(Error::NoServers)
 }
 
 #[cfg(test)]

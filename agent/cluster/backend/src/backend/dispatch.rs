@@ -13,8 +13,9 @@ use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use crate::Backend;
 use crate::acl::identity::Identity;
+use crate::backend::Backend;
+use crate::backend::released_reads::Reader;
 use crate::conditions::{ListConditions, Report};
 use crate::requests::operations::Operation;
 use crate::requests::operations::acl::{LogIn, ReplicationStatus};
@@ -25,11 +26,12 @@ use crate::requests::operations::raft::{ListPeers, Reconfigure, RemovePeer, Serv
 use crate::requests::operations::read_index::ReadIndex;
 use crate::requests::operations::session::RenewSession;
 use crate::requests::operations::snapshot::{OpenSnapshot, OpenedSnapshot, ReadSnapshot};
-use crate::requests::wire::{CaRequest, Envelope, Request, Response, released};
+use crate::requests::wire::{CaRequest, Envelope, Request, Response};
 use crate::requests::writes::Written;
-use crate::requests::{Consistency, Error, Reply, calls};
+use crate::requests::{Consistency, Error, Reply, RequestKind};
+use crate::routing::call_table;
 use crate::routing::reading::RequestedReuse;
-use crate::routing::route::{Origin, RequestKind};
+use crate::routing::route::Origin;
 use crate::server::watches::Waiter;
 use crate::traffic::rpc::SentRead;
 use crate::traffic::top::ListCallers;
@@ -47,24 +49,24 @@ impl Backend {
     async fn respond(mut self, call: Call) -> Result<Bytes, Refusal> {
         let Call { payload: message, peer, may_be_server, .. } = call;
         let Envelope { from_server, cluster, from_console, from_cache, request } = payload::decode_untrusted(&message)?;
-        self.servers.connections().check_cluster(cluster)?;
-        self.senders_cluster = cluster;
+        self.servers().connections().check_cluster(cluster)?;
+        self.router.senders_cluster = cluster;
         let (request, token, execution) = request.split_token();
         let origin = if from_server { Origin::Server } else { Origin::Client };
-        self.identity = Identity::sent(token.as_str(), execution);
+        self.router.identity = Identity::sent(token.as_str(), execution);
         if from_cache {
-            self.waiter = Waiter::Cache;
+            self.router.waiter = Waiter::Cache;
         }
         // A forwarded request was counted by the first server already, and requests of the console are never counted.
         let is_counted = from_server && may_be_server || from_console;
         let read = if is_counted { None } else { SentRead::of(&request) };
         if !is_counted && read.is_none() {
-            self.count_sent_change(peer.ip(), &message);
+            self.traffic().count_sent_change(peer.ip(), &message);
         }
         drop(message);
         let (kind, responding) = match request {
             Request::Call { method, arguments, consistency, .. } if method == ListCallers::METHOD => {
-                (RequestKind::Read(consistency), ListCallers::serve(self.clone(), peer.ip(), arguments).boxed())
+                (RequestKind::Read(consistency), ListCallers::serve(self.traffic(), peer.ip(), arguments).boxed())
             }
             request => self.clone().dispatch(origin, request),
         };
@@ -72,7 +74,7 @@ impl Backend {
         let _write = (kind == RequestKind::Write).then(|| self.begin_sent_write().ok_or_else(stopping)).transpose()?;
         let response = responding.await.unwrap_or_else(|error| {
             if !is_counted {
-                self.note_failed_call(peer.ip(), read.as_ref(), &error);
+                self.traffic().note_failed_call(peer.ip(), read.as_ref(), &error);
             }
             Response::from(error)
         });
@@ -82,7 +84,7 @@ impl Backend {
         };
         let response = bulk::run_now(weight, move || payload::encode(&response));
         if let Some(read) = &read {
-            self.count_sent_read(peer.ip(), read, response.len() + later_bytes);
+            self.traffic().count_sent_read(peer.ip(), read, response.len() + later_bytes);
         }
         Ok(response)
     }
@@ -96,9 +98,10 @@ impl Backend {
             Request::Call { method, .. } if method == ListConditions::METHOD => {
                 self.operation(origin, ListConditions, ListConditions::response)
             }
-            Request::Call { method, arguments, consistency, .. } if method == Report::METHOD => {
-                (RequestKind::Read(consistency), std::future::ready(self.serve_report(&arguments)).boxed())
-            }
+            Request::Call { method, arguments, consistency, .. } if method == Report::METHOD => (
+                RequestKind::Read(consistency),
+                std::future::ready(self.shared.conditions.serve_report(&arguments)).boxed(),
+            ),
             Request::Call { method, consistency, .. } if method == ReadIndex::METHOD => {
                 self.operation(origin, ReadIndex(consistency), ReadIndex::response)
             }
@@ -109,16 +112,16 @@ impl Backend {
                 }
             }
             Request::Call { method, arguments, consistency, min_index, wait_ms, known, rows, takes_pieces } => {
-                let Some(row) = calls::find(&method) else {
+                let Some(row) = call_table::find(&method) else {
                     return refusal(format!("a server runs an earlier version without {method}: upgrade it"));
                 };
                 let options = crate::requests::wire::options(consistency, min_index, wait_ms);
                 let requested = RequestedReuse { known, rows, takes_pieces };
-                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options, requested))
+                (RequestKind::Read(consistency), (row.serve)(self.router, origin, arguments, options, requested))
             }
             Request::Read { query, consistency, min_index, wait_ms } => {
                 let options = crate::requests::wire::options(consistency, min_index, wait_ms);
-                (RequestKind::Read(consistency), released::Reader { backend: self, origin, options }.answer(query))
+                (RequestKind::Read(consistency), Reader { router: self.router, origin, options }.answer(query))
             }
             Request::Write(command) => {
                 (RequestKind::Write, async move { self.write_for(origin, command).await.map(written) }.boxed())
@@ -147,21 +150,21 @@ impl Backend {
     }
 
     fn operation<O: Operation>(self, origin: Origin, operation: O, respond: fn(O::Reply) -> Response) -> Dispatched {
-        (operation.kind(), async move { self.perform_for(origin, operation).await.map(respond) }.boxed())
+        (operation.kind(), async move { self.router.perform(origin, operation).await.map(respond) }.boxed())
     }
 
     /// Counts a write of another agent as in progress, until the result is dropped. None if this server is stopping, so
     /// that another server has to execute the write.
     pub fn begin_sent_write(&self) -> Option<TaskTrackerToken> {
-        let running = self.sent_writes.token();
-        (!self.sent_writes.is_closed()).then_some(running)
+        let running = self.shared.sent_writes.token();
+        (!self.shared.sent_writes.is_closed()).then_some(running)
     }
 
     /// Refuses the writes of other agents from now on, and waits for those in progress. Their senders could not repeat
     /// them, because the outcome of a write without a response is unknown. False: some did not end within `limit`.
     pub async fn end_sent_writes(&self, limit: Duration) -> bool {
-        self.sent_writes.close();
-        timeout(limit, self.sent_writes.wait()).await.is_ok()
+        self.shared.sent_writes.close();
+        timeout(limit, self.shared.sent_writes.wait()).await.is_ok()
     }
 }
 

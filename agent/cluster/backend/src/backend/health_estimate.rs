@@ -5,10 +5,10 @@ use shared_api::operator::{OperatorHealth, ServerHealth};
 use shared_events::MemberState;
 use shared_events::consul_server::ConsulServer;
 
-use crate::requests::operations::raft::{Peer, RaftPeers};
+use crate::requests::{Peer, RaftPeers};
 
 /// A server is healthy if it is alive and the cluster has a leader.
-pub(crate) fn estimate(raft: RaftPeers, members: &[MemberState]) -> OperatorHealth {
+pub(super) fn estimate(raft: RaftPeers, members: &[MemberState]) -> OperatorHealth {
     let has_leader = !raft.leader.is_empty();
     let in_pool: Vec<_> = members.iter().filter_map(ConsulServer::from_member).collect();
     let server = |peer: Peer| {

@@ -6,7 +6,7 @@ use agent_swim::key_query::KeyAction;
 use futures_util::future::join_all;
 use shared_api::operator::KeyringResponse;
 
-use crate::Backend;
+use crate::backend::Backend;
 use crate::requests::Error;
 use crate::requests::consul::reply;
 use crate::requests::operations::forwarded::garbage;
@@ -24,7 +24,7 @@ impl KeyringOperation<'_> {
     /// Runs the keyring operation in all pools, or with `is_local` only in `lan`. Consul: the WAN pool comes first. A
     /// failure in one pool does not prevent the request to the others.
     pub async fn run(&self, backend: &Backend, lan: &Gossip, is_local: bool) -> Vec<KeyringResponse> {
-        let wan = if is_local { None } else { backend.federation().map(|it| &it.wan) };
+        let wan = if is_local { None } else { backend.router.federation().map(|it| &it.wan) };
         let mut responses = self.run_here(backend.datacenter(), lan, wan).await;
         let others = if is_local { Vec::new() } else { backend.datacenters().await.unwrap_or_default() };
         let ask = |name: String| async move {

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use shared_acl::Authorizer;
 use tokio::time::sleep;
 
-use crate::Backend;
+use crate::backend::Backend;
 
 /// The pause between two resolutions of the token, so that a burst of logins costs each stream little.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -35,7 +35,7 @@ impl PermissionWatch {
 
     /// Returns once the permissions differ. The leader deletes an expired token within a second.
     pub async fn changed(&self) {
-        let Some(server) = &self.backend.local else { return std::future::pending().await };
+        let Some(server) = self.backend.local_server() else { return std::future::pending().await };
         let mut changes = server.acl_changes();
         while self.holds().await {
             sleep(PAUSE).await;

@@ -4,7 +4,7 @@ use agent_store::command::{AclDraft, AclReference, AclTokenDraft};
 use agent_store::query::AclLink;
 use uuid::Uuid;
 
-use crate::Backend;
+use crate::backend::Backend;
 use crate::requests::calls::acl::TokenRead;
 use crate::requests::{Error, ReadOptions};
 

@@ -8,8 +8,8 @@ use shared_acl::Template;
 use shared_api::acl::{Expansion, Policy, Role};
 use uuid::Uuid;
 
-use crate::Backend;
 use crate::acl::resolver::digest;
+use crate::backend::Backend;
 use crate::requests::calls::acl::{PolicyRead, RoleRead};
 use crate::requests::{Error, ReadOptions};
 
@@ -53,13 +53,13 @@ impl Backend {
             policies.extend(self.call(PolicyRead::Id(id), options).await?.answer.as_deref().map(Policy::from));
         }
         policies.extend(grants().flat_map(synthetic_policies));
-        let settings = self.access.settings();
+        let settings = self.access().settings();
         Ok(Expansion {
             expanded_policies: policies,
             expanded_roles: roles.iter().map(Role::from).collect(),
             default_policy: if self.denies_by_default() { "deny" } else { "allow" }.to_owned(),
             down_policy: settings.map(|settings| settings.down_policy.name().to_owned()).unwrap_or_default(),
-            resolved_by_agent: self.access.node_name().to_owned(),
+            resolved_by_agent: self.access().node_name().to_owned(),
         })
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::Backend;
+use crate::backend::Backend;
 
 const OFFERS_MAX: usize = 16;
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -26,16 +26,16 @@ impl Backend {
     /// accepted until the receiver is dropped.
     pub fn accept_token_offers(&self) -> mpsc::Receiver<TokenOffer> {
         let (tx, rx) = mpsc::channel(OFFERS_MAX);
-        *self.access.token_offers().lock() = Some(tx);
+        *self.shared.token_offers.lock() = Some(tx);
         rx
     }
 
     /// Offers `secret` for a request of the `auto_encrypt` certificate and waits for the attempt, if this client cannot
     /// resolve the token of this backend without a certificate.
     pub async fn offer_token(&self, secret: &str) {
-        let offers = self.access.token_offers().lock().clone();
+        let offers = self.shared.token_offers.lock().clone();
         let Some(offers) = offers.filter(|offers| !offers.is_closed()) else { return };
-        if secret.is_empty() || self.authorizer().await.is_ok() || self.servers.count() == 0 {
+        if secret.is_empty() || self.authorizer().await.is_ok() || self.servers().count() == 0 {
             return;
         }
         let (done, tried) = oneshot::channel();
@@ -47,7 +47,7 @@ impl Backend {
 
     /// Ends the backoff after calls that have failed for lack of a certificate.
     pub fn reset_backoff(&self) {
-        self.servers.connections().reset_backoff();
-        self.access.reset_backoff();
+        self.servers().connections().reset_backoff();
+        self.access().reset_backoff();
     }
 }

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{StructWriter, decode};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use shared_acl::Resource;
 use shared_api::coordinate::{Coordinate, CoordinateEntry, DatacenterCoordinates};
+use shared_api::operator::ServiceUsage;
 use shared_events::MemberStatus;
 use shared_events::consul_server::ConsulServer;
 
-use crate::Backend;
+use crate::backend::Backend;
 use crate::requests::calls::catalog::ListNodes;
+use crate::requests::calls::operator::Usage;
 use crate::requests::consul::reply;
 use crate::requests::operations::forwarded::garbage;
 use crate::requests::{Error, ReadOptions, Reply};
@@ -24,11 +26,11 @@ impl Backend {
                 return decode(&self.ask("Catalog.ListDatacenters", ReadOptions::default(), |out| out).await?)
                     .map_err(garbage);
             }
-            let own = self.servers.datacenter();
-            let Some(wan) = self.federation().map(|it| &it.wan) else { return Ok(vec![own.to_owned()]) };
+            let own = self.servers().datacenter();
+            let Some(wan) = self.router.federation().map(|it| &it.wan) else { return Ok(vec![own.to_owned()]) };
             let distances: HashMap<_, _> = wan.coordinates().await.members.into_iter().collect();
             let members = wan.members().borrow().clone();
-            let here = distances.get(&format!("{}.{own}", self.access.node_name()));
+            let here = distances.get(&format!("{}.{own}", self.access().node_name()));
             let mut found: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
             for server in
                 members.iter().filter(|it| it.status != MemberStatus::Left).filter_map(ConsulServer::from_member)
@@ -50,7 +52,7 @@ impl Backend {
 
     /// The coordinates of the servers of all datacenters. A client asks its server.
     pub async fn server_coordinates(&self) -> Result<Vec<DatacenterCoordinates>, Error> {
-        match self.federation() {
+        match self.router.federation() {
             Some(federation) => Ok(server_coordinates(&federation.wan).await),
             None if self.is_server() => Ok(Vec::new()),
             None => {
@@ -60,10 +62,32 @@ impl Backend {
         }
     }
 
+    /// Returns the usage by datacenter: `own` for this backend's datacenter and, with `is_global`, what the other
+    /// datacenters report. Consul: a datacenter that does not answer is logged and left out.
+    pub async fn usage_by_datacenter(
+        &self,
+        own: ServiceUsage,
+        is_global: bool,
+    ) -> Result<BTreeMap<String, ServiceUsage>, Error> {
+        let mut others = if is_global { self.datacenters().await? } else { Vec::new() };
+        others.retain(|name| name != self.datacenter());
+        let read = |datacenter: String| async move {
+            match self.clone().in_datacenter(&datacenter).call(Usage, ReadOptions::default()).await {
+                Ok(reply) => Some((datacenter, reply.answer)),
+                Err(error) => {
+                    tracing::warn!(target: "agent.server", datacenter, %error, "failed to read the usage of a datacenter");
+                    None
+                }
+            }
+        };
+        let others = join_all(others.into_iter().map(read)).await;
+        Ok(others.into_iter().flatten().chain([(self.datacenter().to_owned(), own)]).collect())
+    }
+
     /// Sends the coordinate of a node to servers that do not learn it by gossip: HashiCorp's servers, or those of
     /// another datacenter. Does nothing otherwise.
     pub async fn send_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), Error> {
-        if self.is_remote() || self.servers.asks_consul() {
+        if self.is_remote() || self.servers().asks_consul() {
             let arguments = StructWriter::default().field("Node", node).field("Coord", coordinate);
             self.without_retries().ask_once("Coordinate.Update", arguments).await?;
         }

@@ -9,10 +9,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use crate::Backend;
-use crate::server::freshness::STATE_AGE_MAX;
+use crate::backend::Backend;
+use crate::requests::STATE_AGE_MAX;
 
-pub use crate::requests::wire::views::{Edit, HealthQuery, MessageError, SUBSCRIBE_VIEW, ViewRequest, ViewUpdate};
+pub use crate::requests::calls::health::HealthQuery;
+pub use crate::requests::wire::views::{Edit, MessageError, SUBSCRIBE_VIEW, ViewRequest, ViewUpdate};
 
 /// Servers that read this format of the state serve [`SUBSCRIBE_VIEW`].
 const VIEW_FORMAT: u32 = 5;
@@ -24,16 +25,16 @@ pub const VIEW_AGE_MAX: Duration = STATE_AGE_MAX.saturating_add(Duration::from_s
 impl Backend {
     /// The servers to subscribe at, in the order of the rotation.
     pub fn view_servers(&self) -> Vec<SocketAddr> {
-        self.servers.addresses_for(VIEW_FORMAT)
+        self.servers().addresses_for(VIEW_FORMAT)
     }
 
     /// Moves a server to the end of the rotation, so that requests try the other servers first.
     pub fn demote_server(&self, address: SocketAddr) {
-        self.servers.demote(address);
+        self.servers().demote(address);
     }
 
     /// Moves requests from a server whose state is not current to one with a better state, if there is one.
     pub fn leave_outdated_server(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
-        self.servers.leave_for_better(address).boxed()
+        self.servers().leave_for_better(address).boxed()
     }
 }

@@ -17,8 +17,6 @@ use agent_rpc::payload;
 use agent_runtime::{clock, conditions};
 use agent_store::Store;
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shared_acl::{Authorizer, Denial};
@@ -27,12 +25,13 @@ use shared_time::WallTime;
 
 use self::report::shift;
 use self::table::{Listing, Table};
-use crate::Backend;
+use crate::acl::resolver::TokenReader as _;
 use crate::requests::consul::{Server, unsupported};
 use crate::requests::operations::{Attempted, Encoding, Operation};
-use crate::requests::wire::{Request, Response, expected};
-use crate::requests::{Consistency, Error, ReadOptions};
-use crate::routing::route::{AttemptError, RequestKind};
+use crate::requests::wire::{Request, Response};
+use crate::requests::{AttemptError, Consistency, Error, ReadOptions, RequestKind, expected};
+use crate::routing::route::Origin;
+use crate::routing::router::Router;
 use crate::server::{Handler, Invocation};
 
 pub(crate) use self::report::Report;
@@ -40,71 +39,67 @@ pub(crate) use self::report::Report;
 /// A client that gets no answer in this time lists only its own conditions.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The conditions that one server has collected from all agents.
+/// The conditions that one server has collected from all agents. On a client, the table stays empty.
 #[derive(Clone, Default)]
 pub(crate) struct Collector(Arc<Mutex<Table>>);
 
 impl Collector {
-    pub(crate) fn set_own_name(&self, name: &str) {
-        name.clone_into(&mut self.0.lock().own_name);
+    /// Creates the collector of an agent. A server answers its clients from it.
+    pub(crate) fn install(router: &Router) -> Self {
+        let collector = Self::default();
+        router.access().node_name().clone_into(&mut collector.0.lock().own_name);
+        if let Some(server) = router.local() {
+            server.set_handler(collector.clone());
+        }
+        collector
     }
 
-    fn list(&self, token: Option<&Authorizer>) -> Conditions {
+    /// Lists the conditions of the datacenter, as far as the router's token may see them.
+    pub(crate) async fn list(&self, router: &Router, is_local_caller: bool) -> Result<Conditions, Error> {
+        let mut list = match router.authorizer().await {
+            Ok(token) if router.is_server() => self.table(Some(&token)),
+            Ok(token) => read_at_server(router, &token).await,
+            Err(error) if is_local_caller && (error.is_token_unresolved() || !router.knows_servers()) => {
+                Conditions { error: error.to_string(), ..own_types(router.access().node_name()) }
+            }
+            Err(error) => return Err(error),
+        };
+        // An agent that withholds the names in its own conditions also withholds those of other agents.
+        if conditions::are_names_withheld() {
+            list.conditions.iter_mut().for_each(Condition::withhold_names);
+        }
+        Ok(list)
+    }
+
+    pub(crate) fn agents_by_kind(&self) -> BTreeMap<Kind, usize> {
+        self.0.lock().agents_by_kind(&conditions::current())
+    }
+
+    fn table(&self, token: Option<&Authorizer>) -> Conditions {
         self.0.lock().list(conditions::current(), token)
     }
 }
 
-impl Backend {
-    /// Lists the conditions of the datacenter, as far as the token may see them. Fails only if the token is unknown.
-    ///
-    /// Without servers no token is known, so a caller on this host then gets the types of this agent's conditions.
-    pub fn conditions(&self, is_local_caller: bool) -> BoxFuture<'_, Result<Conditions, Error>> {
-        async move {
-            let mut list = match self.authorizer().await {
-                Ok(token) => self.collected(&token).await,
-                Err(error) if is_local_caller && (error.is_token_unresolved() || !self.knows_servers()) => {
-                    Conditions { error: error.to_string(), ..self.own_types() }
-                }
-                Err(error) => return Err(error),
-            };
-            // An agent that withholds the names in its own conditions also withholds those of other agents.
-            if conditions::are_names_withheld() {
-                list.conditions.iter_mut().for_each(Condition::withhold_names);
-            }
-            Ok(list)
-        }
-        .boxed()
+fn own_types(node: &str) -> Conditions {
+    let mut own = Listing::new(None);
+    own.add(node, conditions::current().iter(), 0);
+    let mut own = own.finish();
+    for condition in &mut own.conditions {
+        condition.subject.clear();
+        condition.evidence.clear();
     }
+    Conditions { filtered: true, ..own }
+}
 
-    fn own_types(&self) -> Conditions {
-        let mut own = Listing::new(None);
-        own.add(self.access.node_name(), conditions::current().iter(), 0);
-        let mut own = own.finish();
-        for condition in &mut own.conditions {
-            condition.subject.clear();
-            condition.evidence.clear();
-        }
-        Conditions { filtered: true, ..own }
-    }
-
-    async fn collected(&self, token: &Authorizer) -> Conditions {
-        if let Some(server) = self.local_server() {
-            return server.collector.list(Some(token));
-        }
-        let node = self.access.node_name();
-        let mut own = Listing::new(Some(token));
-        own.add(node, conditions::current().iter(), 0);
-        let own = own.finish();
-        match tokio::time::timeout(ANSWER_TIME_MAX, self.perform(ListConditions)).await {
-            Ok(Ok(collected)) => collected.with_own(node, own),
-            Ok(Err(error)) => Conditions { error: error.to_string(), ..own },
-            Err(_) => Conditions { error: "no server has answered in time".to_owned(), ..own },
-        }
-    }
-
-    /// Counts for each kind the agents that have it. None on a client.
-    pub fn agents_by_condition(&self) -> Option<BTreeMap<Kind, usize>> {
-        Some(self.local_server()?.collector.0.lock().agents_by_kind(&conditions::current()))
+async fn read_at_server(router: &Router, token: &Authorizer) -> Conditions {
+    let node = router.access().node_name();
+    let mut own = Listing::new(Some(token));
+    own.add(node, conditions::current().iter(), 0);
+    let own = own.finish();
+    match tokio::time::timeout(ANSWER_TIME_MAX, router.perform(Origin::Client, ListConditions)).await {
+        Ok(Ok(collected)) => collected.with_own(node, own),
+        Ok(Err(error)) => Conditions { error: error.to_string(), ..own },
+        Err(_) => Conditions { error: "no server has answered in time".to_owned(), ..own },
     }
 }
 
@@ -171,6 +166,6 @@ impl Operation for ListConditions {
 
 impl Handler<ListConditions> for Collector {
     async fn handle(&self, _: &ListConditions, invocation: Invocation<'_>) -> Attempted<ListConditions> {
-        Ok(Collected { now: clock::wall(), list: self.list(invocation.token) })
+        Ok(Collected { now: clock::wall(), list: self.table(invocation.token) })
     }
 }

@@ -1,13 +1,50 @@
 //! PURE: decides after a failed attempt whether the request may have been applied, and with that whether a retry is safe.
 
+use std::fmt::Display;
+
 use agent_rpc::{Error as CallError, RefusalCode, Unsent};
 use shared_acl::Denial;
 
 use crate::requests::{ACL_NOT_FOUND, Error, Throttled};
-use crate::routing::route::AttemptError;
 
 /// Consul's servers put this prefix before an error, once for each agent that the error has passed.
 const PASSED: &str = "rpc error making call: ";
+
+/// An attempt that ended without an answer.
+#[derive(Clone, Debug)]
+pub enum AttemptError {
+    /// The request was not applied. Safe to retry.
+    NotApplied(Error),
+    /// The request was sent and its outcome is unknown. A read can be retried, a write cannot.
+    MaybeApplied(Error),
+    /// A retry would fail in the same way.
+    Permanent(Error),
+}
+
+impl AttemptError {
+    pub fn refused(reason: impl Display) -> Self {
+        Self::Permanent(Error::Refused(reason.to_string()))
+    }
+
+    pub fn error(&self) -> &Error {
+        match self {
+            Self::NotApplied(error) | Self::MaybeApplied(error) | Self::Permanent(error) => error,
+        }
+    }
+
+    /// Gives the final error of a follower the text that it has in Consul, where it comes from the leader.
+    pub(crate) fn into_forwarded(self) -> Self {
+        match self {
+            Self::Permanent(error) => Self::Permanent(error.passed(0)),
+            retried => retried,
+        }
+    }
+
+    /// Whether another server has answered `No cluster leader`.
+    pub(crate) fn is_leaderless_server(&self) -> bool {
+        matches!(self, Self::NotApplied(Error::Remote(error)) if matches!(error.origin(), Error::NoLeader))
+    }
+}
 
 /// Classifies the failure of a call that has got no response.
 pub(crate) fn classify_rpc_error(error: CallError) -> AttemptError {

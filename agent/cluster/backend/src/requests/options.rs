@@ -4,6 +4,12 @@ use std::time::Duration;
 
 use crate::requests::RateLimit;
 
+/// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
+pub const JITTER_FRACTION: u32 = 16;
+/// Time for the network, added to the time for which a server may hold a request.
+/// A call on a new connection with TLS takes four round trips, each of up to 600 ms.
+pub(crate) const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
+
 /// Limits on the calls to servers, which a reload replaces.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CallLimits {

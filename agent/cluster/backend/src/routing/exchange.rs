@@ -10,9 +10,8 @@ use uuid::Uuid;
 use crate::acl::identity::Permissions;
 use crate::requests::consul::Server;
 use crate::requests::wire::{Request, Response};
-use crate::requests::{Consistency, Error, Options};
-use crate::routing::route::{AttemptError, Replica, RequestKind};
-use crate::routing::secondary::AnsweredBy;
+use crate::requests::{AnsweredBy, AttemptError, Consistency, Error, Options, RequestKind};
+use crate::routing::route::Replica;
 use crate::server::LocalServer;
 
 /// One attempt at a request. On success, the exchange has stored its reply.

@@ -7,21 +7,22 @@ use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
-use crate::Backend;
-use crate::requests::{Consistency, Error};
+use crate::acl::identity::Resolved;
+use crate::requests::{AttemptError, Consistency, Error, RequestKind};
 use crate::routing::deadlines::Deadlines;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::federation::CrossDcCall;
 use crate::routing::follower_reads::FollowerRead;
-use crate::routing::route::{self, AttemptError, Attempts, Destination, LocalRole, Origin, RequestKind, Route};
-use crate::routing::secondary::Resolved;
+use crate::routing::route::{self, Attempts, Destination, Origin, Route};
+use crate::routing::router::Router;
 use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
 use crate::server::LocalServer;
 use crate::server::freshness::Staleness;
+use crate::server::role::LocalRole;
 
 const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
 
-impl Backend {
+impl Router {
     /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.
     pub(crate) async fn execute(&self, origin: Origin, exchange: &mut dyn Exchange) -> Result<(), Error> {
         let kind = exchange.kind();
@@ -108,13 +109,13 @@ impl Backend {
     ) -> Option<(FollowerRead<'_>, Consistency)> {
         let is_for_leader = matches!(route, Route::ToLeader(_)) && !self.is_agent();
         let consistency = exchange.consistency_for_follower().filter(|_| is_for_leader)?;
-        Some((self.routed_server().follower_reads.begin(exchange.wait().is_some()), consistency))
+        Some((self.follower_reads().begin(exchange.wait().is_some()), consistency))
     }
 
     /// Returns the staleness of this server's state for a stale read of this datacenter. Any other request does not
     /// depend on it, and gets `Current`.
     fn staleness(&self, kind: RequestKind, remote: Option<&CrossDcCall<'_>>) -> Staleness {
-        match &self.local {
+        match self.local() {
             Some(server) if kind == STALE_READ && remote.is_none() => server.freshness().staleness,
             _ => Staleness::Current,
         }
@@ -125,7 +126,7 @@ impl Backend {
     fn may_reach_other_cluster(&self, route: &Route, kind: RequestKind) -> bool {
         let Some(senders) = self.senders_cluster else { return false };
         let is_own =
-            |may_lack_cluster| self.servers.connections().cluster_id().map_or(may_lack_cluster, |id| id == senders);
+            |may_lack_cluster| self.servers().connections().cluster_id().map_or(may_lack_cluster, |id| id == senders);
         match route {
             Route::Local => !is_own(kind == STALE_READ && !self.is_leader()),
             Route::ToLeader(_) => !is_own(false),
@@ -134,7 +135,7 @@ impl Backend {
     }
 
     fn routed_server(&self) -> &LocalServer {
-        self.local.as_deref().expect("`route` gives a client no route that needs a server")
+        self.local().expect("`route` gives a client no route that needs a server")
     }
 
     fn count_failure(&self, error: Error) -> Error {
@@ -196,12 +197,14 @@ impl Backend {
         // The agent's own reads stay on this server: the leader would filter them by the agent's token, and leave rows
         // out.
         if !self.is_agent() && exchange.replica().is_leaders(staleness) {
-            let may_refuse = self.serves_other_agent && self.routed_server().leaves_stale_reads_to_others();
+            let has_other_servers = self.servers().count() > 1;
+            let may_refuse =
+                self.serves_other_agent && has_other_servers && self.routed_server().leaves_stale_reads_to_others();
             Destination::InPlaceOfOwnState { role: self.role(), may_refuse }
         } else if let Some(remote) = remote {
             remote.destination()
         } else if let Some(id) = exchange.server() {
-            Destination::Server { id, is_local: self.local.as_ref().is_some_and(|server| server.id() == id) }
+            Destination::Server { id, is_local: self.local().is_some_and(|server| server.id() == id) }
         } else {
             Destination::ThisDatacenter(self.role())
         }
@@ -210,29 +213,29 @@ impl Backend {
     /// A server applies its rate limits; a client counts the request, and waits until it knows a server.
     async fn admit(&self, kind: RequestKind, is_limited: bool) -> Result<(), Error> {
         if !self.is_server() {
-            self.servers.count_rpc();
+            self.servers().count_rpc();
         }
-        match &self.local {
+        match self.local() {
             Some(server) if is_limited => {
                 server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?
             }
             // The future is boxed, so that other requests take no memory for it.
-            None if self.servers.count() == 0 => self.servers.first_known().boxed().await,
+            None if self.servers().count() == 0 => self.servers().first_known().boxed().await,
             _ => {}
         }
         Ok(())
     }
 
     fn role(&self) -> LocalRole {
-        match &self.local {
+        match self.local() {
             Some(server) => server.role(),
-            None => LocalRole::Client { servers: self.servers.count() },
+            None => LocalRole::Client { servers: self.servers().count() },
         }
     }
 
     /// Waits until a write of a client may begin on this route.
     async fn write_permit(&self, route: &Route, until: Moment) -> Result<Option<SemaphorePermit<'_>>, Error> {
-        match (route, &self.local) {
+        match (route, self.local()) {
             (Route::Local | Route::ToLeader(_), Some(server)) => server.write_permit(until).await.map(Some),
             _ => Ok(None),
         }
@@ -246,19 +249,21 @@ impl Backend {
     ) -> Attempting<'a> {
         match remote {
             Some(remote) => remote.send(attempts.failures, exchange).boxed(),
-            None => self.servers.send_to_any(exchange, Some(self.credentials()), &self.options).boxed(),
+            None => self.servers().send_to_any(exchange, Some(self.credentials()), &self.options).boxed(),
         }
     }
 
     pub(super) async fn send_to_leader(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
         let server = self.routed_server();
-        let address = server.leader_address(id).ok_or(AttemptError::NotApplied(Error::NoLeader))?;
+        // Gossip is preferred, because it learns of a server's new address before the Raft configuration does.
+        let address = self.servers().address_of(id).or_else(|| server.configured_address(id));
+        let address = address.ok_or(AttemptError::NotApplied(Error::NoLeader))?;
         let kind = exchange.kind();
-        let request = exchange.request(self.servers.format_of(id).unwrap_or(1));
+        let request = exchange.request(self.servers().format_of(id).unwrap_or(1));
         let sending =
-            self.servers.send(address, Origin::Server, request, exchange, Some(self.credentials()), &self.options);
+            self.servers().send(address, Origin::Server, request, exchange, Some(self.credentials()), &self.options);
         // A paused or partitioned leader never answers; its successor does.
-        let responds = || self.servers.responds(address).boxed();
+        let responds = || self.servers().responds(address).boxed();
         let lost = async {
             if kind == STALE_READ {
                 // A stale read needs no leader, so it gives up when this leader is lost, without waiting for a
@@ -268,13 +273,13 @@ impl Backend {
                 server.leader_replaced(id).await;
             }
         };
-        server_pool::response_unless_lost(sending, lost, responds, self.servers.widen(LATE_ANSWER_MAX), kind).await
+        server_pool::response_unless_lost(sending, lost, responds, self.servers().widen(LATE_ANSWER_MAX), kind).await
     }
 
     async fn send_to_server(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
-        let address = self.servers.address_of(id).ok_or(AttemptError::NotApplied(Error::NoServers))?;
-        let request = exchange.request(self.servers.format_of(id).unwrap_or(1));
-        self.servers.send(address, Origin::Client, request, exchange, Some(self.credentials()), &self.options).await
+        let address = self.servers().address_of(id).ok_or(AttemptError::NotApplied(Error::NoServers))?;
+        let request = exchange.request(self.servers().format_of(id).unwrap_or(1));
+        self.servers().send(address, Origin::Client, request, exchange, Some(self.credentials()), &self.options).await
     }
 }
 

@@ -17,12 +17,12 @@ use shared_events::{MemberState, MemberStatus};
 use shared_time::Moment;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::Backend;
-use crate::requests::Error;
 use crate::requests::consul::{Caller, Server};
+use crate::requests::{AnsweredBy, AttemptError, Error};
+use crate::routing::consul_transport::ConsulTransport;
 use crate::routing::exchange::Exchange;
-use crate::routing::route::{AttemptError, DATACENTER_UNREACHABLE, Destination};
-use crate::routing::secondary::AnsweredBy;
+use crate::routing::route::{DATACENTER_UNREACHABLE, Destination};
+use crate::routing::router::Router;
 use crate::routing::server_pool::hold_time_max;
 use crate::server::watches::Waiter;
 
@@ -48,6 +48,10 @@ struct Link {
 }
 
 impl Federation {
+    pub(super) fn new(wan: Gossip) -> Self {
+        Self { wan, links: Mutex::default() }
+    }
+
     /// The addresses of a datacenter's servers that gossip has not given up.
     fn servers(&self, datacenter: &str) -> Result<Vec<SocketAddr>, Error> {
         let members = self.wan.members().borrow().clone();
@@ -113,7 +117,7 @@ impl Drop for Watchdog<'_> {
 
 /// One request on its way to a remote datacenter.
 pub(crate) struct CrossDcCall<'a> {
-    backend: &'a Backend,
+    router: &'a Router,
     datacenter: &'a str,
     token: Arc<str>,
     servers: Vec<SocketAddr>,
@@ -125,20 +129,16 @@ pub(crate) struct CrossDcCall<'a> {
 }
 
 impl<'a> CrossDcCall<'a> {
-    pub(crate) async fn begin(
-        backend: &'a Backend,
-        datacenter: &'a str,
-        is_blocking: bool,
-    ) -> Result<Box<Self>, Error> {
-        let token = backend.forwarded_token();
-        if !backend.is_server() {
-            let servers = backend.servers.admit().await?;
-            return Ok(Box::new(Self { backend, datacenter, token, servers, first: 0, is_blocking, link: None }));
+    pub(crate) async fn begin(router: &'a Router, datacenter: &'a str, is_blocking: bool) -> Result<Box<Self>, Error> {
+        let token = router.forwarded_token();
+        if !router.is_server() {
+            let servers = router.servers().admit().await?;
+            return Ok(Box::new(Self { router, datacenter, token, servers, first: 0, is_blocking, link: None }));
         }
-        let federation = backend.federation().ok_or(Error::NoPath)?;
+        let federation = router.federation().ok_or(Error::NoPath)?;
         let servers = federation.servers(datacenter)?;
         let link = federation.link(datacenter);
-        let (permits, refusal) = match backend.waiter {
+        let (permits, refusal) = match router.waiter {
             _ if !is_blocking => (&link.calls, Error::RateExceeded),
             Waiter::Cache => (&link.cache_refreshes, Error::TooManyWaiting(BLOCKING_MAX)),
             Waiter::Caller | Waiter::Feed => (&link.blocking, Error::RateExceeded),
@@ -148,7 +148,7 @@ impl<'a> CrossDcCall<'a> {
             refusal
         })?;
         let first = link.preferred.load(Ordering::Relaxed);
-        Ok(Box::new(Self { backend, datacenter, token, servers, first, is_blocking, link: Some((link, permit)) }))
+        Ok(Box::new(Self { router, datacenter, token, servers, first, is_blocking, link: Some((link, permit)) }))
     }
 
     pub(crate) fn destination(&self) -> Destination {
@@ -161,31 +161,32 @@ impl<'a> CrossDcCall<'a> {
 
     /// Sends the request to one server. Each of the earlier `failures` moves the choice on by one server in the list.
     pub(crate) async fn send(&self, failures: usize, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
-        let Self { backend, datacenter, .. } = *self;
+        let Self { router, datacenter, .. } = *self;
         let position = self.first + failures;
         let address = self.servers[position % self.servers.len()];
         let link = self.link.as_ref().map(|(link, _)| &**link);
-        let mut within = backend.servers.response_time_max(exchange, &backend.options);
+        let mut within = router.servers().response_time_max(exchange, &router.options);
         if link.is_none() {
             // A client waits longer than the server that relays its request, so that the server reports a time-out
             // first.
-            within += hold_time_max(&backend.options);
+            within += hold_time_max(&router.options);
         }
         let lost = async {
-            match backend.federation() {
+            match router.federation() {
                 Some(federation) => federation.lost(datacenter, address).await,
                 None => std::future::pending().await,
             }
         };
         metrics::counter!("consul.rpc.cross-dc").increment(1);
         let caller = Caller { datacenter, token: &self.token };
-        let is_for_cache = backend.waiter == Waiter::Cache;
-        let server = Server { connections: backend.servers.connections(), address, caller, within, is_for_cache };
+        let is_for_cache = router.waiter == Waiter::Cache;
+        let transport = &ConsulTransport { connections: router.servers().connections(), address, within };
+        let server = Server { transport, caller, is_for_cache };
         let next = position + 1;
         let watched = if self.is_blocking { None } else { link };
         let _watchdog = Watchdog { link: watched, next, silent_at: clock::now() + SILENCE_MAX };
         let result = tokio::select! {
-            result = exchange.execute_by_consul_rpc(&server, &backend.options) => result,
+            result = exchange.execute_by_consul_rpc(&server, &router.options) => result,
             () = lost => Err(AttemptError::MaybeApplied(Error::Unreachable(DATACENTER_UNREACHABLE.to_owned()))),
         };
         if let Err(AttemptError::NotApplied(error) | AttemptError::MaybeApplied(error)) = &result {
@@ -198,29 +199,29 @@ impl<'a> CrossDcCall<'a> {
     }
 }
 
-impl Backend {
-    /// Lets this server reach the datacenters of the WAN pool.
-    #[must_use]
-    pub fn with_federation(self, wan: Gossip) -> Self {
-        if let Some(server) = &self.local {
-            server.federation.get_or_init(|| Arc::new(Federation { wan, links: Mutex::default() }));
-        }
+impl Router {
+    pub(crate) fn in_datacenter(mut self, name: &str) -> Self {
+        self.other_datacenter = (name != self.servers().datacenter()).then(|| name.into());
         self
     }
 
-    pub(crate) fn federation(&self) -> Option<&Federation> {
-        self.local.as_ref()?.federation.get().map(|it| &**it)
+    pub(crate) fn datacenter(&self) -> &str {
+        self.other_datacenter.as_deref().unwrap_or_else(|| self.servers().datacenter())
     }
 
-    /// Returns a backend whose requests go to the named datacenter.
-    #[must_use]
-    pub fn in_datacenter(self, name: &str) -> Self {
-        Self { other_datacenter: (name != self.servers.datacenter()).then(|| name.into()), ..self }
+    pub(crate) fn is_remote(&self) -> bool {
+        self.other_datacenter.is_some()
     }
 
-    /// Returns a backend whose requests go to this agent's datacenter.
-    pub fn in_own_datacenter(&self) -> Self {
-        Self { other_datacenter: None, ..self.clone() }
+    pub(crate) fn check_path(&self) -> Result<(), Error> {
+        match (&self.other_datacenter, self.local()) {
+            (Some(name), Some(_)) => self.federation().ok_or(Error::NoPath)?.servers(name).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn translates(&self, datacenter: &str) -> bool {
+        self.is_translating && datacenter != self.servers().datacenter()
     }
 
     /// The datacenter that answers a request, unless it is this one.
@@ -235,35 +236,5 @@ impl Backend {
             }
             _ => Ok(datacenter),
         }
-    }
-
-    /// The datacenter that requests are for.
-    pub fn datacenter(&self) -> &str {
-        self.other_datacenter.as_deref().unwrap_or_else(|| self.servers.datacenter())
-    }
-
-    /// Whether requests are for another datacenter than this agent's.
-    pub fn is_remote(&self) -> bool {
-        self.other_datacenter.is_some()
-    }
-
-    /// Fails with `NoPath`, as every request would, if this server does not know the backend's datacenter. Always
-    /// succeeds on a client, which learns of an unknown datacenter only from a server.
-    pub fn check_path(&self) -> Result<(), Error> {
-        match (&self.other_datacenter, &self.local) {
-            (Some(name), Some(_)) => self.federation().ok_or(Error::NoPath)?.servers(name).map(drop),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns the secret to send to another datacenter. The secret of a local token never leaves its own datacenter.
-    pub(crate) fn forwarded_token(&self) -> Arc<str> {
-        let secret = self.secret();
-        if self.is_local_token(&secret) { "".into() } else { secret }
-    }
-
-    pub(crate) fn is_local_token(&self, secret: &str) -> bool {
-        let token = self.local.as_ref().and_then(|server| server.store().acl_token_with_secret(&secret.into()));
-        token.is_some_and(|row| row.token.fields.is_local)
     }
 }

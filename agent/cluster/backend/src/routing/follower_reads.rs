@@ -12,13 +12,13 @@ use shared_time::Moment;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use crate::Backend;
 use crate::requests::Consistency;
 use crate::requests::operations::read_index::ReadIndex;
 use crate::routing::performing::Performing;
-use crate::routing::route::LocalRole;
+use crate::routing::router::Router;
 use crate::server::LocalServer;
 use crate::server::freshness::Staleness;
+use crate::server::role::LocalRole;
 
 const MODES: [Consistency; 2] = [Consistency::Default, Consistency::Consistent];
 /// Reads count as concurrent for this long after two have overlapped.
@@ -105,20 +105,20 @@ impl Drop for FollowerRead<'_> {
     }
 }
 
-impl Backend {
-    pub(crate) fn start_read_rounds(&self) {
+impl Router {
+    pub(super) fn start_read_rounds(&self) {
         for consistency in MODES {
-            let backend = self.clone();
-            self.tasks().spawn("read index", async move {
-                let Some(server) = backend.local_server() else { return };
-                backend.tasks().token().run_until_cancelled(backend.run_rounds(server, consistency)).await;
-                server.follower_reads.rounds(consistency).completed.send_replace((u64::MAX, false));
+            let router = self.clone();
+            self.access().tasks().spawn("read index", async move {
+                let Some(server) = router.local() else { return };
+                router.access().tasks().token().run_until_cancelled(router.run_rounds(server, consistency)).await;
+                router.follower_reads().rounds(consistency).completed.send_replace((u64::MAX, false));
             });
         }
     }
 
     async fn run_rounds(&self, server: &LocalServer, consistency: Consistency) {
-        let rounds = server.follower_reads.rounds(consistency);
+        let rounds = self.follower_reads().rounds(consistency);
         loop {
             while rounds.wanted.load(Ordering::SeqCst) <= rounds.begun.load(Ordering::SeqCst) {
                 rounds.is_wanted.notified().await;
@@ -131,7 +131,7 @@ impl Backend {
                 metrics::counter!("quorate.backend.read_rounds").increment(1);
             } else {
                 metrics::counter!("quorate.backend.failed_read_rounds").increment(1);
-                server.follower_reads.load.lock().paused_until = clock::now() + FAILURE_PAUSE;
+                self.follower_reads().load.lock().paused_until = clock::now() + FAILURE_PAUSE;
             }
             rounds.completed.send_replace((number, is_confirmed));
         }
@@ -146,7 +146,7 @@ impl Backend {
         }
         let start = clock::now();
         let mut asking = Performing { operation: ReadIndex(consistency), reply: None };
-        timeout(self.widen(ANSWER_TIME_MAX), self.send_to_leader(&leader, &mut asking)).await.ok()?.ok()?;
+        timeout(self.servers().widen(ANSWER_TIME_MAX), self.send_to_leader(&leader, &mut asking)).await.ok()?.ok()?;
         let limit = clock::now().since(start).max(CATCH_UP_TIME);
         timeout(limit, server.raft().until_applied(asking.reply?)).await.ok()?;
         is_current().then_some(())

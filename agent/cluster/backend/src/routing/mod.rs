@@ -1,15 +1,21 @@
-//! Takes a request to where it can be answered. `execute` has the loop, `route` and `deadlines` its decisions.
+//! Takes a request to where it can be answered, and decides what follows a failure. `execute` has the loop, `route` and
+//! `deadlines` its decisions.
 
+pub(crate) mod call_table;
+pub(crate) mod consul_transport;
 pub(crate) mod deadlines;
 pub(crate) mod exchange;
-pub(crate) mod execute;
+mod execute;
 pub(crate) mod federation;
-pub(crate) mod follower_reads;
-pub(crate) mod performing;
+mod follower_reads;
+mod performing;
 pub(crate) mod reading;
 pub(crate) mod route;
-pub(crate) mod secondary;
+pub(crate) mod router;
+mod secondary;
 mod server_choice;
 pub(crate) mod server_pool;
-pub(crate) mod server_rotation;
+mod server_rotation;
+mod tokens;
+mod unpooled;
 mod writing;

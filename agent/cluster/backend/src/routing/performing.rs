@@ -7,24 +7,18 @@ use futures_util::future::BoxFuture;
 use shared_time::Moment;
 use uuid::Uuid;
 
-use crate::Backend;
 use crate::acl::identity::Permissions;
 use crate::requests::consul::Server;
 use crate::requests::operations::Operation;
-use crate::requests::wire::{Request, Response, expected};
-use crate::requests::{Error, Options};
+use crate::requests::wire::{Request, Response};
+use crate::requests::{AnsweredBy, Error, Options, RequestKind, expected};
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::route::{Origin, Replica, RequestKind};
-use crate::routing::secondary::AnsweredBy;
+use crate::routing::route::{Origin, Replica};
+use crate::routing::router::Router;
 use crate::server::LocalServer;
 
-impl Backend {
-    /// Executes an operation on the server that it is routed to, with the token and in the datacenter of this backend.
-    pub async fn perform<O: Operation>(&self, operation: O) -> Result<O::Reply, Error> {
-        self.perform_for(Origin::Client, operation).await
-    }
-
-    pub(crate) async fn perform_for<O: Operation>(&self, origin: Origin, operation: O) -> Result<O::Reply, Error> {
+impl Router {
+    pub(crate) async fn perform<O: Operation>(&self, origin: Origin, operation: O) -> Result<O::Reply, Error> {
         let mut performing = Performing { operation, reply: None };
         self.execute_boxed(origin, &mut performing).await?;
         // Every successful attempt stores its reply.

@@ -1,6 +1,5 @@
 //! Carries a call through the routing loop, which decides where it is executed and retries it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::payload;
@@ -9,55 +8,34 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
 
-use crate::Backend;
 use crate::acl::identity::Permissions;
-use crate::requests::calls::{Call, Read};
+use crate::requests::calls::Read;
+use crate::requests::calls::lazy_answer::LazyAnswer;
 use crate::requests::consul::Server;
-use crate::requests::operations::pieces::Rest;
 use crate::requests::permission::Permission;
 use crate::requests::rows::KnownRows;
-use crate::requests::wire::{CALL_FORMAT, Request, Response, expected, released};
-use crate::requests::{Consistency, ETag, Error, LazyAnswer, Options, ReadOptions, Reply, SharedWatch};
+use crate::requests::wire::{CALL_FORMAT, Request, Response, released, replies};
+use crate::requests::{AnsweredBy, Consistency, ETag, Error, Options, ReadOptions, Reply, RequestKind, Rest, Reuse};
+use crate::routing::call_table::Call;
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::route::{Origin, Replica, RequestKind};
-use crate::routing::secondary::AnsweredBy;
+use crate::routing::route::{Origin, Replica};
+use crate::routing::router::Router;
 use crate::server::LocalServer;
 use crate::server::watches::Waiter;
 
-impl Backend {
-    /// Reads the state, with the token and in the datacenter of this backend.
-    pub async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
+impl Router {
+    pub(crate) async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
         self.call_for(Origin::Client, call, options).await
     }
 
-    /// Like [`Self::call`], but returns the answer unevaluated, so that the caller can skip computing or decoding it.
-    pub fn call_lazy<'a, C: Call>(
+    pub(crate) fn call_lazy<'a, C: Call>(
         &'a self,
         call: &'a C,
         options: ReadOptions,
         reuse: Reuse<'a>,
+        replica: Replica,
     ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
-        C::execute(self, Origin::Client, Reading { reuse, ..Reading::new(call, options) })
-    }
-
-    /// Like [`Self::call_lazy`], but a server answers a stale read from its own state, however far that state lags
-    /// behind the leader's.
-    pub fn call_own_replica<'a, C: Call>(
-        &'a self,
-        call: &'a C,
-        options: ReadOptions,
-        reuse: Reuse<'a>,
-    ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
-        C::execute(self, Origin::Client, Reading { replica: Replica::Own, reuse, ..Reading::new(call, options) })
-    }
-
-    /// Checks on a server whether the cached answer with this `etag` is still valid. If a stale read would return the
-    /// same answer, returns that read's `last_contact_ms`. None if the answer has changed, or if only a read can tell.
-    pub fn revalidate(&self, call: &impl Read, etag: ETag) -> Option<u64> {
-        if self.is_remote() {
-            return None;
-        }
-        self.local.as_ref()?.revalidate(call, etag, self.permissions())
+        C::execute(self, Origin::Client, Reading { reuse, replica, ..Reading::new(call, options) })
     }
 
     pub(crate) async fn call_for<C: Call>(
@@ -70,7 +48,7 @@ impl Backend {
     }
 
     /// Executes the call of another agent.
-    pub(crate) async fn serve<C: Call>(
+    pub(super) async fn serve<C: Call>(
         self,
         origin: Origin,
         arguments: Bytes,
@@ -95,7 +73,7 @@ impl Backend {
         answer: LazyAnswer<C>,
         requested: &RequestedReuse,
     ) -> Result<(Bytes, Option<Box<Rest>>), Error> {
-        match (answer, self.local.as_ref().zip(C::INTO_KEYS).filter(|_| requested.takes_pieces)) {
+        match (answer, self.local().zip(C::INTO_KEYS).filter(|_| requested.takes_pieces)) {
             (LazyAnswer::Partial { first, rest }, Some((server, _))) => {
                 Ok((first, Some(Box::new(Rest { via: server.id(), ..*rest }))))
             }
@@ -117,28 +95,6 @@ pub(crate) struct RequestedReuse {
     pub(crate) known: Vec<ETag>,
     pub(crate) rows: Option<Box<KnownRows>>,
     pub(crate) takes_pieces: bool,
-}
-
-/// The work that a read may skip, share or defer: cached answers and rows, a shared watch, and later pieces.
-#[derive(Clone, Copy)]
-pub struct Reuse<'a> {
-    /// The tags of the answers that the caller has. Another server sends only the tag of such an answer, so the caller
-    /// must keep them until the reply is there.
-    pub known: &'a [ETag],
-    /// The rows that the caller has. The answer of another server then has their positions in their place.
-    pub rows: Option<&'a KnownRows>,
-    /// Whether the caller takes a [`LazyAnswer::Partial`].
-    pub takes_pieces: bool,
-    /// The watch that a blocking query shares with identical ones.
-    pub watch: Option<&'a Arc<dyn SharedWatch>>,
-}
-
-impl<'a> Reuse<'a> {
-    pub const NOTHING: Self = Self::of_cache(&[]);
-
-    pub const fn of_cache(known: &'a [ETag]) -> Self {
-        Self { known, rows: None, takes_pieces: false, watch: None }
-    }
 }
 
 /// A call with the options of its caller.
@@ -165,12 +121,12 @@ impl<'a, C: Call> Reading<'a, C> {
         }
     }
 
-    pub(crate) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
-        self.waiter = backend.waiter;
-        backend.execute(origin, &mut self).await?;
+    pub(super) async fn run(mut self, router: &Router, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
+        self.waiter = router.waiter;
+        router.execute(origin, &mut self).await?;
         let mut reply = self.into_reply();
         if let LazyAnswer::Ready { answer, .. } = &mut reply.answer
-            && backend.translates(backend.datacenter())
+            && router.translates(router.datacenter())
         {
             C::translate(answer);
         }
@@ -256,7 +212,7 @@ impl<C: Call> Exchange for Reading<'_, C> {
     }
 
     fn accept(&mut self, response: Response) -> Result<(), Error> {
-        self.reply = Some(expected::reply::<C>(response)?);
+        self.reply = Some(replies::of_call::<C>(response)?);
         Ok(())
     }
 

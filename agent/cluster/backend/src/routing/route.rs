@@ -2,13 +2,13 @@
 //!
 //! The backend asks again after each attempt and after each change of role; nothing here waits or sends.
 
-use std::fmt::{Debug, Display};
 use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::requests::{Consistency, Error};
+use crate::requests::{AttemptError, Consistency, Error, RequestKind};
 use crate::server::freshness::Staleness;
+use crate::server::role::LocalRole;
 
 /// Consul's error for a remote datacenter in which no server answers.
 pub(crate) const DATACENTER_UNREACHABLE: &str = "Remote DC has no server currently reachable";
@@ -18,21 +18,6 @@ const ONE_SERVER_ATTEMPTS_MAX: usize = 5;
 pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause, as a multiple of the first.
 const PAUSE_FACTOR_MAX: usize = 12;
-
-/// The role of this agent when a request is routed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LocalRole {
-    Client {
-        /// Number of servers known from gossip.
-        servers: usize,
-    },
-    Leader {
-        /// A quorum acknowledged this leader.
-        confirmed: bool,
-    },
-    /// A server that does not lead. `leader` is the ID of the one that does, if known.
-    Follower { leader: Option<String> },
-}
 
 /// The servers that can answer a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,15 +99,6 @@ impl Attempts {
     }
 }
 
-/// Which server answers a request, and whether it may be repeated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestKind {
-    /// A read, which may be repeated.
-    Read(Consistency),
-    /// A write, which goes to the leader, and is not repeated once it may have arrived.
-    Write,
-}
-
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -130,42 +106,6 @@ pub enum Origin {
     Client,
     /// Another server, which took this server for the leader. Such a request is not forwarded again.
     Server,
-}
-
-/// An attempt that ended without an answer.
-#[derive(Clone, Debug)]
-pub enum AttemptError {
-    /// The request was not applied. Safe to retry.
-    NotApplied(Error),
-    /// The request was sent and its outcome is unknown. A read can be retried, a write cannot.
-    MaybeApplied(Error),
-    /// A retry would fail in the same way.
-    Permanent(Error),
-}
-
-impl AttemptError {
-    pub fn refused(reason: impl Display) -> Self {
-        Self::Permanent(Error::Refused(reason.to_string()))
-    }
-
-    pub fn error(&self) -> &Error {
-        match self {
-            Self::NotApplied(error) | Self::MaybeApplied(error) | Self::Permanent(error) => error,
-        }
-    }
-
-    /// Gives the final error of a follower the text that it has in Consul, where it comes from the leader.
-    pub(crate) fn into_forwarded(self) -> Self {
-        match self {
-            Self::Permanent(error) => Self::Permanent(error.passed(0)),
-            retried => retried,
-        }
-    }
-
-    /// Whether another server has answered `No cluster leader`.
-    pub(crate) fn is_leaderless_server(&self) -> bool {
-        matches!(self, Self::NotApplied(Error::Remote(error)) if matches!(error.origin(), Error::NoLeader))
-    }
 }
 
 #[derive(Clone, Debug)]

@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 use crate::acl::resolver::ANONYMOUS_SECRET;
 use crate::requests::calls::acl::ResolveToken;
 use crate::requests::wire::CALL_FORMAT;
-use crate::requests::{Options, ReadOptions, Reply};
+use crate::requests::{NETWORK_TIME_MAX, Options, ReadOptions, Reply};
 use crate::routing::exchange::Exchange;
 use crate::routing::reading::Reading;
 use crate::routing::route::Origin;
-use crate::routing::server_pool::{NETWORK_TIME_MAX, ServerPool};
+use crate::routing::server_pool::ServerPool;
 
 /// The shortest time between two surveys from one server, and the time limit of each.
 const SURVEY_INTERVAL: Duration = NETWORK_TIME_MAX;

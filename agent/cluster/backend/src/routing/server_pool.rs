@@ -28,19 +28,14 @@ use tokio::time::timeout;
 use crate::requests::consul::{self, Caller};
 use crate::requests::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
 use crate::requests::{
-    CallLimits, Consistency, Credentials, Error, Options, RateLimit, TokenBucket, classify_remote_error,
-    classify_rpc_error,
+    AttemptError, CallLimits, Consistency, Credentials, Error, NETWORK_TIME_MAX, Options, RateLimit, RequestKind,
+    STATE_AGE_MAX, TokenBucket, classify_remote_error, classify_rpc_error,
 };
+use crate::routing::consul_transport::ConsulTransport;
 use crate::routing::exchange::Exchange;
-use crate::routing::route::{AttemptError, Origin, RequestKind};
+use crate::routing::route::Origin;
 use crate::routing::server_choice::{self, Surveys};
 use crate::routing::server_rotation::{Rotation, ServerEntry};
-use crate::server::freshness::STATE_AGE_MAX;
-use crate::traffic::Traffic;
-
-/// Time for the network, added to the time for which a server may hold a request.
-/// A call on a new connection with TLS takes four round trips, each of up to 600 ms.
-pub(crate) const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The time that a server gives an append to the log.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -80,8 +75,6 @@ struct Inner {
     call_limits: Mutex<CallLimits>,
     /// The time until which requests wait for a first server to be known.
     first_until: OnceLock<Moment>,
-    /// The counts of callers. They are kept here, because each request would pay for one more `Arc` in the backend.
-    traffic: Traffic,
     /// Kept, because looking a metric up takes a lock and an allocation. Only clients register it.
     rpc_counter: OnceLock<metrics::Counter>,
 }
@@ -112,7 +105,6 @@ impl ServerPool {
             rate,
             call_limits: Mutex::default(),
             first_until: OnceLock::new(),
-            traffic: Traffic::default(),
             rpc_counter: OnceLock::new(),
         }));
         let updated = servers.clone();
@@ -156,7 +148,7 @@ impl ServerPool {
     pub(crate) fn response_time_max(&self, exchange: &mut dyn Exchange, options: &Options) -> Duration {
         let hold = hold_time_max(options);
         if let Some(wait) = exchange.wait().map(|wait| options.wait(*wait)) {
-            return hold + wait + wait / crate::JITTER_FRACTION;
+            return hold + wait + wait / crate::requests::JITTER_FRACTION;
         }
         // `limits.rpc_client_timeout` applies only to ordinary reads and writes. Operations such as a restore keep
         // their own time limits.
@@ -232,10 +224,6 @@ impl ServerPool {
         self.lock().order.first().is_some_and(|server| !server.is_quorate)
     }
 
-    pub(crate) fn traffic(&self) -> &Traffic {
-        &self.0.traffic
-    }
-
     /// The servers of Quorate that read this format of the state.
     pub(crate) fn addresses_for(&self, format: u32) -> Vec<SocketAddr> {
         self.lock().order.iter().filter(|it| it.is_quorate && it.format >= format).map(|it| it.address).collect()
@@ -292,7 +280,8 @@ impl ServerPool {
             if server.is_quorate {
                 self.responds(server.address).boxed()
             } else {
-                consul::responds(&self.0.connections, server.address, self.widen(PROBE_TIMEOUT)).boxed()
+                let within = self.widen(PROBE_TIMEOUT);
+                ConsulTransport { connections: &self.0.connections, address: server.address, within }.responds().boxed()
             }
         };
         let response =
@@ -387,13 +376,9 @@ impl ServerPool {
         let Some(request) = request else {
             let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
             let caller = Caller { datacenter: &self.0.datacenter, token };
-            return exchange
-                .execute_by_consul_rpc(
-                    &consul::Server { connections, address, caller, within, is_for_cache: false },
-                    options,
-                )
-                .await
-                .inspect(record_latency);
+            let transport = &ConsulTransport { connections, address, within };
+            let server = consul::Server { transport, caller, is_for_cache: false };
+            return exchange.execute_by_consul_rpc(&server, options).await.inspect(record_latency);
         };
         let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
         let is_of_console = credentials.as_ref().is_some_and(|credentials| credentials.is_of_console);

@@ -1,42 +1,25 @@
 //! Carries a command through the routing loop, which decides where it is executed and retries it.
 
-use agent_store::command::{AclCommand, Command, EncodedCommand, Outcome};
-use futures_util::future::BoxFuture;
+use agent_store::command::{AclCommand, Command, EncodedCommand};
 use shared_time::Moment;
 
-use crate::Backend;
 use crate::acl::identity::Permissions;
 use crate::requests::consul::Server;
-use crate::requests::wire::expected::Expected;
+use crate::requests::expected::Expected;
 use crate::requests::wire::{Request, Response};
-use crate::requests::writes::{Write, Written, change};
-use crate::requests::{Error, Options};
+use crate::requests::writes::{Written, change};
+use crate::requests::{AnsweredBy, Error, Options, RequestKind};
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::route::{Origin, RequestKind};
-use crate::routing::secondary::AnsweredBy;
+use crate::routing::route::Origin;
+use crate::routing::router::Router;
 use crate::server::LocalServer;
 
-impl Backend {
-    /// Writes, and returns the reply. Waits up to `rpc_hold_timeout` for a leader.
-    pub async fn apply<W: Write>(&self, write: W) -> Result<W::Reply, Error> {
-        Expected::take(self.write(write.into_command()).await?.1)
-    }
-
-    /// Like [`Self::apply`], for any command. Returns its index and outcome; [`Outcome::Refused`] becomes
-    /// [`Error::Refused`].
-    pub async fn write(&self, command: Command) -> Result<(u64, Outcome), Error> {
-        self.write_for(Origin::Client, command.into()).await
-    }
-
-    pub(crate) fn write_for(&self, origin: Origin, command: EncodedCommand) -> BoxFuture<'_, Result<Written, Error>> {
-        Box::pin(async move {
-            crate::backend::observer::note(&command);
-            crate::traffic::Change::note(&command);
-            let mut writing = Writing { command, reply: None };
-            self.execute(origin, &mut writing).await?;
-            // Every successful attempt stores its reply.
-            Ok(writing.reply.expect("an attempt has succeeded"))
-        })
+impl Router {
+    pub(crate) async fn write(&self, origin: Origin, command: EncodedCommand) -> Result<Written, Error> {
+        let mut writing = Writing { command, reply: None };
+        self.execute(origin, &mut writing).await?;
+        // Every successful attempt stores its reply.
+        Ok(writing.reply.expect("an attempt has succeeded"))
     }
 }
 

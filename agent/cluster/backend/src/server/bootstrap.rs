@@ -1,40 +1,17 @@
-//! Bootstraps ACLs, which creates the first token of a cluster, and gives access to the ACLs of a restored archive.
+//! Bootstraps ACLs, which creates the first token of a cluster.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
-use agent_store::command::{AclCommand, AclOutcome, AdoptedAcl, Outcome, Secret};
+use agent_store::command::{AclCommand, AclOutcome, Outcome, Secret};
 use uuid::Uuid;
 
-use crate::Backend;
-use crate::requests::ACL_DISABLED;
 use crate::requests::writes::Written;
-use crate::routing::route::AttemptError;
+use crate::requests::{ACL_DISABLED, AttemptError};
 use crate::server::LocalServer;
 
 /// The file in the leader's data directory by which an operator permits another ACL bootstrap.
 const RESET_FILE: &str = "acl-bootstrap-reset";
-
-impl Backend {
-    /// Sets the directory that has the file which permits another ACL bootstrap.
-    #[must_use]
-    pub fn with_data_dir(self, path: &Path) -> Self {
-        if let Some(server) = &self.local {
-            server.data_dir.get_or_init(|| path.to_owned());
-        }
-        self
-    }
-
-    /// The last restore of an archive. None on a client.
-    pub fn last_restore(&self) -> Option<Uuid> {
-        Some(self.local.as_ref()?.store().restore_id())
-    }
-
-    /// Returns the ACLs of an archive that an earlier version has restored without putting those ACLs into effect.
-    pub fn unused_access_control(&self) -> Option<AdoptedAcl> {
-        agent_archive::adoption(&self.local.as_ref()?.store())
-    }
-}
 
 impl LocalServer {
     /// Creates the first token. Bootstraps again if the reset file has the index of the last bootstrap.

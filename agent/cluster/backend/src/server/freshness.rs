@@ -5,9 +5,8 @@ use std::time::Duration;
 use agent_raft::Lag;
 use shared_time::Moment;
 
-/// A state that is older than this is outdated. The time is longer than an election, which must not make all clients
-/// change their server.
-pub const STATE_AGE_MAX: Duration = Duration::from_secs(3);
+use crate::requests::STATE_AGE_MAX;
+
 /// While a leader is known, an age below this is only the time between two heartbeats, and counts as 0.
 const AGE_RESOLUTION: Duration = Duration::from_millis(250);
 

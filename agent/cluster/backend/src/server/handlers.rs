@@ -13,9 +13,8 @@ use shared_acl::Authorizer;
 use shared_time::Moment;
 
 use crate::acl::identity::Permissions;
-use crate::requests::Consistency;
 use crate::requests::operations::{Attempted, Operation};
-use crate::routing::route::AttemptError;
+use crate::requests::{AttemptError, Consistency};
 use crate::server::LocalServer;
 
 /// Executes an operation that is authorized, on the server to which it was routed.

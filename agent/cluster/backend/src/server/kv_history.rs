@@ -12,7 +12,7 @@ use shared_api::kv_history::Author;
 use shared_events::Role;
 
 use super::LocalServer;
-use crate::routing::route::AttemptError;
+use crate::requests::AttemptError;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest time between two ticks while keys have versions. A change of the leader delays the ageing of versions by
@@ -36,7 +36,7 @@ pub(super) fn restores_by_time(command: &Command) -> bool {
 }
 
 impl LocalServer {
-    pub(crate) fn start_clock_watch(self: Arc<Self>, tasks: &Tasks) {
+    pub(super) fn start_clock_watch(self: Arc<Self>, tasks: &Tasks) {
         let end = tasks.token();
         tasks.spawn("clock watch", async move {
             while end.run_until_cancelled(tokio::time::sleep(WATCH_INTERVAL)).await.is_some() {

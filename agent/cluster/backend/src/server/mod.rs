@@ -16,13 +16,13 @@ mod read;
 mod read_gate;
 mod recent_changes;
 pub(crate) mod request_limits;
+pub(crate) mod role;
 pub mod session_timers;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
 pub(crate) mod watches;
 mod write;
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -30,24 +30,20 @@ use std::time::Duration;
 
 use agent_raft::{OnApplied, Raft};
 use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
 use agent_store::{Store, TooLarge};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared_api::operator::OperatorHealth;
-use shared_events::{RaftState, Role};
+use shared_events::RaftState;
 use shared_time::Moment;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::conditions::Collector;
-use crate::requests::operations::raft::Status;
-use crate::requests::{Consistency, Error, Options};
-use crate::routing::federation::Federation;
-use crate::routing::follower_reads::FollowerReads;
-use crate::routing::route::{AttemptError, LocalRole};
+use crate::requests::{AttemptError, Consistency, Error, Options};
 use crate::server::author_quota::AuthorQuota;
 use crate::server::etags::ETags;
 use crate::server::handlers::Handlers;
@@ -62,17 +58,20 @@ pub use self::handlers::{Handler, Invocation, LoginValidator};
 /// The most writes of clients that one server has in progress. Thousands at once would delay Raft's heartbeats.
 const WRITES_MAX: usize = 256;
 
+/// Returns the newest format of the state that the server with this ID reads. None if gossip does not know the server.
+type FormatOf = Box<dyn Fn(&str) -> Option<u32> + Send + Sync>;
+
 pub struct LocalServer {
     raft: Raft,
     state: watch::Receiver<RaftState>,
     watches: Watches,
     gate: ReadGate,
     etags: ETags,
-    pub(crate) follower_reads: FollowerReads,
     pub(crate) open_lists: OpenLists,
     clock_watch: Mutex<clock_watch::ClockWatch>,
     author_quota: Mutex<AuthorQuota>,
-    servers: crate::routing::server_pool::ServerPool,
+    datacenter: String,
+    format_of: FormatOf,
     options: Options,
     /// The last term in which this server, as the leader, has applied everything that earlier leaders acknowledged.
     caught_up_term: AtomicU64,
@@ -82,8 +81,6 @@ pub struct LocalServer {
     latencies: Latencies,
     write_permits: Semaphore,
     pub(crate) limiter: Limiter,
-    pub(crate) federation: OnceLock<Arc<Federation>>,
-    pub(crate) collector: Collector,
     handlers: Handlers,
     login_validator: OnceLock<Box<dyn LoginValidator>>,
     data_dir: OnceLock<PathBuf>,
@@ -94,12 +91,15 @@ fn millis(span: Duration) -> f64 {
 }
 
 impl LocalServer {
-    pub(crate) fn new(
+    /// Creates the server, and starts the tasks of its read gate and clock watch.
+    pub(crate) fn start(
         raft: Raft,
         watches: Watches,
-        servers: crate::routing::server_pool::ServerPool,
+        datacenter: String,
+        format_of: FormatOf,
         options: Options,
-    ) -> Self {
+        tasks: &Tasks,
+    ) -> Arc<Self> {
         let state = raft.state();
         let (health, _) = watch::channel(None);
         let store = raft.store();
@@ -107,14 +107,14 @@ impl LocalServer {
         let server = Self {
             gate: ReadGate::new(is_restored.then_some(&store)),
             etags: ETags::default(),
-            follower_reads: FollowerReads::default(),
             open_lists: OpenLists::default(),
             clock_watch: Mutex::default(),
             author_quota: Mutex::new(AuthorQuota::new(clock::now())),
             raft,
             state,
             watches,
-            servers,
+            datacenter,
+            format_of,
             options,
             caught_up_term: AtomicU64::default(),
             rng: Mutex::new(SmallRng::from_os_rng()),
@@ -122,17 +122,21 @@ impl LocalServer {
             latencies: Latencies::new(),
             write_permits: Semaphore::new(WRITES_MAX),
             limiter: Limiter::default(),
-            federation: OnceLock::new(),
-            collector: Collector::default(),
             handlers: Handlers::default(),
             login_validator: OnceLock::new(),
             data_dir: OnceLock::new(),
         };
         raft::install(&server);
         server.set_handler(server.watches.change_recorder());
-        server.set_handler(server.collector.clone());
         server.set_handler(server.open_lists.clone());
+        let server = Arc::new(server);
+        Arc::clone(&server).start_read_gate(tasks);
+        Arc::clone(&server).start_clock_watch(tasks);
         server
+    }
+
+    pub(crate) fn set_data_dir(&self, path: &Path) {
+        self.data_dir.get_or_init(|| path.to_owned());
     }
 
     /// The data directory. None with `-dev`.
@@ -161,7 +165,7 @@ impl LocalServer {
     }
 
     pub fn datacenter(&self) -> &str {
-        self.servers.datacenter()
+        &self.datacenter
     }
 
     pub fn id(&self) -> Uuid {
@@ -170,56 +174,6 @@ impl LocalServer {
 
     pub fn acl_changes(&self) -> watch::Receiver<()> {
         self.watches.acl_changes()
-    }
-
-    pub(crate) fn role(&self) -> LocalRole {
-        self.role_in(&self.state.borrow())
-    }
-
-    fn role_in(&self, state: &RaftState) -> LocalRole {
-        match (state.role, &state.leader_id) {
-            // A quarantined leader counts as a follower without a leader, so that requests wait for its successor.
-            (Role::Leader, _) if self.raft.is_quarantined() => LocalRole::Follower { leader: None },
-            (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
-            (_, leader) => LocalRole::Follower { leader: leader.clone() },
-        }
-    }
-
-    /// Returns the RPC address of the leader. Gossip is preferred, because it learns of a server's new address before
-    /// the Raft configuration does.
-    pub(crate) fn leader_address(&self, id: &str) -> Option<SocketAddr> {
-        let configured = || self.state.borrow().peers.iter().find(|peer| peer.id == id)?.address.parse().ok();
-        self.servers.address_of(id).or_else(configured)
-    }
-
-    /// Returns once this server's role is no longer `before`.
-    pub(crate) async fn role_changed(&self, before: &LocalRole) {
-        let mut states = self.state.clone();
-        if states.wait_for(|state| self.role_in(state) != *before).await.is_err() {
-            // Raft has stopped: the role never changes again.
-            std::future::pending::<()>().await;
-        }
-    }
-
-    /// Returns once a server other than `id` leads.
-    pub(crate) async fn leader_replaced(&self, id: &str) {
-        let mut states = self.state.clone();
-        let is_other = |state: &RaftState| state.leader_id.as_deref().is_some_and(|leader| leader != id);
-        if states.wait_for(is_other).await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    }
-
-    pub(crate) fn status(&self) -> Status {
-        let raft = self.state.borrow().clone();
-        let leader = match &raft.leader_id {
-            Some(id) if knows_leader(&raft) => {
-                raft.peers.iter().find(|peer| peer.id == *id).map(|peer| peer.address.clone()).unwrap_or_default()
-            }
-            _ => String::new(),
-        };
-        let peers = raft.peers.iter().filter(|peer| peer.voter).map(|peer| peer.address.clone()).collect();
-        Status { raft: Some(raft), leader, peers }
     }
 
     pub fn store(&self) -> Arc<Store> {
@@ -252,10 +206,4 @@ impl LocalServer {
 fn too_large(error: TooLarge) -> AttemptError {
     metrics::counter!("quorate.backend.too_large").increment(1);
     AttemptError::refused(error)
-}
-
-/// Whether this server knows a leader. A leader that has lost its quorum still has the role of one, so its own claim
-/// counts only when a quorum has confirmed it.
-fn knows_leader(state: &RaftState) -> bool {
-    state.leader_id.is_some() && (state.role != Role::Leader || state.confirmed)
 }

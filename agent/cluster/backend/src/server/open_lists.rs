@@ -12,8 +12,8 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::requests::operations::Attempted;
-use crate::requests::operations::pieces::{Piece, ReadPiece, Rest};
-use crate::routing::route::AttemptError;
+use crate::requests::operations::pieces::{Piece, ReadPiece};
+use crate::requests::{AttemptError, Rest};
 use crate::server::{Handler, Invocation};
 
 /// A piece ends with the key that takes it beyond this size. Each agent on its way needs about a millisecond for it.

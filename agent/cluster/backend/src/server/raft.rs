@@ -9,13 +9,11 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::millis;
-use crate::requests::Error;
 use crate::requests::operations::Attempted;
-use crate::requests::operations::raft::{
-    ListPeers, Peer, PeerSelector, RaftPeers, Reconfigure, RemovePeer, ServerHealth, Status,
-};
+use crate::requests::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
 use crate::requests::operations::read_index::ReadIndex;
-use crate::routing::route::AttemptError;
+use crate::requests::{AttemptError, Error, Peer, PeerSelector, RaftPeers};
+use crate::server::role::Status;
 use crate::server::{Handler, Invocation, LocalServer};
 
 pub(super) fn install(server: &LocalServer) {

@@ -14,11 +14,10 @@ use shared_time::{Moment, millis};
 use tokio::time::timeout;
 
 use super::too_large;
-use crate::JITTER_FRACTION;
 use crate::acl::identity::{Grant, Permissions};
 use crate::requests::calls::Read;
-use crate::requests::{Consistency, ETag, Error, LazyAnswer, ReadOptions, Reply, SharedWatch};
-use crate::routing::route::AttemptError;
+use crate::requests::calls::lazy_answer::LazyAnswer;
+use crate::requests::{AttemptError, Consistency, ETag, Error, JITTER_FRACTION, ReadOptions, Reply, SharedWatch};
 use crate::server::LocalServer;
 use crate::server::etags::Tagged;
 use crate::server::freshness::{Freshness, Staleness};

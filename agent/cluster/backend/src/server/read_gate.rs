@@ -13,9 +13,9 @@ use shared_events::Role;
 use shared_time::{Moment, backoff, millis};
 use tokio::time::sleep;
 
+use super::LocalServer;
 use super::freshness::{Evidence, Freshness, Leader, Staleness};
-use super::{LocalServer, knows_leader};
-use crate::Backend;
+use super::role::knows_leader;
 use crate::requests::Error;
 
 /// How often the gate's task checks the staleness. It has to poll, because a state ages without any event.
@@ -36,13 +36,6 @@ impl ReadGate {
         let started_at = clock::now();
         let age_at_start = restored.map(|state| Duration::from_micros(clock::wall().micros_since(state.time())));
         Self { started_at, age_at_start }
-    }
-}
-
-impl Backend {
-    /// Whether this is a server that passes stale reads on, because it may not answer them from its own state.
-    pub fn defers_to_leader(&self) -> bool {
-        self.local.as_ref().is_some_and(|server| server.freshness().staleness.defers_to_leader())
     }
 }
 
@@ -78,7 +71,7 @@ impl LocalServer {
     /// Whether this server has no usable state while another server may have one. False for servers that start from a
     /// snapshot file, since all of them wait for the same election.
     pub(crate) fn leaves_stale_reads_to_others(&self) -> bool {
-        self.is_unusable() && !self.raft.has_only_seed() && self.servers.count() > 1
+        self.is_unusable() && !self.raft.has_only_seed()
     }
 
     /// Whether this server resolves tokens by its own state. It also does so before it is part of a cluster, since
@@ -101,7 +94,7 @@ impl LocalServer {
         Ok(())
     }
 
-    pub(crate) fn start_read_gate(self: Arc<Self>, tasks: &Tasks) {
+    pub(super) fn start_read_gate(self: Arc<Self>, tasks: &Tasks) {
         let end = tasks.token();
         tasks.spawn("read gate", async move {
             end.run_until_cancelled(self.watch_staleness()).await;

@@ -5,7 +5,11 @@ use std::time::Duration;
 use agent_raft::WriteError;
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::{bulk, clock};
-use agent_store::command::{AclCommand, Command, EncodedCommand, HISTORY_FORMAT, KvCommand, Outcome, SessionCommand};
+use agent_store::Store;
+use agent_store::command::{
+    AclCommand, Command, EncodedCommand, HISTORY_FORMAT, KvCommand, LoginCommand, Outcome, RestoreCommand,
+    SessionCommand,
+};
 use futures_util::FutureExt;
 use shared_acl::TokenInfo;
 use shared_time::{Moment, WallTime};
@@ -16,9 +20,7 @@ use super::{millis, session_ttl, too_large};
 use crate::acl::identity::Permissions;
 use crate::requests::wire::compatibility;
 use crate::requests::writes::{Decision, Written, change};
-use crate::requests::{Error, Throttled};
-use crate::routing::route::AttemptError;
-use crate::routing::secondary::keeping_replicated_acls;
+use crate::requests::{AttemptError, Error, Throttled};
 use crate::server::kv_history::{authored, restores_by_time};
 use crate::server::token_expiry::date_tokens;
 use crate::server::{Invocation, LocalServer};
@@ -183,6 +185,24 @@ impl LocalServer {
             return Ok(());
         }
         let peers = &self.state.borrow().peers;
-        compatibility::check_servers(format, &self.raft.id().to_string(), peers, |id| self.servers.format_of(id))
+        compatibility::check_servers(format, &self.raft.id().to_string(), peers, &self.format_of)
+    }
+}
+
+/// Returns the command that the leader of a secondary datacenter proposes in place of `command`, if `command` would
+/// change the replicated copy of the primary's ACLs.
+fn keeping_replicated_acls(command: &Command, view: &Store) -> Option<Command> {
+    match command {
+        &Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index }) => {
+            Some(Command::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index }))
+        }
+        Command::Acl(command) => {
+            let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
+            // If the auth method has no global tokens, the plain command is kept, which servers of format 4 can apply
+            // too.
+            let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
+            has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() }.into())
+        }
+        _ => None,
     }
 }

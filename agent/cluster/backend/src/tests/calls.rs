@@ -1,6 +1,5 @@
 //! Properties of every call of the table.
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use agent_rpc::payload;
@@ -20,8 +19,9 @@ use shared_api::login::{AuthMethod, BindingRule};
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use crate::Backend;
+use crate::backend::Backend;
 use crate::requests::ReadOptions;
+use crate::requests::calls::Read;
 use crate::requests::calls::acl::{
     ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList, RoleRead, TokenList, TokenRead,
 };
@@ -36,8 +36,8 @@ use crate::requests::calls::operator::{AutopilotGet, Usage};
 use crate::requests::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
 use crate::requests::calls::session::{NodeSessions, SessionGet, SessionList};
 use crate::requests::calls::txn::ReadOnlyTxn;
-use crate::requests::calls::{Call, FAMILIES, Read};
 use crate::requests::wire::{CALL_FORMAT, Request, TOKEN_FORMAT};
+use crate::routing::call_table::Call;
 use crate::routing::exchange::Exchange;
 use crate::routing::reading::Reading;
 use crate::routing::route::Origin;
@@ -212,12 +212,4 @@ async fn a_call_of_a_later_version_is_refused_by_name() {
     let error = server.backend.clone().dispatch(Origin::Client, request).1.await.expect_err("unknown");
     assert_eq!(error.to_string(), "a server runs an earlier version without Later.Method: upgrade it");
     server.end().await;
-}
-
-#[test]
-fn no_two_calls_have_the_same_method() {
-    let mut methods = BTreeSet::new();
-    for row in FAMILIES.iter().copied().flatten() {
-        assert!(methods.insert(row.method), "{}", row.method);
-    }
 }

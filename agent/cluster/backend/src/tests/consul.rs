@@ -28,13 +28,14 @@ use crate::requests::calls::{ConsulMethod, Read, token_identity as identity};
 use crate::requests::consul::{Caller, MethodCall, Server, transaction};
 use crate::requests::operations::prepared_query::QueryExecution;
 use crate::requests::operations::raft::{
-    GET_CONFIGURATION, PeerSelector, Reconfigure, RemovePeer, SERVER_HEALTH, decode_configuration, decode_health,
+    GET_CONFIGURATION, Reconfigure, RemovePeer, SERVER_HEALTH, decode_configuration, decode_health,
 };
 use crate::requests::operations::session::RENEW;
 use crate::requests::operations::snapshot::OpenSnapshot;
 use crate::requests::operations::{Operation, execution};
 use crate::requests::writes::{Change, change};
-use crate::requests::{Consistency, Error, ReadOptions, Reply};
+use crate::requests::{Consistency, Error, PeerSelector, ReadOptions, Reply};
+use crate::routing::consul_transport::ConsulTransport;
 
 /// The arguments that a real Consul client sends, by method.
 const REQUESTS: &str = include_str!("../../../../api/consul-rpc/src/golden/consul-1.8.7.txt");
@@ -200,13 +201,8 @@ fn the_services_of_a_node_are_read_as_a_list() {
 #[tokio::test]
 async fn operations_that_consul_lacks_are_refused() {
     let connections = &agent_rpc::Pool::new(None, &Tasks::new());
-    let server = Server {
-        connections,
-        address: ([127, 0, 0, 1], 0).into(),
-        caller: CALLER,
-        within: Duration::ZERO,
-        is_for_cache: false,
-    };
+    let transport = &ConsulTransport { connections, address: ([127, 0, 0, 1], 0).into(), within: Duration::ZERO };
+    let server = Server { transport, caller: CALLER, is_for_cache: false };
     let failures = [
         Reconfigure(agent_raft::Operation::Transfer(None)).ask_consul(&server).await.err(),
         OpenSnapshot { stale: false }.ask_consul(&server).await.err(),

@@ -12,16 +12,18 @@ use agent_store::command::{CheckFields, Command, Deregistration, NodeFields, Out
 use agent_store::query::KvEntry;
 use shared_api::operator::OperatorHealth;
 
-use crate::Backend;
 use crate::acl::resolver::AccessControl;
+use crate::backend::Backend;
+use crate::requests::calls::Read;
 use crate::requests::calls::catalog::{CatalogNode, ListNodes};
 use crate::requests::calls::kv::{KvGet, KvList};
-use crate::requests::calls::{Call, Read};
+use crate::requests::operations::Operation as _;
 use crate::requests::operations::acl::ReplicationStatus;
-use crate::requests::operations::raft::PeerSelector;
+use crate::requests::operations::changes::ListChanges;
 use crate::requests::operations::snapshot::DownloadSnapshot;
 use crate::requests::wire::{Envelope, Request, Response};
-use crate::requests::{Consistency, ETag, Error, Options, ReadOptions, Reply};
+use crate::requests::{Consistency, ETag, Error, Options, PeerSelector, ReadOptions, Reply};
+use crate::routing::call_table::Call;
 use crate::routing::route::Origin;
 use crate::routing::server_pool::ServerPool;
 use crate::testing::{Server, set, soon};
@@ -69,7 +71,7 @@ async fn a_write_that_gets_no_permit_is_refused_and_the_agents_own_needs_none() 
     let options = Options { rpc_hold_timeout: Duration::from_millis(50), ..Options::default() };
     let server = Server::open(true, options).await;
     soon(server.raft.state().wait_for(|state| state.confirmed)).await.expect("a leader");
-    let local = server.backend.local.clone().expect("a server");
+    let local = server.backend.local_server().expect("a server");
     let client = server.backend.with_sent_token("");
     let mut turns = Vec::new();
     while let Ok(turn) = local.write_permit(agent_runtime::clock::now()).await {
@@ -80,6 +82,7 @@ async fn a_write_that_gets_no_permit_is_refused_and_the_agents_own_needs_none() 
     server.backend.as_agent().write(set("b", "1")).await.expect("written");
     turns.pop();
     client.write(set("a", "1")).await.expect("written");
+    drop(turns);
     server.end().await;
 }
 
@@ -195,7 +198,7 @@ async fn another_agent_gets_no_rows_while_it_knows_their_tag() {
             ListNodes::METHOD,
             arguments,
             ReadOptions::default(),
-            crate::routing::reading::Reuse::of_cache(known),
+            crate::requests::Reuse::of_cache(known),
         );
         match server.backend.clone().dispatch(Origin::Client, request).1.await.expect("a response") {
             Response::Reply { answer, etag, .. } => (!answer.is_empty(), etag.expect("a tag")),
@@ -361,5 +364,18 @@ async fn a_command_that_no_server_could_decode_is_refused() {
     let command = Command::Ca(agent_store::command::CaCommand::Set { authority: Box::new(authority), index: 0 });
     let error = soon(server.backend.write(command)).await.expect_err("too deep");
     assert_eq!(error.to_string(), "lists and maps are nested too deeply");
+    server.end().await;
+}
+
+#[tokio::test]
+async fn another_agent_gets_the_changes_after_its_index() {
+    let server = Server::alone().await;
+    server.backend.write(set("a", "1")).await.expect("written");
+    let after = server.backend.perform(ListChanges { after: 0 }).await.expect("changes").index;
+    server.backend.write(set("b", "1")).await.expect("written");
+    let encoding = ListChanges::ENCODING.expect("it travels on our wire");
+    let response = server.backend.clone().dispatch(Origin::Client, (encoding.request)(&ListChanges { after })).1.await;
+    let recent = response.and_then(encoding.reply).expect("changes");
+    assert!(recent.changes.iter().map(|change| &change.object.id).eq(["b"]));
     server.end().await;
 }

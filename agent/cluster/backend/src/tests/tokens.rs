@@ -16,9 +16,9 @@ use shared_events::{MemberState, MemberStatus, Pool};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::Backend;
 use crate::acl::agent_tokens::AgentTokens;
 use crate::acl::resolver::{AccessControl, AccessSettings};
+use crate::backend::Backend;
 use crate::requests::calls::health::ServiceHealth;
 use crate::requests::wire::Response;
 use crate::requests::{Error, Options, RateLimit, ReadOptions};

@@ -18,8 +18,8 @@ use tokio::time::Instant;
 use super::report::RESOLUTION_TIME_MAX;
 use super::subject::{may_see_tokens, without_secret};
 use super::{RNG, Sample, Subject};
-use crate::Backend;
 use crate::requests::Error;
+use crate::traffic::Traffic;
 
 const ENTRIES_MAX: usize = 128;
 /// How long a request stays in the list. That is longer than the longest wait of a blocking query.
@@ -137,14 +137,14 @@ impl Misses {
     }
 }
 
-impl Backend {
-    /// Records the end of a request that has the token of this backend. `describe` also returns the response code.
+impl<'a> Traffic<'a> {
+    /// Records the end of a request that has the backend's token. `describe` also returns the response code.
     ///
     /// Failed, empty and slow requests are sampled apart from the others, so that a busy agent keeps a rare one too. A
     /// success removes the earlier failures of the same request, but only if it was sampled for the list of the
     /// heaviest callers, which `sample` tells.
     pub fn note_ending(&self, ending: Ending, sample: Option<Sample>, describe: &dyn Fn() -> (Attempt, String)) {
-        let misses = &self.servers.traffic().misses;
+        let misses = &self.counts.misses;
         if let Some(outcome) = ending.miss() {
             self.add_miss(outcome, ending.took, true, describe);
         } else if sample.is_some() && !misses.lock().0.is_empty() {
@@ -160,25 +160,24 @@ impl Backend {
     }
 
     fn add_miss(&self, outcome: Outcome, took: Duration, has_token: bool, describe: &dyn Fn() -> (Attempt, String)) {
-        let traffic = self.servers.traffic();
         let last = clock::now();
-        let Some(count) = RNG.with_borrow_mut(|rng| traffic.miss_sampler.draw(0, last, rng)) else { return };
+        let Some(count) = RNG.with_borrow_mut(|rng| self.counts.miss_sampler.draw(0, last, rng)) else { return };
         let (attempt, code) = describe();
         let secret = if has_token { self.counted_secret() } else { None };
-        if traffic.misses.lock().add(Entry { attempt, secret, outcome, code, longest: took, count, last }) {
+        if self.counts.misses.lock().add(Entry { attempt, secret, outcome, code, longest: took, count, last }) {
             metrics::counter!("quorate.self_test.misses_evicted").increment(1);
         }
     }
 
     /// Lists the failed, empty or slow requests, newest first, with the names that the token may read. The caller
     /// checks `agent:read`.
-    pub fn misses<'a>(&'a self, blocked: &'a [String]) -> BoxFuture<'a, Result<Vec<Miss>, Error>> {
+    pub fn misses(self, blocked: &'a [String]) -> BoxFuture<'a, Result<Vec<Miss>, Error>> {
         async move {
-            let reader = self.authorizer().await?;
+            let reader = self.router.authorizer().await?;
             let shows_tokens = may_see_tokens(&reader, blocked);
             let now = clock::now();
             let entries = {
-                let mut misses = self.servers.traffic().misses.lock();
+                let mut misses = self.counts.misses.lock();
                 misses.expire(now);
                 misses.0.clone()
             };

@@ -26,9 +26,8 @@ use rand::rngs::SmallRng;
 use self::misses::Misses;
 use self::sampler::Sampler;
 use self::sketch::{Amount, Entry, Label, Sketch};
-use crate::Backend;
-use crate::acl::identity::Identity;
 use crate::requests::wire::sent_change::of_command;
+use crate::routing::router::Router;
 
 pub use self::misses::{Attempt, Ending, Target};
 pub use self::report::{ROWS_MAX, Selection, merge};
@@ -53,10 +52,17 @@ pub enum Direction {
     Write,
 }
 
+/// Counts the requests of one backend under its token, and reports on those of the whole agent.
+#[derive(Clone, Copy)]
+pub struct Traffic<'a> {
+    pub(crate) counts: &'a Counts,
+    pub(crate) router: &'a Router,
+}
+
 /// The sampled requests of this agent. Reads and writes are counted apart, so that a flood of one kind does not blur
 /// the figures of the other.
 #[derive(Default)]
-pub(crate) struct Traffic {
+pub(crate) struct Counts {
     samplers: [Sampler; 2],
     sketches: [Mutex<Sketch>; 2],
     miss_sampler: Sampler,
@@ -88,9 +94,6 @@ pub struct Counted<'a> {
     pub bytes: usize,
 }
 
-/// The token of a backend, kept without an allocation until its request is counted.
-pub struct Requester(Identity);
-
 /// The facts about a command that the traffic statistics need: its method, its subject and its size.
 pub struct Change {
     method: &'static str,
@@ -116,21 +119,21 @@ impl Change {
     }
 }
 
-impl Backend {
+impl Traffic<'_> {
     /// Decides whether a request is counted, without a lock or an allocation. `bytes` raise its chance.
     pub fn sample(&self, direction: Direction, bytes: usize) -> Option<Sample> {
-        let sampler = &self.servers.traffic().samplers[direction as usize];
+        let sampler = &self.counts.samplers[direction as usize];
         let requests = RNG.with_borrow_mut(|rng| sampler.draw(bytes, clock::now(), rng))?;
         Some(Sample { direction, requests })
     }
 
-    /// Counts a request that has the token of this backend.
+    /// Counts a request that has the backend's token.
     pub fn count(&self, sample: Sample, request: Counted<'_>) {
         self.add_to_sketch(sample, request, self.counted_secret());
     }
 
     fn counted_secret(&self) -> Option<Box<str>> {
-        self.has_access_control().then(|| cut(&self.secret(), SECRET_BYTES_MAX).into())
+        self.router.access().settings().map(|_| cut(&self.router.secret(), SECRET_BYTES_MAX).into())
     }
 
     /// Counts a request that was refused before its token was read.
@@ -142,7 +145,7 @@ impl Backend {
         let Counted { operation, subject, source, bytes } = request;
         let label = Label { source, operation: operation.into(), secret, subject };
         let entry = Entry { label, amount: Amount { requests, bytes: requests * bytes as f64 } };
-        let sketch = &self.servers.traffic().sketches[direction as usize];
+        let sketch = &self.counts.sketches[direction as usize];
         let has_evicted = RNG.with_borrow_mut(|rng| sketch.lock().add(entry, clock::now(), rng));
         if has_evicted {
             metrics::counter!("quorate.top.evicted").increment(1);
@@ -157,14 +160,6 @@ impl Backend {
             let source = Source::Program(Ipv4Addr::LOCALHOST.into());
             self.count(sample, Counted { operation: method, subject, source, bytes });
         }
-    }
-
-    pub fn requester(&self) -> Requester {
-        Requester(self.identity.clone())
-    }
-
-    pub fn with_requester(&self, requester: &Requester) -> Self {
-        Self { identity: requester.0.clone(), ..self.clone() }
     }
 }
 

@@ -14,8 +14,9 @@ use tokio::time::{Instant, timeout_at};
 use super::sketch::{Amount, Entry, Sketch};
 use super::subject::may_see_tokens;
 use super::{Direction, Source, grouping};
-use crate::Backend;
+use crate::acl::identity::Identity;
 use crate::requests::Error;
+use crate::traffic::Traffic;
 
 /// The most writers in a list of callers, and the most readers.
 pub const ROWS_MAX: usize = 20;
@@ -31,16 +32,12 @@ pub struct Selection {
     pub blocked: Vec<String>,
 }
 
-impl Backend {
+impl<'a> Traffic<'a> {
     /// Lists the heaviest callers of this agent, and leaves the agent's name unset. Needs `operator:read`. Leaves out
     /// the requests that the client at `without` has forwarded.
-    pub fn own_top<'a>(
-        &'a self,
-        selection: &'a Selection,
-        without: Option<IpAddr>,
-    ) -> BoxFuture<'a, Result<Top, Error>> {
+    pub fn own_top(self, selection: &'a Selection, without: Option<IpAddr>) -> BoxFuture<'a, Result<Top, Error>> {
         async move {
-            let token = self.authorizer().await?;
+            let token = self.router.authorizer().await?;
             token.require_scope(Scope::Operator, Access::Read)?;
             let blocked = &selection.blocked;
             let shows_tokens = may_see_tokens(&token, blocked);
@@ -49,7 +46,7 @@ impl Backend {
             for (direction, total) in [(Direction::Write, &mut top.writes), (Direction::Read, &mut top.reads)] {
                 let now = clock::now();
                 let window = Sketch::window(now);
-                let mut entries = self.servers.traffic().sketches[direction as usize].lock().entries(now);
+                let mut entries = self.counts.sketches[direction as usize].lock().entries(now);
                 entries.retain(|entry| Some(entry.label.source) != without.map(Source::Agent));
                 // A common prefix would give away a part of a hidden name, so names are hidden before they are grouped.
                 for Entry { label, .. } in &mut entries {
@@ -71,7 +68,7 @@ impl Backend {
     }
 
     pub(super) async fn describe_token(&self, secret: Option<&str>, deadline: Instant) -> Option<TokenInfo> {
-        let holder = self.with_sent_token(secret?);
+        let holder = self.router.with_identity(Identity::sent(secret?, None));
         timeout_at(deadline, holder.authorizer().boxed()).await.ok()?.ok()?.token().cloned()
     }
 }

@@ -7,12 +7,15 @@ use shared_api::self_test::{Outcome, RPC_METHOD};
 
 use super::subject::text_at;
 use super::{Attempt, Counted, Direction, Ending, Source, Subject, Target};
-use crate::Backend;
+use crate::acl::identity::Identity;
+use crate::requests::Error;
 use crate::requests::operations::changes::ListChanges;
 use crate::requests::operations::session::RENEW;
 use crate::requests::wire::Request;
 use crate::requests::wire::sent_change::SentChange;
-use crate::requests::{Error, calls};
+use crate::routing::call_table;
+use crate::routing::router::Router;
+use crate::traffic::Traffic;
 
 /// A read whose arguments are longer than this is counted without its subject.
 const ARGUMENT_BYTES_MAX: usize = 192;
@@ -30,7 +33,7 @@ impl SentRead {
     pub(crate) fn of(request: &Request) -> Option<Self> {
         let method = match request {
             Request::Call { method, .. } if method == ListChanges::METHOD => ListChanges::METHOD,
-            Request::Call { method, .. } => calls::find(method)?.method,
+            Request::Call { method, .. } => call_table::find(method)?.method,
             Request::Read { .. } => "Quorate.Read",
             Request::RaftPeers { .. } => "Operator.RaftGetConfiguration",
             Request::Health => "Operator.ServerHealth",
@@ -54,7 +57,7 @@ impl SentRead {
     }
 }
 
-impl Backend {
+impl Traffic<'_> {
     pub(crate) fn count_sent_read(&self, peer: IpAddr, read: &SentRead, reply_bytes: usize) {
         let bytes = read.bytes + reply_bytes;
         if let Some(sample) = self.sample(Direction::Read, bytes) {
@@ -79,9 +82,15 @@ impl Backend {
         self.note_denial(peer, read.map_or("write", |read| read.method), error);
     }
 
+    /// Returns a router with the token in the arguments of a call of Consul's RPC.
+    fn sender_of(&self, arguments: &[u8]) -> Router {
+        self.router.with_identity(Identity::sent(&text_at(arguments, "Token").unwrap_or_default(), None))
+    }
+
     /// Records a failed call of Consul's RPC, if ACLs have refused it. The token is in its arguments.
     pub fn note_failed_consul_call(&self, peer: IpAddr, method: &'static str, arguments: &[u8], error: &Error) {
-        self.with_sent_token(&text_at(arguments, "Token").unwrap_or_default()).note_denial(peer, method, error);
+        let router = &self.sender_of(arguments);
+        Traffic { router, ..*self }.note_denial(peer, method, error);
     }
 
     /// Records a call that ACLs have refused, for this server's self-test. Only the client logs a denial, and its log
@@ -114,7 +123,7 @@ impl Backend {
         let bytes = arguments.len() + reply_bytes;
         if let Some(sample) = self.sample(direction, bytes) {
             let subject = Subject::in_consul_call(method, arguments);
-            let caller = self.with_sent_token(&text_at(arguments, "Token").unwrap_or_default());
+            let caller = Traffic { router: &self.sender_of(arguments), ..*self };
             caller.count(sample, Counted { operation: method, subject, source: Source::Agent(peer), bytes });
         }
     }

@@ -1,4 +1,4 @@
-//! Asks the servers for their heaviest callers, which each keeps in `traffic`.
+//! Asks the servers for their heaviest callers.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,13 +12,12 @@ use shared_api::top::Top;
 use shared_events::consul_server::ServerTags;
 use uuid::Uuid;
 
-use crate::Backend;
 use crate::requests::consul::{Server, unsupported};
 use crate::requests::operations::{Attempted, Encoding, Operation};
-use crate::requests::wire::{CALL_FORMAT, Request, Response, expected};
-use crate::requests::{Consistency, Error, ReadOptions};
-use crate::routing::route::{AttemptError, RequestKind};
-use crate::traffic::Selection;
+use crate::requests::wire::{CALL_FORMAT, Request, Response};
+use crate::requests::{AttemptError, Consistency, Error, ReadOptions, RequestKind, expected};
+use crate::routing::route::Origin;
+use crate::traffic::{Selection, Traffic};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_500);
 
@@ -31,11 +30,11 @@ pub(crate) struct ListCallers {
     without_sender: bool,
 }
 
-impl Backend {
+impl<'a> Traffic<'a> {
     /// Returns the list of another server, if it answers in time. `without_sender` leaves out the requests that this
     /// agent has forwarded.
-    pub fn top_of<'a>(
-        &'a self,
+    pub fn top_of(
+        self,
         server: &'a ServerTags<'a>,
         selection: &'a Selection,
         without_sender: bool,
@@ -47,7 +46,7 @@ impl Backend {
             }
             let server = server.id.parse().ok()?;
             let operation = ListCallers { server, selection: selection.clone(), without_sender };
-            tokio::time::timeout(ANSWER_TIME_MAX, self.perform(operation)).await.ok()?.ok()
+            tokio::time::timeout(ANSWER_TIME_MAX, self.router.perform(Origin::Client, operation)).await.ok()?.ok()
         }
         .boxed()
     }
@@ -58,13 +57,13 @@ impl ListCallers {
     /// name.
     pub(crate) const METHOD: &str = "Quorate.Top";
 
-    pub(crate) async fn serve(backend: Backend, sender: IpAddr, arguments: Bytes) -> Result<Response, Error> {
+    pub(crate) async fn serve(traffic: Traffic<'_>, sender: IpAddr, arguments: Bytes) -> Result<Response, Error> {
         let Self { server, selection, without_sender } =
             payload::decode_untrusted(&arguments).map_err(|error| Error::Refused(error.to_string()))?;
-        if backend.local_server().is_none_or(|local| local.id() != server) {
+        if traffic.router.local().is_none_or(|local| local.id() != server) {
             return Err(Error::Refused("another server has this address now".to_owned()));
         }
-        let answer = payload::encode(&backend.own_top(&selection, without_sender.then_some(sender)).await?);
+        let answer = payload::encode(&traffic.own_top(&selection, without_sender.then_some(sender)).await?);
         Ok(Response::of_operation(0, answer, false))
     }
 

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::Call;
 use agent_backend::views::{HealthQuery, ViewRequest};
-use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket, Waiter};
+use agent_backend::{Backend, Call, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket, Waiter};
 use agent_runtime::clock;
 use futures_util::FutureExt;
 use tokio::sync::watch;

@@ -2,9 +2,8 @@
 
 use std::fmt::Display;
 
-use agent_backend::Reply;
-use agent_backend::calls::Call;
 use agent_backend::writes::Write;
+use agent_backend::{Call, Reply};
 use agent_definitions::acl::AclError;
 use agent_store::command::AclCommand;
 use axum::http::StatusCode;

@@ -1,6 +1,5 @@
 //! `/v1/acl/replication`, and the legacy ACL endpoints from before Consul 1.4, which are not supported.
 
-use agent_backend::operations::acl::replication_status;
 use axum::response::Response;
 
 use crate::handler::error::{Error, ErrorResponse};
@@ -15,5 +14,5 @@ pub(crate) async fn legacy(_: ApiRequest) -> Result<Response, ErrorResponse> {
 /// `/v1/acl/replication`. Needs no token.
 pub(crate) async fn replication(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.check_consistency()?;
-    response::json(&request, &replication_status(&request.backend).await?)
+    response::json(&request, &request.backend.replication_status().await?)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_backend::calls::Call;
+use agent_backend::Call;
 use agent_backend::calls::catalog::has_tags;
 use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use agent_cache::Encoded;

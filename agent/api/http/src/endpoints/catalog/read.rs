@@ -6,11 +6,11 @@
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
 
-use agent_backend::Reuse;
+use agent_backend::calls::Read;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::calls::{Call, Read};
 use agent_backend::views::VIEW_AGE_MAX;
+use agent_backend::{Call, Reuse};
 use agent_cache::{Answer, Cached, Encoded, Renderings, Row, SharedRow, Viewed};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;

@@ -28,7 +28,7 @@ pub(super) async fn usage(request: ApiRequest) -> Result<Response, ErrorResponse
     let reply = request.read(Usage, params).await?;
     let meta = QueryMeta::with_consistency(&reply, params.consistency);
     let mut body = serde_json::json!(BodyMeta { index: reply.index, ..meta.in_body(params.consistency.as_str()) });
-    let usage = Usage::by_datacenter(&request.backend, reply.answer, request.params.has("global")).await?;
+    let usage = request.backend.usage_by_datacenter(reply.answer, request.params.has("global")).await?;
     body["Usage"] = serde_json::json!(usage);
     response::json_with_meta(&request, meta, &body)
 }

@@ -35,11 +35,11 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     let mut lists = Vec::new();
     if node.is_server || replaces_forwarded {
         names.push(&node.name);
-        lists.push(request.backend.own_top(&selection, None).map(Result::ok).boxed());
+        lists.push(request.backend.traffic().own_top(&selection, None).map(Result::ok).boxed());
     }
     for server in &servers {
         names.push(&server.member.name);
-        lists.push(request.backend.top_of(&server.tags, &selection, replaces_forwarded));
+        lists.push(request.backend.traffic().top_of(&server.tags, &selection, replaces_forwarded));
     }
     let mut top = Top::default();
     for (list, name) in join_all(lists).await.into_iter().zip(names) {
@@ -53,7 +53,7 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
 
 /// Returns the gauges of this agent's heaviest writers and readers. A token without `operator:read` gets none.
 pub(crate) async fn gauges(request: &ApiRequest) -> Vec<(Series, f64)> {
-    let top = request.backend.own_top(&selection(request, GAUGE_ROWS), None).await.unwrap_or_default();
+    let top = request.backend.traffic().own_top(&selection(request, GAUGE_ROWS), None).await.unwrap_or_default();
     let mut gauges: Vec<(Series, f64)> = Vec::new();
     for row in top.rows {
         let mut series = Series::named("");

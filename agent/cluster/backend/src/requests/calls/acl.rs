@@ -1,6 +1,5 @@
 //! Reads of tokens, policies and roles.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -13,17 +12,10 @@ use shared_api::acl::{Policy, Role, TemplatedPolicy, Token};
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use super::{AskConsul, Attempt, ConsulMethod, Read};
 use crate::requests::consul::{ReplyError, Server, reply, unsupported};
 use crate::requests::permission::Permission;
-use crate::requests::{Error, ReadOptions, Reply, id};
-use crate::routing::route::AttemptError;
-use crate::routing::secondary::AnsweredBy;
-
-calls!(
-    methods: [TokenRead, TokenList, PolicyRead, PolicyList, RoleRead, RoleList],
-    composed: [ExpiringTokens, ResolveToken],
-);
+use crate::requests::{AnsweredBy, AttemptError, Error, ReadOptions, Reply, id};
 
 /// Reads one token, by its accessor or its secret.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -197,8 +189,8 @@ impl Read for ExpiringTokens {
     }
 }
 
-impl Composed for ExpiringTokens {
-    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+impl AskConsul for ExpiringTokens {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
         Err(AttemptError::Permanent(unsupported("the list of expiring tokens")))
     }
 }
@@ -239,8 +231,8 @@ impl Read for ResolveToken {
     }
 }
 
-impl Composed for ResolveToken {
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+impl AskConsul for ResolveToken {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let identity = server.resolve_token(self.secret.as_str(), &self.datacenter, options).await?;
         Ok(Reply::without_index(identity.map(Arc::new)))
     }

@@ -1,19 +1,15 @@
 //! Reads of the built-in CA. Their replies are `None` until the CA exists, which `agent-ca` takes care of.
 
-use std::fmt::Debug;
-
 use agent_rpc::msgpack::{StructWriter, decode};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
 use shared_acl::ReadFilter;
 use shared_api::ca::{Configuration, Roots};
 
-use super::{ConsulMethod, Read, calls};
+use super::{ConsulMethod, Read};
 use crate::requests::consul::{ReplyError, reply};
 use crate::requests::permission::Permission;
 use crate::requests::{Error, Reply};
-
-calls!(methods: [RootList, ConfigurationRead], composed: []);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RootList;

@@ -1,7 +1,6 @@
 //! Reads of the catalog: nodes and services.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -13,13 +12,11 @@ use serde::{Deserialize, Serialize};
 use shared_acl::{ReadFilter, Resource};
 use shared_api::catalog as api;
 
-use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
+use super::{AskConsul, Attempt, ConsulMethod, Read, retained};
 use crate::requests::calls::translation;
 use crate::requests::consul::{ReplyError, Server, reply};
 use crate::requests::permission::{Permission, reads_node, reads_service};
 use crate::requests::{Error, ReadOptions, Reply};
-
-calls!(methods: [ListNodes, ListServices, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress, CatalogNode, MatchingServices]);
 
 /// The nodes that have all of this metadata.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -156,9 +153,9 @@ impl Read for MatchingServices {
     }
 }
 
-impl Composed for MatchingServices {
+impl AskConsul for MatchingServices {
     /// Consul: servers before 1.14 ignore a filter in `Catalog.ListServices`.
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         Ok(server.read(&NodeDump, options).await?.map(|nodes| self.names(&nodes)))
     }
 }
@@ -214,10 +211,10 @@ impl Read for CatalogNode {
     }
 }
 
-impl Composed for CatalogNode {
+impl AskConsul for CatalogNode {
     /// Calls `Catalog.NodeServiceList`, because in `Catalog.NodeServices` Consul matches the ACL rules for services
     /// against their IDs instead of their names.
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let arguments = self.list_arguments(server.caller.read_arguments(options));
         server.ask(Self::LIST_METHOD, arguments, Self::decode_list).await
     }
@@ -333,8 +330,8 @@ impl Read for AtAddress {
     }
 }
 
-impl Composed for AtAddress {
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+impl AskConsul for AtAddress {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let nodes = server.read(&ListNodes::default(), options).await?;
         let found = nodes.map(|nodes| nodes.into_iter().find(|node| node.ip() == Some(self.address)));
         if found.answer.is_some() {

@@ -1,7 +1,5 @@
 //! Reads of health checks, and of instances with their checks.
 
-use std::fmt::Debug;
-use std::hash::Hash;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -15,15 +13,27 @@ use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::prepared_query::ServiceQuery;
 
 use super::catalog::{service_arguments, with_node_meta, with_nodes};
-use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
+use super::{AskConsul, Attempt, ConsulMethod, Read, retained};
 use crate::requests::calls::translation;
 use crate::requests::consul::{ReplyError, Server, reply, unsupported};
 use crate::requests::permission::{Permission, reads_node, reads_service};
-use crate::requests::wire::views::HealthQuery;
-use crate::requests::{Error, ReadOptions, Reply};
-use crate::routing::route::AttemptError;
+use crate::requests::{AttemptError, Error, ReadOptions, Reply};
 
-calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth, ListCheckAges]);
+/// The read whose reply a subscription follows.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum HealthQuery {
+    Service(ServiceHealth),
+    Connect(ConnectHealth),
+}
+
+impl HealthQuery {
+    pub fn service(&self) -> &str {
+        match self {
+            Self::Service(call) => &call.service,
+            Self::Connect(call) => &call.service,
+        }
+    }
+}
 
 /// The checks of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -167,8 +177,8 @@ impl Read for ListCheckAges {
     }
 }
 
-impl Composed for ListCheckAges {
-    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+impl AskConsul for ListCheckAges {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
         Err(AttemptError::Permanent(unsupported("the ages of checks")))
     }
 }
@@ -295,8 +305,8 @@ impl Read for ConnectHealth {
     }
 }
 
-impl Composed for ConnectHealth {
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+impl AskConsul for ConnectHealth {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let all = ServiceHealth { node_meta: self.node_meta.clone(), ..ServiceHealth::of(&self.service) };
         let arguments = all.arguments(server.caller.read_arguments(options)).field("Connect", &true);
         server.ask(ServiceHealth::METHOD, arguments, |body| all.decode(body, server.caller.datacenter)).await

@@ -1,6 +1,5 @@
 //! Reads of the key-value table.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -11,12 +10,10 @@ use shared_acl::ReadFilter;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 
-use super::{ConsulMethod, IntoKeys, Read, calls, retained};
+use super::{ConsulMethod, IntoKeys, Read, retained};
 use crate::requests::consul::{ReplyError, reply};
 use crate::requests::permission::{Permission, reads_key};
 use crate::requests::{Error, Reply};
-
-calls!(methods: [KvGet, KvList, KvKeys], composed: []);
 
 /// Reads one key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

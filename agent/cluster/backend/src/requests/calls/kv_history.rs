@@ -5,13 +5,10 @@ use agent_store::{Store, Topic};
 use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 use shared_api::kv_history::{History, RestorePlan};
 
-use super::{Attempt, Composed, Read, calls};
+use super::{AskConsul, Attempt, Read};
 use crate::requests::consul::{Server, unsupported};
 use crate::requests::permission::{Permission, reads_key};
-use crate::requests::{Error, ReadOptions};
-use crate::routing::route::AttemptError;
-
-calls!(methods: [], composed: [HistoryQuery, RestoreTarget]);
+use crate::requests::{AttemptError, Error, ReadOptions};
 
 impl Read for HistoryQuery {
     type Reply = History;
@@ -35,8 +32,8 @@ impl Read for HistoryQuery {
     }
 }
 
-impl Composed for HistoryQuery {
-    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+impl AskConsul for HistoryQuery {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
         Err(AttemptError::Permanent(needs_our_servers()))
     }
 }
@@ -66,8 +63,8 @@ impl Read for RestoreTarget {
     }
 }
 
-impl Composed for RestoreTarget {
-    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+impl AskConsul for RestoreTarget {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
         Err(AttemptError::Permanent(needs_our_servers()))
     }
 }

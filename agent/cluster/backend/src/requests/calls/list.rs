@@ -13,12 +13,10 @@ use shared_time::WallTime;
 use super::catalog::{NodeDump, NodeInfo};
 use super::kv::KvList;
 use super::session::SessionList;
-use super::{Attempt, Composed, Read, calls};
+use super::{AskConsul, Attempt, Read};
 use crate::requests::consul::{ReplyError, Server};
 use crate::requests::permission::{Permission, reads_key, reads_node, reads_service, reads_session};
 use crate::requests::{Error, ReadOptions};
-
-calls!(methods: [], composed: [ListQuery]);
 
 impl Read for ListQuery {
     type Reply = ListPage;
@@ -70,9 +68,9 @@ impl Read for ListQuery {
     }
 }
 
-impl Composed for ListQuery {
+impl AskConsul for ListQuery {
     /// Builds the list from several reads of a HashiCorp server. Only the first of them blocks.
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let now = ReadOptions { min_index: 0, ..options };
         let all_keys = KvList::default();
         let sources = match &self.of {

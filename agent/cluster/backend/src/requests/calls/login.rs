@@ -1,6 +1,5 @@
 //! Reads of auth methods and binding rules.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -10,13 +9,10 @@ use shared_acl::ReadFilter;
 use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
-use super::{ConsulMethod, Read, calls};
+use super::{ConsulMethod, Read};
 use crate::requests::consul::{ReplyError, reply};
 use crate::requests::permission::Permission;
-use crate::requests::{Error, Reply};
-use crate::routing::secondary::AnsweredBy;
-
-calls!(methods: [MethodRead, MethodList, RuleRead, RuleList], composed: []);
+use crate::requests::{AnsweredBy, Error, Reply};
 
 /// Reads one auth method, by its name.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,11 +1,12 @@
-//! The table of calls. A call is a type with its reply, Consul's method name, the permission that it needs, the topic
+//! The calls, which read the state. A call is a type with its reply, Consul's method name, the permission that it needs, the topic
 //! that wakes it, the filter of its reply, and its form for HashiCorp's servers.
 //!
 //! Each file has one family. To add a call, in the file of its family:
 //!
 //! 1. Define a type with its arguments, and implement [`Read`].
-//! 2. Implement [`ConsulMethod`], or [`Composed`] if it is not one method of Consul's.
-//! 3. Name it in `calls!`. Without any of these, [`Backend::call`] does not accept it.
+//! 2. Implement [`ConsulMethod`], or [`AskConsul`] if it is not one method of Consul's.
+//!
+//! Then name it in `routing/call_table.rs`. Without any of these, `Backend::call` does not accept it.
 
 pub mod acl;
 pub mod ca;
@@ -13,6 +14,7 @@ pub mod catalog;
 pub mod health;
 pub mod kv;
 pub(crate) mod kv_history;
+pub(crate) mod lazy_answer;
 pub(crate) mod list;
 pub mod login;
 pub mod operator;
@@ -30,39 +32,16 @@ use std::sync::Arc;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::KvEntry;
 use agent_store::{Store, TooLarge, Topic};
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shared_acl::ReadFilter;
 use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
-use crate::Backend;
-use crate::requests::consul::{ReplyError, Server};
+use crate::requests::calls::health::HealthQuery;
+use crate::requests::consul::{ReplyError, Server, or_absent};
 use crate::requests::permission::Permission;
-use crate::requests::wire::Response;
-use crate::requests::wire::views::HealthQuery;
-use crate::requests::{Error, LazyAnswer, ReadOptions, Reply};
-use crate::routing::reading::{Reading, RequestedReuse};
-use crate::routing::route::{AttemptError, Origin};
-use crate::routing::secondary::AnsweredBy;
-
-pub(crate) static FAMILIES: [&[Row]; 13] = [
-    acl::ROWS,
-    ca::ROWS,
-    catalog::ROWS,
-    health::ROWS,
-    kv::ROWS,
-    kv_history::ROWS,
-    list::ROWS,
-    login::ROWS,
-    operator::ROWS,
-    prepared_query::ROWS,
-    replication::ROWS,
-    session::ROWS,
-    txn::ROWS,
-];
+use crate::requests::{AnsweredBy, AttemptError, Error, ReadOptions, Reply};
 
 /// A read of the replicated state. Between our agents, its serde form carries the arguments and the reply.
 pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -149,83 +128,30 @@ pub trait ConsulMethod: Read {
     }
 }
 
-/// A read that does not map to a single [`ConsulMethod`] of HashiCorp's servers, and so implements its own way to ask
-/// them.
-pub trait Composed: Read {
-    fn compose(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
+/// The way to have a read answered by HashiCorp's servers. A [`ConsulMethod`] has one; any other read composes its own.
+pub trait AskConsul: Read {
+    fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
 }
 
-/// A read that is listed in the table of calls, and so can be executed on Quorate's servers and on HashiCorp's. Only
-/// `calls!` implements it.
-///
-/// Its futures are boxed in functions without type parameters. Otherwise each package that reads would compile the
-/// whole path of a request again, for each of its calls.
-pub trait Call: Read {
-    fn execute<'a>(backend: &'a Backend, origin: Origin, reading: Reading<'a, Self>) -> BoxFuture<'a, Executed<Self>>;
+impl<M: ConsulMethod> AskConsul for M {
+    fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send {
+        server.read(self, options)
+    }
+}
 
-    fn ask_consul<'a>(&'a self, server: &'a Server<'_>, options: ReadOptions) -> BoxFuture<'a, Attempt<Self>>;
+impl Server<'_> {
+    async fn read<M: ConsulMethod>(&self, call: &M, options: ReadOptions) -> Result<Reply<M::Reply>, AttemptError> {
+        let mut arguments = call.arguments(self.caller.read_arguments(options));
+        if self.is_for_cache {
+            arguments = arguments.field("QuorateCache", &true);
+        }
+        let reply = self.ask(M::METHOD, arguments, |body| call.decode(body, self.caller.datacenter)).await;
+        or_absent(reply, M::reply_for_error)
+    }
 }
 
 type IntoKeys<R> = fn(<R as Read>::Reply) -> Vec<Arc<KvEntry>>;
-type Executed<R> = Result<Reply<LazyAnswer<R>>, Error>;
 type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
-
-/// A call as a server finds it by its method.
-pub(crate) struct Row {
-    pub(crate) method: &'static str,
-    pub(crate) serve: Handler,
-}
-
-/// Serves a call of another Quorate agent.
-type Handler = fn(Backend, Origin, Bytes, ReadOptions, RequestedReuse) -> BoxFuture<'static, Result<Response, Error>>;
-
-pub(crate) fn find(method: &str) -> Option<&'static Row> {
-    FAMILIES.iter().copied().flatten().find(|row| row.method == method)
-}
-
-/// Lists the calls of a family: each [`ConsulMethod`], then each that is [`Composed`].
-macro_rules! calls {
-    (methods: [$($method:ty),* $(,)?], composed: [$($composed:ty),* $(,)?] $(,)?) => {
-        $(calls!(@call $method, |call, server, options| server.read(call, options));)*
-        $(calls!(@call $composed, |call, server, options| super::Composed::compose(call, server, options));)*
-        pub(super) const ROWS: &[super::Row] = &[
-            $(super::Row::new::<$method>(),)*
-            $(super::Row::new::<$composed>(),)*
-        ];
-    };
-    (@call $type:ty, |$call:ident, $server:ident, $options:ident| $ask_consul:expr) => {
-        impl super::Call for $type {
-            fn execute<'a>(
-                backend: &'a crate::Backend,
-                origin: super::Origin,
-                reading: super::Reading<'a, Self>,
-            ) -> super::BoxFuture<'a, super::Executed<Self>> {
-                Box::pin(reading.run(backend, origin))
-            }
-
-            fn ask_consul<'a>(
-                &'a self,
-                $server: &'a crate::requests::consul::Server<'_>,
-                $options: crate::requests::ReadOptions,
-            ) -> super::BoxFuture<'a, super::Attempt<Self>> {
-                let $call = self;
-                Box::pin($ask_consul)
-            }
-        }
-    };
-}
-use calls;
-
-impl Row {
-    const fn new<C: Call>() -> Self {
-        Self {
-            method: C::METHOD,
-            serve: |backend, origin, arguments, options, requested| {
-                Box::pin(backend.serve::<C>(origin, arguments, options, requested))
-            },
-        }
-    }
-}
 
 /// The rows that `keep` accepts.
 fn retained<T>(mut rows: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {

@@ -1,6 +1,5 @@
 //! Reads of prepared queries. The package `agent-prepared-query` executes them.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -12,12 +11,10 @@ use shared_acl::{Access, ReadFilter, Resource};
 use shared_api::prepared_query as api;
 use uuid::Uuid;
 
-use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use super::{AskConsul, Attempt, ConsulMethod, Read};
 use crate::requests::consul::{ReplyError, Server, or_absent, reply};
 use crate::requests::permission::Permission;
 use crate::requests::{Error, QUERY_NOT_FOUND, ReadOptions, Reply};
-
-calls!(methods: [QueryGet, QueryList], composed: [QueryResolve]);
 
 /// Reads one prepared query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -144,8 +141,8 @@ impl QueryResolve {
     }
 }
 
-impl Composed for QueryResolve {
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+impl AskConsul for QueryResolve {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         let arguments = self.arguments(server.caller.read_arguments(options));
         or_absent(server.ask(Self::METHOD, arguments, Self::decode).await, none_if_missing)
     }

@@ -1,6 +1,5 @@
 //! The reads with which a secondary datacenter copies from its primary.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -13,13 +12,10 @@ use shared_api::acl::{Policy, Token};
 use uuid::Uuid;
 
 use super::acl::without_secret;
-use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use super::{AskConsul, Attempt, ConsulMethod, Read};
 use crate::requests::consul::{ReplyError, Server, reply, unsupported};
 use crate::requests::permission::Permission;
-use crate::requests::{Error, ReadOptions, Reply};
-use crate::routing::route::AttemptError;
-
-calls!(methods: [PolicyBatch, TokenBatch], composed: [MeshRecords]);
+use crate::requests::{AttemptError, Error, ReadOptions, Reply};
 
 fn texts(ids: &[Uuid]) -> Vec<String> {
     ids.iter().map(Uuid::to_string).collect()
@@ -132,8 +128,8 @@ impl Read for MeshRecords {
     }
 }
 
-impl Composed for MeshRecords {
-    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+impl AskConsul for MeshRecords {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
         Err(AttemptError::Permanent(unsupported("the list of unused records")))
     }
 }

@@ -1,6 +1,5 @@
 //! Reads of sessions.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -11,12 +10,10 @@ use shared_acl::{ReadFilter, Resource};
 use shared_api::session as api;
 use uuid::Uuid;
 
-use super::{ConsulMethod, Read, calls, retained};
+use super::{ConsulMethod, Read, retained};
 use crate::requests::consul::{ReplyError, reply};
 use crate::requests::permission::{Permission, reads_session};
 use crate::requests::{Error, Reply};
-
-calls!(methods: [SessionGet, SessionList, NodeSessions], composed: []);
 
 const SESSIONS: Permission<'_> = Permission::Rows(&[Resource::Session]);
 

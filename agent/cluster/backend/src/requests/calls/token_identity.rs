@@ -1,4 +1,4 @@
-//! PURE: resolves a token from the replies of HashiCorp's servers about it, its roles and its policies.
+//! Resolves a token from the replies of HashiCorp's servers about it, its roles and its policies.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,10 @@ use agent_store::query::{AclIdentity, AclTokenRow, templated_rules};
 use shared_api::acl::{NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token};
 use uuid::Uuid;
 
-use crate::requests::ReadOptions;
-use crate::requests::consul::{Caller, MethodCall, ReplyError, reply};
+use super::{ConsulMethod, Read};
+use crate::requests::calls::acl::TokenRead;
+use crate::requests::consul::{Caller, MethodCall, ReplyError, Server, reply};
+use crate::requests::{AttemptError, ReadOptions};
 
 /// A token while its roles and policies are read.
 pub(crate) struct Identity {
@@ -86,5 +88,33 @@ impl Identity {
             node_identities: nodes.map(|identity| identity.node).collect(),
             ..self.identity
         }
+    }
+}
+
+impl Server<'_> {
+    /// The permissions of a token: its own, those of its roles, and the rules of all policies. None if no token has the
+    /// secret.
+    pub(crate) async fn resolve_token(
+        &self,
+        secret: &str,
+        datacenter: &str,
+        options: ReadOptions,
+    ) -> Result<Option<AclIdentity>, AttemptError> {
+        let caller = Caller { token: secret, ..self.caller };
+        let garbage = |reason| self.garbage(&reason);
+        let arguments = TokenRead::Secret(secret.into()).arguments(caller.read_arguments(ReadOptions::STALE));
+        let Some(mut identity) = self.ask(TokenRead::METHOD, arguments, Identity::new).await? else {
+            return Ok(None);
+        };
+        if identity.is_local && datacenter != self.caller.datacenter {
+            return Ok(None);
+        }
+        if let Some(call) = identity.roles_call(caller, options) {
+            identity.add_roles(&self.call(call).await?).map_err(garbage)?;
+        }
+        if let Some(call) = identity.policies_call(caller, options) {
+            identity.add_policies(&self.call(call).await?).map_err(garbage)?;
+        }
+        Ok(Some(identity.resolve(datacenter)))
     }
 }

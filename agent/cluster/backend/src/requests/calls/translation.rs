@@ -1,41 +1,18 @@
-//! `translate_wan_addrs`: nodes and services of other datacenters are shown with their WAN addresses.
+//! PURE: `translate_wan_addrs`: nodes and services of other datacenters are shown with their WAN addresses.
 
 use std::sync::Arc;
 
 use agent_store::query::{InstanceHealth, Node, Service};
 use shared_api::wan_address::{WAN, wan_tag};
 
-use crate::Backend;
-
-impl Backend {
-    /// Returns a backend that translates the addresses of other datacenters, or one that does not.
-    #[must_use]
-    pub fn translating(self, is_translating: bool) -> Self {
-        Self { is_translating, ..self }
-    }
-
-    /// Whether the nodes and services of this datacenter are shown with their WAN addresses.
-    pub fn translates(&self, datacenter: &str) -> bool {
-        self.is_translating && datacenter != self.servers.datacenter()
-    }
-
-    /// Gives instances of `datacenter` their WAN addresses, if this backend translates them. Needed only for instances
-    /// that did not come from a call, since a call translates its own reply.
-    pub fn translate(&self, datacenter: &str, found: &mut [InstanceHealth]) {
-        if self.translates(datacenter) {
-            instances(found);
-        }
-    }
-
-    /// The address at which other datacenters reach the node, if it has a tagged one.
-    pub fn wan_address(node: &Node) -> Option<&str> {
-        let tagged = |tag: &str| node.fields.tagged_addresses.get(tag).map(String::as_str);
-        tagged(wan_tag(&node.fields.address, tagged)?)
-    }
+/// The address at which other datacenters reach the node, if it has a tagged one.
+pub fn wan_address(node: &Node) -> Option<&str> {
+    let tagged = |tag: &str| node.fields.tagged_addresses.get(tag).map(String::as_str);
+    tagged(wan_tag(&node.fields.address, tagged)?)
 }
 
 pub(crate) fn node(node: &mut Arc<Node>) {
-    if let Some(address) = Backend::wan_address(node).map(str::to_owned) {
+    if let Some(address) = wan_address(node).map(str::to_owned) {
         Arc::make_mut(node).fields.address = address;
     }
 }

@@ -7,12 +7,10 @@ use agent_store::{Store, TooLarge, Topic};
 use serde::{Deserialize, Serialize};
 use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 
-use super::{Attempt, Composed, Read, calls, retained};
+use super::{AskConsul, Attempt, Read, retained};
 use crate::requests::consul::{Server, transaction};
 use crate::requests::permission::{Permission, reads_key, reads_node, reads_service};
 use crate::requests::{Error, ReadOptions, Reply};
-
-calls!(methods: [], composed: [ReadOnlyTxn]);
 
 /// A transaction that changes nothing. If a HashiCorp client sends one, `agent-consul-rpc` parses it in the same way as
 /// a transaction that writes.
@@ -62,8 +60,8 @@ impl ReadOnlyTxn {
     }
 }
 
-impl Composed for ReadOnlyTxn {
-    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+impl AskConsul for ReadOnlyTxn {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
         if let Some(outcome) = transaction::invalid_reads(&self.reads) {
             return Ok(Reply::without_index(outcome));
         }

@@ -14,8 +14,7 @@ use tokio::time::timeout;
 
 use super::reply::to_millis;
 use super::{MethodCall, Server};
-use crate::requests::{Error, Reply, classify_consul_error};
-use crate::routing::route::AttemptError;
+use crate::requests::{AttemptError, Error, Reply, classify_consul_error};
 
 const SAVE: u8 = 0;
 const RESTORE: u8 = 1;
@@ -99,7 +98,7 @@ impl Server<'_> {
     async fn open(&self, operation: u8, is_stale: bool) -> Result<Box<dyn ByteStream>, AttemptError> {
         let request = self.caller.arguments().field("AllowStale", &is_stale).field("Op", &operation);
         let MethodCall { arguments, .. } = MethodCall::new("", request);
-        let opened = self.connections.open_consul_snapshot(self.address, &arguments).await;
+        let opened = self.transport.open_snapshot(&arguments).await;
         opened.map_err(|error| AttemptError::NotApplied(failed(error)))
     }
 

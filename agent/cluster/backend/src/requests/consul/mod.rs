@@ -1,26 +1,23 @@
 //! Requests to HashiCorp's servers, as calls of Consul's RPC. With them a client works on servers of either program.
 //!
 //! A read, write or operation brings its method, its arguments and the decoding of its reply.
-//! [`Server`] sends them; a few requests need several.
+//! [`Server`] sends them by the [`Transport`] that it is given; a few requests need several.
 
 mod archive;
+pub(crate) mod records;
 pub(crate) mod reply;
 pub(crate) mod transaction;
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use agent_rpc::msgpack::StructWriter;
-use agent_store::command::Outcome;
-use agent_store::query::AclIdentity;
+use agent_rpc::{ByteStream, ConsulAnswer, DialError};
 use bytes::Bytes;
-use tokio::time::timeout;
+use futures_util::future::BoxFuture;
 
-use crate::requests::calls::acl::TokenRead;
-use crate::requests::calls::{ConsulMethod, Read, token_identity};
-use crate::requests::writes::Change;
-use crate::requests::{Consistency, Error, ReadOptions, Reply, classify_consul_error, classify_rpc_error};
-use crate::routing::route::AttemptError;
+use crate::requests::{
+    AttemptError, Consistency, Error, ReadOptions, Reply, classify_consul_error, classify_rpc_error,
+};
 
 pub use self::archive::ArchiveStream;
 pub(crate) use self::reply::ReplyError;
@@ -72,79 +69,28 @@ pub(crate) fn unsupported(what: &str) -> Error {
     Error::Refused(format!("{what} needs servers of Quorate, and {reason}"))
 }
 
-/// Whether the server at `address` answers within this time.
-pub(crate) async fn responds(connections: &agent_rpc::Pool, address: SocketAddr, within: Duration) -> bool {
-    let arguments = StructWriter::default().finish();
-    timeout(within, connections.call_consul(address, "Status.Ping", arguments, within)).await.is_ok_and(|r| r.is_ok())
+/// Carries calls to the server that routing has chosen.
+pub(crate) trait Transport: Sync {
+    /// The server's address, for the texts of errors.
+    fn address(&self) -> SocketAddr;
+
+    fn call<'a>(&'a self, method: &'a str, arguments: Vec<u8>)
+    -> BoxFuture<'a, Result<ConsulAnswer, agent_rpc::Error>>;
+
+    /// Opens the connection of a snapshot's transfer, and sends its request.
+    fn open_snapshot<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Result<Box<dyn ByteStream>, DialError>>;
 }
 
-/// One of HashiCorp's servers, for one request.
+/// The other end of Consul's RPC, for one request.
 pub struct Server<'a> {
-    pub(crate) connections: &'a agent_rpc::Pool,
-    pub(crate) address: SocketAddr,
+    pub(crate) transport: &'a dyn Transport,
     pub(crate) caller: Caller<'a>,
-    /// The time limit of each call.
-    pub(crate) within: Duration,
     /// Whether the request refreshes an entry of an agent cache. Consul ignores the extra argument that marks such a
     /// request.
     pub(crate) is_for_cache: bool,
 }
 
 impl Server<'_> {
-    pub(crate) async fn read<M: ConsulMethod>(
-        &self,
-        call: &M,
-        options: ReadOptions,
-    ) -> Result<Reply<M::Reply>, AttemptError> {
-        let mut arguments = call.arguments(self.caller.read_arguments(options));
-        if self.is_for_cache {
-            arguments = arguments.field("QuorateCache", &true);
-        }
-        let reply = self.ask(M::METHOD, arguments, |body| call.decode(body, self.caller.datacenter)).await;
-        or_absent(reply, M::reply_for_error)
-    }
-
-    pub(crate) async fn write(&self, change: &dyn Change) -> Result<Outcome, AttemptError> {
-        if let Some(outcome) = change.known_outcome() {
-            return Ok(outcome);
-        }
-        match self.call(change.consul_call(self.caller).map_err(AttemptError::Permanent)?).await {
-            Ok(body) => {
-                change.decode(&body).map_err(|reason| AttemptError::MaybeApplied(self.garbage(&reason).error().clone()))
-            }
-            Err(failure) => match failure.error().origin() {
-                Error::Refused(text) => change.outcome_for_error(text).ok_or(failure),
-                _ => Err(failure),
-            },
-        }
-    }
-
-    /// The permissions of a token: its own, those of its roles, and the rules of all policies. None if no token has the
-    /// secret.
-    pub(crate) async fn resolve_token(
-        &self,
-        secret: &str,
-        datacenter: &str,
-        options: ReadOptions,
-    ) -> Result<Option<AclIdentity>, AttemptError> {
-        let caller = Caller { token: secret, ..self.caller };
-        let garbage = |reason| self.garbage(&reason);
-        let arguments = TokenRead::Secret(secret.into()).arguments(caller.read_arguments(ReadOptions::STALE));
-        let Some(mut identity) = self.ask(TokenRead::METHOD, arguments, token_identity::Identity::new).await? else {
-            return Ok(None);
-        };
-        if identity.is_local && datacenter != self.caller.datacenter {
-            return Ok(None);
-        }
-        if let Some(call) = identity.roles_call(caller, options) {
-            identity.add_roles(&self.call(call).await?).map_err(garbage)?;
-        }
-        if let Some(call) = identity.policies_call(caller, options) {
-            identity.add_policies(&self.call(call).await?).map_err(garbage)?;
-        }
-        Ok(Some(identity.resolve(datacenter)))
-    }
-
     /// Calls a method and decodes its reply.
     pub(crate) async fn ask<T>(
         &self,
@@ -156,13 +102,12 @@ impl Server<'_> {
     }
 
     /// Returns the body of the reply.
-    async fn call(&self, call: MethodCall) -> Result<Bytes, AttemptError> {
+    pub(crate) async fn call(&self, call: MethodCall) -> Result<Bytes, AttemptError> {
         self.send(call.method, call.arguments).await
     }
 
     pub(crate) async fn send(&self, method: &str, arguments: Vec<u8>) -> Result<Bytes, AttemptError> {
-        let answer = self.connections.call_consul(self.address, method, arguments, self.within).await;
-        let answer = answer.map_err(classify_rpc_error)?;
+        let answer = self.transport.call(method, arguments).await.map_err(classify_rpc_error)?;
         if answer.error.is_empty() { Ok(answer.body) } else { Err(classify_consul_error(&answer.error)) }
     }
 
@@ -170,7 +115,7 @@ impl Server<'_> {
     /// answer.
     pub(crate) fn garbage(&self, reason: &ReplyError) -> AttemptError {
         metrics::counter!("quorate.rpc.garbage").increment(1);
-        AttemptError::Permanent(Error::Unreachable(format!("answer of {}: {reason}", self.address)))
+        AttemptError::Permanent(Error::Unreachable(format!("answer of {}: {reason}", self.transport.address())))
     }
 }
 

@@ -14,9 +14,8 @@ use shared_api::kv::KvPair;
 use shared_api::txn as api;
 
 use super::ReplyError;
+use super::records::{key_operation, named, to_check, to_node};
 use super::reply::to_millis;
-use crate::requests::writes::catalog::{to_check, to_node};
-use crate::requests::writes::kv::{self, named};
 
 /// An operation of a transaction in Consul's form. Exactly one of the fields is set.
 #[derive(Default, Serialize)]
@@ -130,7 +129,7 @@ fn operation(operation: &TxnOp) -> Operation {
     match operation {
         TxnOp::Read(operation) => read(operation),
         TxnOp::Kv(command) => {
-            let (verb, entry) = kv::operation(command);
+            let (verb, entry) = key_operation(command);
             Operation::key(verb, entry)
         }
         TxnOp::Node { node, index } => Operation::node(set(index), node, *index),

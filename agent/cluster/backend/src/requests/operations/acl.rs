@@ -2,19 +2,15 @@
 
 use agent_rpc::msgpack::decode;
 use agent_store::query::AclTokenRow;
-use futures_util::future::BoxFuture;
 use shared_api::acl::{Replication, Token};
 use shared_api::login::Login;
 
 use super::sent_as;
-use crate::Backend;
 use crate::requests::consul::Server;
 use crate::requests::operations::{Attempted, Encoding, Operation};
 use crate::requests::wire::Request;
 use crate::requests::writes::login::LOGIN;
-use crate::requests::{Consistency, Error};
-use crate::routing::route::RequestKind;
-use crate::routing::secondary::AnsweredBy;
+use crate::requests::{AnsweredBy, Consistency, RequestKind};
 
 /// Creates a token for what a bearer token proves.
 pub struct LogIn(pub Login);
@@ -55,12 +51,4 @@ impl Operation for ReplicationStatus {
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
         server.ask("ACL.ReplicationStatus", server.caller.arguments(), |body| Ok(decode(body)?)).await
     }
-}
-
-/// Returns the state of the leader's replication.
-pub fn replication_status(backend: &Backend) -> BoxFuture<'_, Result<Replication, Error>> {
-    Box::pin(async move {
-        let is_primary_server = backend.is_server() && !backend.is_remote() && !backend.is_secondary();
-        if is_primary_server { Ok(Replication::default()) } else { backend.perform(ReplicationStatus).await }
-    })
 }

@@ -9,7 +9,7 @@ use super::sent_as;
 use crate::requests::consul::{Server, unsupported};
 use crate::requests::operations::{Attempted, Encoding, Operation};
 use crate::requests::wire::{CaRequest, Request};
-use crate::routing::route::{AttemptError, RequestKind};
+use crate::requests::{AttemptError, RequestKind};
 
 /// Consul's error while Connect is disabled. Consul's clients recognise it by this text.
 const DISABLED: &str = "Connect must be enabled in order to use this endpoint";

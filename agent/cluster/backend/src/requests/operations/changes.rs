@@ -8,9 +8,8 @@ use shared_api::changes::RecentChanges;
 
 use super::{Attempted, Encoding, Operation};
 use crate::requests::consul::{Server, unsupported};
-use crate::requests::wire::{Request, Response, expected};
-use crate::requests::{Consistency, Error, ReadOptions};
-use crate::routing::route::{AttemptError, RequestKind};
+use crate::requests::wire::{Request, Response};
+use crate::requests::{AttemptError, Consistency, Error, ReadOptions, RequestKind, expected};
 
 /// Lists the changes that have a higher index than `after`. Any server answers.
 pub struct ListChanges {
@@ -53,24 +52,5 @@ impl Operation for ListChanges {
 
     async fn ask_consul(&self, _: &Server<'_>) -> Attempted<Self> {
         Err(AttemptError::Permanent(unsupported("the list of changes")))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::routing::route::Origin;
-    use crate::testing::{self, set};
-
-    #[tokio::test]
-    async fn another_agent_gets_the_changes_after_its_index() {
-        let server = testing::Server::alone().await;
-        server.backend.write(set("a", "1")).await.expect("written");
-        let after = server.backend.perform(ListChanges { after: 0 }).await.expect("changes").index;
-        server.backend.write(set("b", "1")).await.expect("written");
-        let response = server.backend.clone().dispatch(Origin::Client, ListChanges { after }.request()).1.await;
-        let recent = response.and_then(ListChanges::reply).expect("changes");
-        assert!(recent.changes.iter().map(|change| &change.object.id).eq(["b"]));
-        server.end().await;
     }
 }

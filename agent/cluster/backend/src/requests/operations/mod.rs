@@ -1,7 +1,7 @@
 //! The table of operations: requests that are neither a plain read of the state nor one command.
 //!
 //! Each file has one family. To add an operation, implement [`Operation`]. If our servers execute it, also give it a
-//! variant in `wire` with a row in `wire/dispatch.rs`, and a [`Handler`](crate::server::Handler) in its own package.
+//! variant in `wire` with a row in `backend/dispatch.rs`, and a `Handler` in its own package.
 
 use std::future::Future;
 use std::time::Duration;
@@ -11,11 +11,9 @@ use shared_acl::{Authorizer, Denial};
 use uuid::Uuid;
 
 use crate::requests::consul::Server;
-use crate::requests::wire::expected::Expected;
+use crate::requests::expected::Expected;
 use crate::requests::wire::{Request, Response};
-use crate::requests::{Consistency, Error};
-use crate::routing::route::{AttemptError, RequestKind};
-use crate::routing::secondary::AnsweredBy;
+use crate::requests::{AnsweredBy, AttemptError, Consistency, Error, RequestKind};
 
 pub mod acl;
 pub mod ca;
@@ -32,7 +30,7 @@ pub mod snapshot;
 /// The result of one attempt.
 pub type Attempted<O> = Result<<O as Operation>::Reply, AttemptError>;
 
-/// A request for [`Backend::perform`](crate::Backend::perform).
+/// A request for `Backend::perform`.
 pub trait Operation: Send + Sync + Sized + 'static {
     type Reply: Send;
 

@@ -4,9 +4,8 @@ use bytes::Bytes;
 
 use super::{Attempted, Encoding, Operation};
 use crate::requests::consul::{Server, unsupported};
-use crate::requests::wire::{Request, Response, expected};
-use crate::requests::{Consistency, Error, ReadOptions};
-use crate::routing::route::{AttemptError, RequestKind};
+use crate::requests::wire::{Request, Response};
+use crate::requests::{AttemptError, Consistency, Error, ReadOptions, RequestKind, expected};
 
 /// Asks for the read index of reads with this consistency. A leader before 0.6.0 refuses the unknown method.
 pub(crate) struct ReadIndex(pub(crate) Consistency);

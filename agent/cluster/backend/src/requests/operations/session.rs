@@ -8,14 +8,13 @@ use shared_acl::{Authorizer, Denial};
 use uuid::Uuid;
 
 use super::sent_as;
-use crate::requests::Consistency;
 use crate::requests::calls::ConsulMethod;
 use crate::requests::calls::session::{SessionGet, decode_sessions};
 use crate::requests::consul::Server;
 use crate::requests::operations::{Attempted, Encoding, Operation};
 use crate::requests::wire::Request;
 use crate::requests::writes::session::may_change;
-use crate::routing::route::RequestKind;
+use crate::requests::{Consistency, RequestKind};
 
 pub const RENEW: &str = "Session.Renew";
 

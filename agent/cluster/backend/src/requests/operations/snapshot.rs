@@ -9,10 +9,10 @@ use uuid::Uuid;
 
 use super::{read_kind, sent_as};
 use crate::requests::consul::{ArchiveStream, Server, unsupported};
+use crate::requests::expected::carried_by;
 use crate::requests::operations::{Attempted, Encoding, Operation};
-use crate::requests::wire::Request;
-use crate::requests::{Consistency, Reply};
-use crate::routing::route::{AttemptError, RequestKind};
+use crate::requests::wire::{Request, Response};
+use crate::requests::{AttemptError, Consistency, Reply, RequestKind};
 
 /// An archive that a server has begun to write.
 pub struct OpenedSnapshot {
@@ -23,6 +23,15 @@ pub struct OpenedSnapshot {
     /// reads any more.
     pub close: Option<Box<dyn FnOnce() + Send + Sync>>,
 }
+
+carried_by!(Response {
+    Reply<OpenedSnapshot> {
+        Response::SnapshotOpened { server, id, index, known_leader, last_contact_ms } => {
+            let answer = OpenedSnapshot { server, id, close: None };
+            Ok(Reply { index, known_leader, last_contact_ms, ..Reply::without_index(answer) })
+        }
+    }
+});
 
 /// Starts to read the archive of the leader's state, or if `stale` of any server's.
 pub struct OpenSnapshot {

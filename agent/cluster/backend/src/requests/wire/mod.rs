@@ -3,12 +3,11 @@
 //! The names of variants and fields are the format. `agent_legacy` translates by them for earlier versions.
 
 pub(crate) mod compatibility;
-pub(crate) mod expected;
 pub(crate) mod released;
+pub(crate) mod replies;
 pub(crate) mod sent_change;
 pub(crate) mod views;
 
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,12 +23,11 @@ use shared_api::login::Login;
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
-use crate::requests::operations::pieces::Rest;
-use crate::requests::operations::raft::{PeerSelector, RaftPeers};
 use crate::requests::rows::KnownRows;
 use crate::requests::wire::released::{Answer, Query};
-use crate::requests::{Consistency, ETag, Error, Execution, HOPS_MAX, ReadOptions, Reply, Throttled};
-use crate::routing::reading::Reuse;
+use crate::requests::{
+    Consistency, ETag, Error, Execution, HOPS_MAX, PeerSelector, RaftPeers, ReadOptions, Reply, Rest, Reuse, Throttled,
+};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(crate) const TOKEN_FORMAT: u32 = 3;
@@ -518,7 +516,7 @@ mod tests {
         check_response(&read(Answer::KvPairs(vec![pair])), "0100070801016b01760102030401ac02");
         check_response(&read(Answer::KvKeys(vec![text("k")])), "0100070901016b01ac02");
         check_response(&Response::Written { index: 300, outcome: Outcome::Cas(true) }, "0101ac020101");
-        let peer = crate::requests::operations::raft::Peer {
+        let peer = crate::requests::Peer {
             id: text("i"),
             name: text("n"),
             address: text("a"),

@@ -8,11 +8,10 @@ use agent_store::command::{Command, Outcome, RestoreCommand, Secret};
 use agent_store::history::HistoryCommand;
 use uuid::Uuid;
 
-use crate::requests::Error;
 use crate::requests::consul::{Caller, MethodCall};
-use crate::requests::operations::raft::PeerSelector;
 use crate::requests::wire::{CaRequest, Envelope, Request, Response};
 use crate::requests::writes::{change, login};
+use crate::requests::{Error, PeerSelector};
 
 pub struct SentChange {
     pub token: Secret,

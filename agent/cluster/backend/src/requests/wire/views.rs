@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use crate::requests::Reply;
-use crate::requests::calls::health::{ConnectHealth, ServiceHealth};
+use crate::requests::calls::health::HealthQuery;
 
 /// The gRPC method.
 pub const SUBSCRIBE_VIEW: &str = "/quorate.Health/Subscribe";
@@ -35,22 +35,6 @@ pub enum MessageError {
     Decode(#[from] DecodeError),
     #[error("the update keeps instances that the view does not have")]
     UnknownInstances,
-}
-
-/// The read whose reply a subscription follows.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum HealthQuery {
-    Service(ServiceHealth),
-    Connect(ConnectHealth),
-}
-
-impl HealthQuery {
-    pub fn service(&self) -> &str {
-        match self {
-            Self::Service(call) => &call.service,
-            Self::Connect(call) => &call.service,
-        }
-    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,15 +1,15 @@
 //! Registrations and deregistrations.
 
 use agent_rpc::msgpack::encode;
-use agent_store::command::{CheckFields, Deregistration, NodeFields, Outcome, Registration, ServiceFields};
-use agent_store::query::{Check, Node, NodeHealth};
+use agent_store::command::{Deregistration, NodeFields, Outcome, Registration, ServiceFields};
+use agent_store::query::NodeHealth;
 use agent_store::{SERF_HEALTH, Store, is_same_name};
 use shared_acl::{Access, Authorizer, Denial, Resource};
 use shared_api::catalog as api;
-use shared_api::health::HealthCheck;
 
 use super::Change;
 use crate::requests::Error;
+use crate::requests::consul::records::{to_check, to_node};
 use crate::requests::consul::{Caller, MethodCall, ReplyError};
 use crate::requests::writes::Decision;
 
@@ -153,13 +153,4 @@ pub(super) fn may_put_service(
     let mut names =
         [Some(&*service.name), name_of_service(node, &service.id), destination.as_deref()].into_iter().flatten();
     names.try_for_each(|name| token.require(Resource::Service, name, Access::Write))
-}
-
-pub(crate) fn to_node(fields: &NodeFields) -> api::Node {
-    (&Node { fields: fields.clone(), ..Node::default() }).into()
-}
-
-/// Converts a check to Consul's form. The server adds the name and the tags of the check's service.
-pub(crate) fn to_check(node: &str, fields: &CheckFields) -> HealthCheck {
-    (&Check { node: node.to_owned(), fields: fields.clone(), ..Check::default() }).into()
 }

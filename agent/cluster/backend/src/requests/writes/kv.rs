@@ -2,13 +2,12 @@
 
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
-use agent_store::command::{Command, KvCommand, LockFields, Outcome};
-use bytes::Bytes;
+use agent_store::command::{Command, KvCommand, Outcome};
 use shared_acl::{Access, Authorizer, Resource};
-use shared_api::kv::KvPair;
 
 use super::{Change, Write};
 use crate::requests::Error;
+use crate::requests::consul::records::key_operation;
 use crate::requests::consul::{Caller, MethodCall, ReplyError};
 use crate::requests::writes::Decision;
 
@@ -37,7 +36,7 @@ impl Change for KvCommand {
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
-        let (op, entry) = operation(self);
+        let (op, entry) = key_operation(self);
         Ok(MethodCall::new(APPLY, caller.arguments().field("Op", op).field("DirEnt", &entry)))
     }
 
@@ -46,29 +45,5 @@ impl Change for KvCommand {
             Self::Set { .. } | Self::Delete { .. } | Self::DeleteTree { .. } => Outcome::Done,
             Self::Cas { .. } | Self::DeleteCas { .. } | Self::Lock(_) | Self::Unlock(_) => Outcome::Cas(decode(body)?),
         })
-    }
-}
-
-pub(crate) fn named(key: &str) -> KvPair {
-    KvPair { key: key.to_owned(), ..KvPair::default() }
-}
-
-/// Consul's name of an operation, and the key as its arguments have it.
-pub(crate) fn operation(command: &KvCommand) -> (&'static str, KvPair) {
-    let with = |key: &str, value: &Bytes, flags: u64| KvPair { value: value.clone(), flags, ..named(key) };
-    let held = |lock: &LockFields| KvPair {
-        session: Some(lock.session.to_string()),
-        ..with(&lock.key, &lock.value, lock.flags)
-    };
-    match command {
-        KvCommand::Set { key, value, flags } => ("set", with(key, value, *flags)),
-        KvCommand::Cas { key, value, flags, index } => {
-            ("cas", KvPair { modify_index: *index, ..with(key, value, *flags) })
-        }
-        KvCommand::Delete { key } => ("delete", named(key)),
-        KvCommand::DeleteCas { key, index } => ("delete-cas", KvPair { modify_index: *index, ..named(key) }),
-        KvCommand::DeleteTree { prefix } => ("delete-tree", named(prefix)),
-        KvCommand::Lock(lock) => ("lock", held(lock)),
-        KvCommand::Unlock(lock) => ("unlock", held(lock)),
     }
 }

@@ -10,11 +10,10 @@ pub mod kv;
 mod kv_history;
 pub mod login;
 pub mod operator;
+mod outcomes;
 pub mod prepared_query;
 pub mod session;
 pub mod txn;
-
-use std::fmt::Debug;
 
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
@@ -22,11 +21,11 @@ use agent_store::command::{Command, Outcome};
 use shared_acl::{Authorizer, Denial};
 use uuid::Uuid;
 
-use crate::requests::Error;
-use crate::requests::consul::{Caller, MethodCall, ReplyError};
-use crate::requests::wire::expected::Expected;
+use crate::requests::consul::{Caller, MethodCall, ReplyError, Server};
+use crate::requests::expected::Expected;
+use crate::requests::{AttemptError, Error};
 
-/// A write with the type of its reply, for [`Backend::apply`](crate::Backend::apply).
+/// A write with the type of its reply, for `Backend::apply`.
 pub trait Write {
     type Reply: Expected<Outcome>;
 
@@ -102,6 +101,23 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::AssignClusterId(command) => command,
         Command::History(command) => &**command,
         Command::Authored(authored) => change(&authored.command),
+    }
+}
+
+impl Server<'_> {
+    pub(crate) async fn write(&self, change: &dyn Change) -> Result<Outcome, AttemptError> {
+        if let Some(outcome) = change.known_outcome() {
+            return Ok(outcome);
+        }
+        match self.call(change.consul_call(self.caller).map_err(AttemptError::Permanent)?).await {
+            Ok(body) => {
+                change.decode(&body).map_err(|reason| AttemptError::MaybeApplied(self.garbage(&reason).error().clone()))
+            }
+            Err(failure) => match failure.error().origin() {
+                Error::Refused(text) => change.outcome_for_error(text).ok_or(failure),
+                _ => Err(failure),
+            },
+        }
     }
 }
 

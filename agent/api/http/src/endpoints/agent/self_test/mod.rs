@@ -40,7 +40,7 @@ pub(crate) async fn paths(request: ApiRequest) -> Result<Response, ErrorResponse
     test.probes.retain(|probe| !probe.node.is_empty() || matches!(probe.path, Path::Rpc | Path::CatalogSync));
     if !request.context.is_blocked("/v1/agent/monitor") {
         test.log = request.context.monitoring.logs.recent().into_iter().map(log_line).collect();
-        test.misses = request.backend.misses(&request.context.requests.block_endpoints).await?;
+        test.misses = request.backend.traffic().misses(&request.context.requests.block_endpoints).await?;
     }
     response::json(&request, &test)
 }

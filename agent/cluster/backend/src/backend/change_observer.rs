@@ -25,7 +25,7 @@ pub fn note_change(command: impl FnOnce() -> Command) {
     }
 }
 
-pub(crate) fn note(command: &Command) {
+pub(super) fn note(command: &Command) {
     // `try_with` fails if there is no observer, and nothing is to be done then.
     let _ = OBSERVER.try_with(|observer| of_command(command).inspect(|call| observer(call.method, &call.arguments)));
 }

@@ -1,0 +1,118 @@
+//! The servers that an agent can route to, and the sender and datacenter of its requests.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agent_gossip::Gossip;
+use shared_events::Role;
+use uuid::Uuid;
+
+use crate::acl::identity::Identity;
+use crate::acl::resolver::AccessControl;
+use crate::requests::Options;
+use crate::routing::federation::Federation;
+use crate::routing::follower_reads::FollowerReads;
+use crate::routing::server_pool::ServerPool;
+use crate::server::LocalServer;
+use crate::server::watches::Waiter;
+
+/// How long a blocking query waits after the loss of a server, if its index is above that of the next server's state.
+/// That is enough for a healthy follower to apply what the caller has already seen.
+const OLDER_STATE_WAIT: Duration = Duration::from_secs(1);
+
+/// Routes the requests of one sender. Clones are cheap, and share the servers.
+#[derive(Clone)]
+pub struct Router {
+    shared: Arc<Shared>,
+    pub(crate) options: Options,
+    pub(crate) identity: Identity,
+    /// The datacenter that requests are for, if it is another than this agent's.
+    pub(crate) other_datacenter: Option<Arc<str>>,
+    /// Whether addresses of other datacenters are translated (`translate_wan_addrs`). HTTP and DNS set this.
+    pub(crate) is_translating: bool,
+    /// Whether the requests come from another agent, which can turn to another server if this server refuses them.
+    pub(crate) serves_other_agent: bool,
+    /// The cluster of the other agent that has sent the request. No other cluster may execute it.
+    pub(crate) senders_cluster: Option<Uuid>,
+    /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
+    pub(crate) serves_console: bool,
+    /// The kind of waiter that blocking queries count as. Each kind has its own limit, on this agent and on the servers.
+    pub(crate) waiter: Waiter,
+}
+
+struct Shared {
+    /// This agent's own server. None on a client agent.
+    local: Option<Arc<LocalServer>>,
+    servers: ServerPool,
+    access: AccessControl,
+    /// Set on a server that has a WAN pool.
+    federation: OnceLock<Federation>,
+    follower_reads: FollowerReads,
+}
+
+impl Router {
+    /// Creates the router of the agent's own requests. On a server, also starts the rounds of follower reads.
+    pub(crate) fn start(
+        local: Option<Arc<LocalServer>>,
+        servers: ServerPool,
+        options: Options,
+        access: AccessControl,
+    ) -> Self {
+        let shared =
+            Shared { local, servers, access, federation: OnceLock::new(), follower_reads: FollowerReads::default() };
+        let router = Self {
+            shared: Arc::new(shared),
+            options,
+            identity: Identity::Agent,
+            other_datacenter: None,
+            is_translating: false,
+            serves_other_agent: false,
+            senders_cluster: None,
+            serves_console: false,
+            waiter: Waiter::Caller,
+        };
+        if router.is_server() {
+            router.start_read_rounds();
+        }
+        router
+    }
+
+    pub(crate) fn local(&self) -> Option<&LocalServer> {
+        self.shared.local.as_deref()
+    }
+
+    pub(crate) fn servers(&self) -> &ServerPool {
+        &self.shared.servers
+    }
+
+    pub(crate) fn access(&self) -> &AccessControl {
+        &self.shared.access
+    }
+
+    pub(super) fn follower_reads(&self) -> &FollowerReads {
+        &self.shared.follower_reads
+    }
+
+    pub(crate) fn federation(&self) -> Option<&Federation> {
+        self.shared.federation.get()
+    }
+
+    /// Lets a server reach the datacenters of the WAN pool.
+    pub(crate) fn federate(&self, wan: Gossip) {
+        if self.is_server() {
+            self.shared.federation.get_or_init(|| Federation::new(wan));
+        }
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.local().is_some_and(|server| server.status().raft.is_some_and(|raft| raft.role == Role::Leader))
+    }
+
+    pub(crate) fn is_server(&self) -> bool {
+        self.local().is_some()
+    }
+
+    pub(crate) fn older_state_wait(&self) -> Option<Duration> {
+        (!self.is_server() && self.servers().has_recent_loss()).then_some(OLDER_STATE_WAIT)
+    }
+}
