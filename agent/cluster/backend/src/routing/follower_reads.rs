@@ -14,7 +14,9 @@ use tokio::time::timeout;
 
 use crate::requests::Consistency;
 use crate::requests::operations::read_index::ReadIndex;
+use crate::routing::exchange::Exchange;
 use crate::routing::performing::Performing;
+use crate::routing::route::Route;
 use crate::routing::router::Router;
 use crate::server::LocalServer;
 use crate::server::freshness::Staleness;
@@ -64,7 +66,7 @@ pub(super) struct FollowerRead<'a> {
 
 impl FollowerReads {
     /// A blocking query always joins a round, so that it waits here and not at the leader.
-    pub(super) fn begin(&self, is_blocking: bool) -> FollowerRead<'_> {
+    fn begin(&self, is_blocking: bool) -> FollowerRead<'_> {
         let now = clock::now();
         let mut load = self.load.lock();
         if !is_blocking {
@@ -106,6 +108,18 @@ impl Drop for FollowerRead<'_> {
 }
 
 impl Router {
+    /// Begins a read that this follower may answer in place of the leader. The agent's own reads are forwarded, since
+    /// only the leader applies the agent's token to them.
+    pub(super) fn begin_follower_read(
+        &self,
+        route: &Route,
+        exchange: &mut dyn Exchange,
+    ) -> Option<(FollowerRead<'_>, Consistency)> {
+        let is_for_leader = matches!(route, Route::ToLeader(_)) && !self.is_agent();
+        let consistency = exchange.consistency_for_follower().filter(|_| is_for_leader)?;
+        Some((self.follower_reads().begin(exchange.wait().is_some()), consistency))
+    }
+
     pub(super) fn start_read_rounds(&self) {
         for consistency in MODES {
             let router = self.clone();

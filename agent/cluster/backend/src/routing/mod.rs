@@ -1,6 +1,7 @@
-//! Takes a request to where it can be answered, and decides what follows a failure. `execute` has the loop, `route` and
-//! `deadlines` its decisions.
+//! Takes a request to where it can be answered, and decides what follows a failure. `execute` has the loop,
+//! `attempt` one pass of it, and `route` and `deadlines` their decisions.
 
+mod attempt;
 pub(crate) mod call_table;
 pub(crate) mod consul_transport;
 pub(crate) mod deadlines;

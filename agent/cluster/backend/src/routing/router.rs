@@ -14,6 +14,7 @@ use crate::routing::federation::Federation;
 use crate::routing::follower_reads::FollowerReads;
 use crate::routing::server_pool::ServerPool;
 use crate::server::LocalServer;
+use crate::server::role::LocalRole;
 use crate::server::watches::Waiter;
 
 /// How long a blocking query waits after the loss of a server, if its index is above that of the next server's state.
@@ -79,6 +80,17 @@ impl Router {
 
     pub(crate) fn local(&self) -> Option<&LocalServer> {
         self.shared.local.as_deref()
+    }
+
+    pub(super) fn routed_server(&self) -> &LocalServer {
+        self.local().expect("`route` gives a client no route that needs a server")
+    }
+
+    pub(super) fn role(&self) -> LocalRole {
+        match self.local() {
+            Some(server) => server.role(),
+            None => LocalRole::Client { servers: self.servers().count() },
+        }
     }
 
     pub(crate) fn servers(&self) -> &ServerPool {
