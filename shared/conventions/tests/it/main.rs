@@ -4,6 +4,7 @@
 mod dependencies;
 mod documents;
 mod file_creation;
+mod layers;
 mod project;
 mod tidy;
 mod translations;

@@ -1,4 +1,4 @@
-//! Conventions of single files: the top level, names, headers, paths of one machine, layers.
+//! Conventions of single files: the top level, names, headers, paths of one machine.
 
 use super::project::texts;
 
@@ -7,8 +7,6 @@ const TOP: &[&str] =
     &["agent", "console", "shared", "assets", "Cargo.toml", "Cargo.lock", "LICENSE", "README.md", "Vagrantfile"];
 /// Names that do not describe the contents.
 const EMPTY_NAMES: &[&str] = &["common", "helper", "helpers", "manager", "misc", "util", "utils"];
-/// The folders of the HTTP API. Each may use only those before it.
-const HTTP_LAYERS: &[&str] = &["transport", "handler", "endpoints", "routing"];
 const CRATES_IO: &str = "registry+https://github.com/rust-lang/crates.io-index";
 
 fn top_level(file: &str) -> Option<String> {
@@ -76,21 +74,6 @@ fn forbidden_lines(file: &str, text: &str) -> Vec<String> {
     text.lines().enumerate().filter_map(check).collect()
 }
 
-/// Finds paths from a layer of the HTTP API to a later one, or to the root of the package, which re-exports them.
-fn upward_imports(file: &str, text: &str) -> Vec<String> {
-    let has_file = |layer: &&str| file.starts_with(&format!("agent/api/http/src/{layer}/"));
-    let Some(own) = HTTP_LAYERS.iter().position(has_file) else { return Vec::new() };
-    let (allowed, later) = HTTP_LAYERS.split_at(own + 1);
-    let is_in = |layers: &[&str], path: &str| layers.iter().any(|layer| path.starts_with(layer));
-    let is_upward = |line: &str| {
-        let by_root = line.split("crate::").skip(1).any(|path| !is_in(allowed, path) && !path.starts_with("tests::"));
-        let by_parent = line.split("super::").skip(1).any(|path| is_in(later, path));
-        by_root || by_parent
-    };
-    let breaches = text.lines().enumerate().filter(|(_, line)| is_upward(line));
-    breaches.map(|(at, _)| format!("{file}:{}: may use only {}", at + 1, allowed.join(", "))).collect()
-}
-
 fn breaches(file: &str, text: &str) -> Vec<String> {
     let mut found: Vec<String> = top_level(file).into_iter().chain(empty_name(file)).collect();
     found.extend(machine_path(file, text));
@@ -98,7 +81,6 @@ fn breaches(file: &str, text: &str) -> Vec<String> {
     if file.ends_with(".rs") {
         found.extend(header(file, text));
         found.extend(forbidden_lines(file, text));
-        found.extend(upward_imports(file, text));
     }
     found
 }
@@ -146,13 +128,4 @@ fn each_check_of_code_finds_its_violation() {
     );
     check(file, "//! x\n#[ignore = \"needs root\"]\nfn f() {}", &[]);
     check(file, "//! x\npub use shared_acl::X;", &["agent/state/store/src/kv.rs:2: a re-export of another package"]);
-}
-
-#[test]
-fn a_layer_of_the_http_api_may_not_use_a_later_one() {
-    let file = "agent/api/http/src/handler/error.rs";
-    check(file, "//! x\nuse crate::transport::wire;\nuse super::request;", &[]);
-    for path in ["crate::endpoints::kv", "crate::{Api, Caller}", "super::super::routing"] {
-        check(file, &format!("//! x\nuse {path};"), &[&format!("{file}:2: may use only transport, handler")]);
-    }
 }
