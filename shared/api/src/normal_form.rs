@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 use shared_go::json::{is_blank, is_empty};
+use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, aliased, field};
 
 type Fields = Map<String, Value>;
 
@@ -88,41 +89,48 @@ fn objects<'a>(given: &'a Fields, name: &str) -> impl Iterator<Item = &'a Fields
     given.get(name).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
 }
 
-/// Fields of a check's definition. Durations are given in nanoseconds.
-const DEFINITION: [&str; 26] = [
-    "Interval",
-    "OutputMaxSize",
-    "Timeout",
-    "DeregisterCriticalServiceAfter",
-    "HTTP",
-    "TLSSkipVerify",
-    "Header",
-    "Method",
-    "Body",
-    "TCP",
-    "ScriptArgs",
-    "DockerContainerID",
-    "Shell",
-    "GRPC",
-    "GRPCUseTLS",
-    "AliasNode",
-    "AliasService",
-    "TTL",
-    "TLSServerName",
-    "DisableRedirects",
-    "TCPUseTLS",
-    "UDP",
-    "H2PING",
-    "H2PingUseTLS",
-    "OSService",
-    "SessionName",
-];
+/// The fields of a check's definition in the catalog. Their order is that of the stored JSON: add new ones at the end.
+pub static CHECK_DEFINITION: Struct = Struct {
+    name: "HealthCheckDefinition",
+    go_type: "struct { Interval interface {}; Timeout interface {}; DeregisterCriticalServiceAfter interface {}; TTL interface {}; *structs.Alias }",
+    decoding: Decoding::Lenient,
+    fields: &[
+        // The names with `Duration` are those of a check in a transaction.
+        aliased("Interval", &["IntervalDuration"], GoType::Duration),
+        field("OutputMaxSize", GoType::Integer("uint", 0, u64::MAX as i128)),
+        aliased("Timeout", &["TimeoutDuration"], GoType::Duration),
+        aliased("DeregisterCriticalServiceAfter", &["DeregisterCriticalServiceAfterDuration"], GoType::Duration),
+        field("HTTP", TEXT),
+        field("TLSSkipVerify", GoType::Bool),
+        field("Header", TEXT_LIST_MAP),
+        field("Method", TEXT),
+        field("Body", TEXT),
+        field("TCP", TEXT),
+        field("ScriptArgs", TEXT_LIST),
+        field("DockerContainerID", TEXT),
+        field("Shell", TEXT),
+        field("GRPC", TEXT),
+        field("GRPCUseTLS", GoType::Bool),
+        field("AliasNode", TEXT),
+        field("AliasService", TEXT),
+        field("TTL", GoType::Duration),
+        field("TLSServerName", TEXT),
+        field("DisableRedirects", GoType::Bool),
+        field("TCPUseTLS", GoType::Bool),
+        field("UDP", TEXT),
+        field("H2PING", TEXT),
+        field("H2PingUseTLS", GoType::Bool),
+        field("OSService", TEXT),
+        field("SessionName", TEXT),
+    ],
+};
+
 /// The durations of a check's definition that Consul shows as a text such as `10s`.
 pub const SHOWN_DURATIONS: [&str; 3] = ["Interval", "Timeout", "DeregisterCriticalServiceAfter"];
 
-/// The definition of a check.
+/// The definition of a check. Durations are given in nanoseconds.
 pub fn check_definition(given: &Fields) -> Fields {
-    let mut fields = set_fields(given, &DEFINITION);
+    let mut fields = set_fields(given, CHECK_DEFINITION.fields.iter().map(|field| &field.name));
     for name in SHOWN_DURATIONS {
         if let Some(value) = fields.get_mut(name)
             && let Some(nanos) = value.as_i64()
@@ -139,8 +147,9 @@ fn duration(nanos: i64) -> String {
 }
 
 /// Copies the named fields in this order, without those that Go's `omitempty` leaves out.
-fn set_fields(given: &Fields, names: &[&str]) -> Fields {
-    let set = names.iter().filter_map(|name| Some(((*name).to_owned(), given.get(*name).filter(|v| !is_empty(v))?)));
+fn set_fields<'a>(given: &Fields, names: impl IntoIterator<Item = &'a &'a str>) -> Fields {
+    let set =
+        names.into_iter().filter_map(|name| Some(((*name).to_owned(), given.get(*name).filter(|v| !is_empty(v))?)));
     set.map(|(name, value)| (name, sorted(value))).collect()
 }
 

@@ -9,6 +9,7 @@ use agent_config::service_definition::{validate_ports, validate_weights};
 use agent_store::command::{
     CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields,
 };
+use shared_api::normal_form::CHECK_DEFINITION;
 use shared_api::service_options::{Locality, ServiceOptions, is_kept};
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 
@@ -56,7 +57,7 @@ pub(super) static CHECK: Struct = Struct {
         field("Type", TEXT),
         field("Interval", TEXT),
         field("Timeout", TEXT),
-        field("Definition", GoType::Struct(&check::DEFINITION)),
+        field("Definition", GoType::Struct(&CHECK_DEFINITION)),
         field("ExposedPort", MESH),
         field("Namespace", ENTERPRISE),
         field("Partition", ENTERPRISE),

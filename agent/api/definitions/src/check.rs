@@ -3,42 +3,7 @@
 
 use serde_json::{Map, Value};
 use shared_api::normal_form;
-use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, aliased, field};
-
-pub(super) static DEFINITION: Struct = Struct {
-    name: "HealthCheckDefinition",
-    go_type: "struct { Interval interface {}; Timeout interface {}; DeregisterCriticalServiceAfter interface {}; TTL interface {}; *structs.Alias }",
-    decoding: Decoding::Lenient,
-    fields: &[
-        // The names with `Duration` are those of a check in a transaction.
-        aliased("Interval", &["IntervalDuration"], GoType::Duration),
-        field("OutputMaxSize", GoType::Integer("uint", 0, u64::MAX as i128)),
-        aliased("Timeout", &["TimeoutDuration"], GoType::Duration),
-        aliased("DeregisterCriticalServiceAfter", &["DeregisterCriticalServiceAfterDuration"], GoType::Duration),
-        field("HTTP", TEXT),
-        field("TLSSkipVerify", GoType::Bool),
-        field("Header", TEXT_LIST_MAP),
-        field("Method", TEXT),
-        field("Body", TEXT),
-        field("TCP", TEXT),
-        field("ScriptArgs", TEXT_LIST),
-        field("DockerContainerID", TEXT),
-        field("Shell", TEXT),
-        field("GRPC", TEXT),
-        field("GRPCUseTLS", GoType::Bool),
-        field("AliasNode", TEXT),
-        field("AliasService", TEXT),
-        field("TTL", GoType::Duration),
-        field("TLSServerName", TEXT),
-        field("DisableRedirects", GoType::Bool),
-        field("TCPUseTLS", GoType::Bool),
-        field("UDP", TEXT),
-        field("H2PING", TEXT),
-        field("H2PingUseTLS", GoType::Bool),
-        field("OSService", TEXT),
-        field("SessionName", TEXT),
-    ],
-};
+use shared_go::unmarshal::Fields;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CheckDefinition {
@@ -48,7 +13,7 @@ pub(super) struct CheckDefinition {
     pub(super) json: String,
 }
 
-/// Converts fields of [`DEFINITION`] to Consul's normal form.
+/// Converts fields of [`normal_form::CHECK_DEFINITION`] to Consul's normal form.
 pub(super) fn normalize(given: Option<&Fields>) -> CheckDefinition {
     let fields = given.map(|given| normal_form::check_definition(given.as_map())).unwrap_or_default();
     let kind = infer_kind(&fields);
@@ -87,13 +52,15 @@ fn infer_kind(fields: &Map<String, Value>) -> &'static str {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use shared_api::normal_form::CHECK_DEFINITION;
     use shared_go::unmarshal;
 
     use super::*;
 
     #[track_caller]
     fn check(given: Value, kind: &'static str, definition: &str) {
-        let fields = unmarshal::parse(given.to_string().as_bytes(), &DEFINITION).map(|fields| normalize(Some(&fields)));
+        let fields =
+            unmarshal::parse(given.to_string().as_bytes(), &CHECK_DEFINITION).map(|fields| normalize(Some(&fields)));
         assert_eq!(fields, Ok(CheckDefinition { kind, json: definition.to_owned() }), "{given}");
     }
 
