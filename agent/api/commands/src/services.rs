@@ -188,40 +188,14 @@ fn body(service: &ServiceDefinition) -> Value {
 
 /// The request body for a check. Unset fields are left out, because older agents refuse unknown ones.
 fn check(check: &Check) -> Value {
-    let duration = |duration: std::time::Duration| shared_go::duration::format(duration);
     let mut body = json!({
         "CheckID": check.id,
         "Name": check.name,
         "Status": check.status.map(|status| status.as_str()).unwrap_or_default(),
         "Notes": check.notes,
-        "ScriptArgs": check.args,
-        "HTTP": check.http,
-        "Header": check.header,
-        "Method": check.method,
-        "Body": check.body,
-        "TCP": check.tcp,
-        "UDP": check.udp,
-        "Interval": duration(check.interval),
-        "Timeout": duration(check.timeout),
-        "TTL": duration(check.ttl),
-        "DockerContainerID": check.docker_container_id,
-        "Shell": check.shell,
-        "GRPC": check.grpc,
-        "GRPCUseTLS": check.grpc_use_tls,
-        "TLSSkipVerify": check.tls_skip_verify,
-        "AliasNode": check.alias_node,
-        "AliasService": check.alias_service,
-        "DeregisterCriticalServiceAfter": duration(check.deregister_critical_service_after),
-        "OutputMaxSize": check.output_max_size,
-        "SuccessBeforePassing": check.success_before_passing,
-        "FailuresBeforeCritical": check.failures_before_critical,
-        "FailuresBeforeWarning": check.failures_before_warning,
-        "TLSServerName": check.tls_server_name,
-        "DisableRedirects": check.disable_redirects,
-        "TCPUseTLS": check.tcp_use_tls,
-        "H2PING": check.h2ping,
     });
     if let Some(fields) = body.as_object_mut() {
+        fields.extend(check.to_consul(|span| shared_go::duration::format(span).into()));
         fields.retain(|_, value| !shared_go::unmarshal::is_zero(value) && *value != "0s");
     }
     if !check.h2ping.is_empty() {

@@ -1,8 +1,7 @@
 //! The Go structs into which Consul decodes the services of requests, with the checks of an agent's services.
 
-use shared_go::unmarshal::{
-    Decoding, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, TEXT_MAP, aliased, field,
-};
+use agent_config::check_definition::FIELDS;
+use shared_go::unmarshal::{Decoding, Field, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, aliased, field};
 
 use super::mesh::{CONNECT, PROXY};
 
@@ -83,59 +82,44 @@ static AGENT_ADDRESS: Struct = Struct {
     fields: &[field("Address", TEXT), field("Port", INT)],
 };
 
-/// The fields that all check definitions share. The macro's arguments are the additional fields in which a service's
-/// checks and standalone checks differ.
-macro_rules! check_fields {
-    ($($first:expr),*) => {
-        &[
-            $($first,)*
-            field("Name", TEXT),
-            field("Status", TEXT),
-            field("Notes", TEXT),
-            aliased("ServiceID", &["service_id"], TEXT),
-            aliased("ScriptArgs", &["args", "script_args"], TEXT_LIST),
-            field("HTTP", TEXT),
-            field("Header", TEXT_LIST_MAP),
-            field("Method", TEXT),
-            field("Body", TEXT),
-            field("TCP", TEXT),
-            field("UDP", TEXT),
-            field("Interval", GoType::Duration),
-            field("Timeout", GoType::Duration),
-            field("TTL", GoType::Duration),
-            aliased("DockerContainerID", &["docker_container_id"], TEXT),
-            field("Shell", TEXT),
-            field("GRPC", TEXT),
-            aliased("GRPCUseTLS", &["grpc_use_tls"], GoType::Bool),
-            aliased("TLSSkipVerify", &["tls_skip_verify"], GoType::Bool),
-            field("AliasNode", TEXT),
-            field("AliasService", TEXT),
-            aliased("DeregisterCriticalServiceAfter", &["deregister_critical_service_after"], GoType::Duration),
-            field("OutputMaxSize", INT),
-            field("SuccessBeforePassing", INT),
-            field("FailuresBeforeCritical", INT),
-            field("FailuresBeforeWarning", INT),
-            aliased("TLSServerName", &["tls_server_name"], TEXT),
-            aliased("DisableRedirects", &["disable_redirects"], GoType::Bool),
-            aliased("TCPUseTLS", &["tcp_use_tls"], GoType::Bool),
-            field("H2PING", TEXT),
-            aliased("H2PingUseTLS", &["h2ping_use_tls"], GoType::Bool),
-            aliased("OSService", &["os_service"], GoType::Unsupported("checks of Windows services are not supported")),
-            field("Namespace", ENTERPRISE),
-            field("Partition", ENTERPRISE),
-        ]
-    };
+/// The fields that all check definitions share, besides those of the table.
+const CHECK_OUTSIDE_TABLE: &[Field] = &[
+    field("Name", TEXT),
+    field("Status", TEXT),
+    field("Notes", TEXT),
+    aliased("ServiceID", &["service_id"], TEXT),
+    aliased("H2PingUseTLS", &["h2ping_use_tls"], GoType::Bool),
+    aliased("OSService", &["os_service"], GoType::Unsupported("checks of Windows services are not supported")),
+    field("Namespace", ENTERPRISE),
+    field("Partition", ENTERPRISE),
+];
+const SHARED_COUNT: usize = CHECK_OUTSIDE_TABLE.len() + FIELDS.len();
+
+/// Joins `own`, in which a service's checks and standalone checks differ, with the shared fields. A wrong `COUNT` does
+/// not compile.
+const fn check_fields<const COUNT: usize>(own: &[Field]) -> [Field; COUNT] {
+    let mut all = [field("", TEXT); COUNT];
+    let (first, shared) = all.split_at_mut(own.len());
+    let (table, last) = shared.split_at_mut(FIELDS.len());
+    first.copy_from_slice(own);
+    last.copy_from_slice(CHECK_OUTSIDE_TABLE);
+    let mut at = 0;
+    while at < FIELDS.len() {
+        table[at] = FIELDS[at].in_request();
+        at += 1;
+    }
+    all
 }
 
 static SERVICE_CHECK: Struct = Struct {
     name: "CheckType",
     go_type: "structs.CheckType",
     decoding: Decoding::Separate,
-    fields: check_fields!(
+    fields: &check_fields::<{ SHARED_COUNT + 3 }>(&[
         field("CheckID", GoType::Text("types.CheckID")),
         field("ProxyHTTP", MESH),
-        field("ProxyGRPC", MESH)
-    ),
+        field("ProxyGRPC", MESH),
+    ]),
 };
 
 /// A standalone check. Go decodes it, like a service, to an anonymous struct.
@@ -143,7 +127,7 @@ pub static AGENT_CHECK: Struct = Struct {
     name: "",
     go_type: "structs.CheckDefinition",
     decoding: Decoding::Separate,
-    fields: check_fields!(field("ID", GoType::Text("types.CheckID")), field("Token", TEXT)),
+    fields: &check_fields::<{ SHARED_COUNT + 2 }>(&[field("ID", GoType::Text("types.CheckID")), field("Token", TEXT)]),
 };
 
 /// A service as an agent takes it.

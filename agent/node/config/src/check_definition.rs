@@ -9,6 +9,9 @@ use agent_codec::is_default;
 use agent_store::command::{CheckFields, CheckStatus, CheckTiming, Secret, ServiceFields};
 use serde::{Deserialize, Serialize};
 
+use crate::check_field::Slot::{Bool, Header, Int, Span, Text, TextList};
+use crate::check_field::{CheckField, row};
+
 /// The ID of the check that puts a node into maintenance mode.
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 /// The prefix of the ID of the check that puts a service into maintenance mode. The ID of the service follows.
@@ -78,6 +81,61 @@ pub struct Check {
     #[serde(skip_serializing_if = "Secret::is_empty")]
     pub token: Secret,
 }
+
+/// The fields that say how a check runs. Configuration files, requests and Consul's data directory all take them from
+/// here; each has its own rules for the other fields. The order decides which invalid duration is reported.
+#[rustfmt::skip]
+pub const FIELDS: &[CheckField] = &[
+    row("ScriptArgs", "args", TextList(|it| &mut it.args), "", "Command to run, with its arguments.")
+        .aliases(&["args", "script_args"]),
+    row("HTTP", "http", Text(|it| &mut it.http), "", "URL to request."),
+    row("Header", "header", Header(|it| &mut it.header), "", "Headers of the HTTP request; each has a list of values."),
+    row("Method", "method", Text(|it| &mut it.method), "GET", "Method of the HTTP request."),
+    row("Body", "body", Text(|it| &mut it.body), "", "Body of the HTTP request."),
+    row("TCP", "tcp", Text(|it| &mut it.tcp), "", "Address to connect to, as `host:port`."),
+    row("UDP", "udp", Text(|it| &mut it.udp), "", "Address to send a packet to, as `host:port`."),
+    row("Interval", "interval", Span(|it| &mut it.interval), "", "Time between two runs of the check, at least 1s."),
+    row("Timeout", "timeout", Span(|it| &mut it.timeout), "(30s for scripts, otherwise 10s)",
+        "Longest time that one run may take."),
+    row("TTL", "ttl", Span(|it| &mut it.ttl), "", "The check turns critical when no report arrives for this long."),
+    row("DockerContainerID", "docker_container_id", Text(|it| &mut it.docker_container_id), "",
+        "Container to run args in, through Docker's API at `DOCKER_HOST` or its usual socket.")
+        .aliases(&["docker_container_id"]),
+    row("Shell", "shell", Text(|it| &mut it.shell), "", "")
+        .unneeded("commands in containers run without a shell; name one in args"),
+    row("GRPC", "grpc", Text(|it| &mut it.grpc), "", "Target of a gRPC health check, as `host:port/service`."),
+    row("GRPCUseTLS", "grpc_use_tls", Bool(|it| &mut it.grpc_use_tls), "false",
+        "Connects with TLS for the gRPC health check.")
+        .aliases(&["grpc_use_tls"]),
+    row("TLSSkipVerify", "tls_skip_verify", Bool(|it| &mut it.tls_skip_verify), "false", "Accepts any TLS certificate.")
+        .aliases(&["tls_skip_verify"]),
+    row("AliasNode", "alias_node", Text(|it| &mut it.alias_node), "(this node)",
+        "Node of alias_service; without that key, the node whose state this check copies."),
+    row("AliasService", "alias_service", Text(|it| &mut it.alias_service), "",
+        "ID of a service whose state this check copies."),
+    row("DeregisterCriticalServiceAfter", "deregister_critical_service_after",
+        Span(|it| &mut it.deregister_critical_service_after), "0s",
+        "Removes the service after it was critical for this long, at least 1m; 0s for never.")
+        .aliases(&["deregister_critical_service_after"]),
+    row("OutputMaxSize", "output_max_size", Int(|it| &mut it.output_max_size), "(same as check_output_max_size)",
+        "Maximum bytes of output to keep."),
+    row("SuccessBeforePassing", "success_before_passing", Int(|it| &mut it.success_before_passing), "0",
+        "Successes in a row to turn passing; a first result applies at once."),
+    row("FailuresBeforeCritical", "failures_before_critical", Int(|it| &mut it.failures_before_critical), "0",
+        "Failures in a row to turn critical; a first result applies at once."),
+    row("FailuresBeforeWarning", "failures_before_warning", Int(|it| &mut it.failures_before_warning),
+        "(same as failures_before_critical)", "Failures in a row to turn warning."),
+    row("TLSServerName", "tls_server_name", Text(|it| &mut it.tls_server_name), "(the host)",
+        "Name to send in the TLS handshake, and to verify.")
+        .aliases(&["tls_server_name"]),
+    row("DisableRedirects", "disable_redirects", Bool(|it| &mut it.disable_redirects), "false",
+        "Treats a redirect as critical instead of following it.")
+        .aliases(&["disable_redirects"]),
+    row("TCPUseTLS", "tcp_use_tls", Bool(|it| &mut it.tcp_use_tls), "false",
+        "Also requires a successful TLS handshake.")
+        .aliases(&["tcp_use_tls"]),
+    row("H2PING", "h2ping", Text(|it| &mut it.h2ping), "", "Address to send an HTTP/2 ping to, as `host:port`."),
+];
 
 /// How the status of a check is determined.
 #[derive(Clone, Debug, PartialEq, Eq)]

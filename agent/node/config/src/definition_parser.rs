@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
 use serde_json::{Value, json};
+use shared_go::duration::to_nanos;
 use shared_go::unmarshal::is_zero;
 
 use super::definition_schema::{CHECK, CHECKS, SERVICES};
 use super::errors::Form;
-use super::key::{Key, Support};
+use super::key::{Key, Kind, Support};
 use super::table::NO_MESH;
 use super::validate::{MetadataError, metadata_error};
 use super::values::Values;
 use super::{Checks, Notice, definition_repair};
-use crate::check_definition::{Check, CheckError, assign_to_service};
+use crate::check_definition::{Check, CheckError, FIELDS, assign_to_service};
 use crate::service_definition::{
     PortsError, ServiceDefinition, WeightError, validate_ports, validate_weights, with_ip_family_tags,
 };
@@ -200,52 +201,26 @@ fn node_check(value: &Value, scripts: bool) -> Result<Check, DefinitionError> {
 
 fn check(value: &Value) -> Result<Check, DefinitionError> {
     let name = text(value, "name");
-    if let Some(key) = unsupported_key(value, CHECK) {
+    if let Some(key) = unsupported_key(value, &CHECK) {
         return Err(DefinitionError::UnsupportedCheckKey { check: name, key });
     }
-    let status = match text(value, "status").as_str() {
-        "passing" => Some(CheckStatus::Passing),
-        "warning" => Some(CheckStatus::Warning),
-        "critical" => Some(CheckStatus::Critical),
-        _ => None,
-    };
-    let number = |key: &str| value[key].as_i64().unwrap_or(0);
-    let is = |key: &str| value[key].as_bool().unwrap_or(false);
-    let header = value["header"].as_object().into_iter().flatten();
+    let mut request = json!({});
+    for field in FIELDS {
+        let key = field.key.path;
+        request[field.name] = match field.key.kind {
+            Kind::Duration => to_nanos(duration(value, key)?).into(),
+            _ => value[key].clone(),
+        };
+    }
     Ok(Check {
         id: text(value, "id"),
+        name,
         notes: text(value, "notes"),
         service_id: text(value, "service_id"),
-        status,
-        args: texts(&value["args"]),
-        shell: text(value, "shell"),
-        docker_container_id: text(value, "docker_container_id"),
-        http: text(value, "http"),
-        method: text(value, "method"),
-        header: header.map(|(name, values)| (name.clone(), texts(values))).collect(),
-        body: text(value, "body"),
-        tls_skip_verify: is("tls_skip_verify"),
-        tcp: text(value, "tcp"),
-        udp: text(value, "udp"),
-        grpc: text(value, "grpc"),
-        grpc_use_tls: is("grpc_use_tls"),
-        alias_node: text(value, "alias_node"),
-        alias_service: text(value, "alias_service"),
-        interval: duration(value, "interval")?,
-        timeout: duration(value, "timeout")?,
-        ttl: duration(value, "ttl")?,
-        deregister_critical_service_after: duration(value, "deregister_critical_service_after")?,
-        output_max_size: number("output_max_size"),
-        success_before_passing: number("success_before_passing"),
-        failures_before_critical: number("failures_before_critical"),
-        failures_before_warning: number("failures_before_warning"),
-        tls_server_name: text(value, "tls_server_name"),
-        disable_redirects: is("disable_redirects"),
-        tcp_use_tls: is("tcp_use_tls"),
-        h2ping: text(value, "h2ping"),
+        status: CheckStatus::parse(&text(value, "status")),
         h2ping_is_plain: value["h2ping_use_tls"] == false,
         token: Secret::from(text(value, "token")),
-        name,
+        ..Check::from_request(&request.into())
     })
 }
 

@@ -2,14 +2,17 @@
 //!
 //! `document` calls [`read`]; `definition_parser` later turns the checked values into definitions.
 
+use std::sync::LazyLock;
+
 use serde_json::{Map, Value};
 
 use super::convert::{Format, convert, go_type, single};
 use super::errors::BadFile;
-use super::key::Kind::{Block, Bool, Duration, Int, Text, TextList, TextMap};
-use super::key::{Key, enterprise, ignored, refused, unneeded, works};
+use super::key::Kind::{Block, Bool, Int, Text, TextList, TextMap};
+use super::key::{Key, enterprise, ignored, refused, works};
 use super::lookup;
 use super::table::NO_MESH;
+use crate::check_definition::FIELDS;
 
 /// The key under which all service definitions are collected, also those written as `service`.
 pub(super) const SERVICES: &str = "services";
@@ -66,47 +69,26 @@ pub(super) const WEIGHTS: &[Key] = &[
     works("warning", Int, "1", "Weight while a check is in warning state."),
 ];
 
+/// All keys of a check, sorted.
+pub(super) static CHECK: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let mut keys: Vec<_> = FIELDS.iter().map(|field| field.key).collect();
+    keys.extend(CHECK_OUTSIDE_TABLE);
+    keys.sort_by_key(|key| key.path);
+    keys
+});
+
 #[rustfmt::skip]
-pub(super) const CHECK: &[Key] = &[
-    works("alias_node", Text, "(this node)",
-        "Node of alias_service; without that key, the node whose state this check copies."),
-    works("alias_service", Text, "", "ID of a service whose state this check copies."),
-    works("args", TextList, "", "Command to run, with its arguments."),
-    works("body", Text, "", "Body of the HTTP request."),
-    works("deregister_critical_service_after", Duration, "0s",
-        "Removes the service after it was critical for this long, at least 1m; 0s for never."),
-    works("disable_redirects", Bool, "false", "Treats a redirect as critical instead of following it."),
-    works("docker_container_id", Text, "",
-        "Container to run args in, through Docker's API at `DOCKER_HOST` or its usual socket."),
-    works("failures_before_critical", Int, "0", "Failures in a row to turn critical; a first result applies at once."),
-    works("failures_before_warning", Int, "(same as failures_before_critical)", "Failures in a row to turn warning."),
-    works("grpc", Text, "", "Target of a gRPC health check, as `host:port/service`."),
-    works("grpc_use_tls", Bool, "false", "Connects with TLS for the gRPC health check."),
-    works("h2ping", Text, "", "Address to send an HTTP/2 ping to, as `host:port`."),
+const CHECK_OUTSIDE_TABLE: &[Key] = &[
     works("h2ping_use_tls", Bool, "true", "Connects with TLS for the HTTP/2 ping."),
-    works("header", Block, "", "Headers of the HTTP request; each has a list of values."),
-    works("http", Text, "", "URL to request."),
     works("id", Text, "(same as name)", "ID of the check, unique on this agent."),
-    works("interval", Duration, "", "Time between two runs of the check, at least 1s."),
-    works("method", Text, "GET", "Method of the HTTP request."),
     works("name", Text, "", "Name of the check."),
     enterprise("namespace", Text),
     works("notes", Text, "", "Free-form description of the check."),
     refused("os_service", Text, "it checks a service of Windows"),
-    works("output_max_size", Int, "(same as check_output_max_size)", "Maximum bytes of output to keep."),
     enterprise("partition", Text),
     works("service_id", Text, "", "ID of the service that the check belongs to."),
-    unneeded("shell", Text, "commands in containers run without a shell; name one in args"),
     works("status", Text, "critical", "State before the first result: passing, warning or critical."),
-    works("success_before_passing", Int, "0", "Successes in a row to turn passing; a first result applies at once."),
-    works("tcp", Text, "", "Address to connect to, as `host:port`."),
-    works("tcp_use_tls", Bool, "false", "Also requires a successful TLS handshake."),
-    works("timeout", Duration, "(30s for scripts, otherwise 10s)", "Longest time that one run may take."),
-    works("tls_server_name", Text, "(the host)", "Name to send in the TLS handshake, and to verify."),
-    works("tls_skip_verify", Bool, "false", "Accepts any TLS certificate."),
     works("token", Text, "(the service's or the agent's token)", "Token that writes the check to the catalog."),
-    works("ttl", Duration, "", "The check turns critical when no report arrives for this long."),
-    works("udp", Text, "", "Address to send a packet to, as `host:port`."),
 ];
 
 /// Consul: names that older versions wrote in one word, and their present form.
@@ -126,7 +108,7 @@ fn nearest(name: &str) -> Option<&'static str> {
     if name == "script" {
         return Some("args");
     }
-    let known = SERVICE.iter().chain(CHECK).map(|key| key.path);
+    let known = SERVICE.iter().chain(CHECK.iter()).map(|key| key.path);
     lookup::most_similar(known.map(|known| (known, strsim::jaro_winkler(name, known))))
 }
 
@@ -208,7 +190,7 @@ impl<'a> Reader<'a> {
     }
 
     fn check(&mut self, path: &str, object: &Map<String, Value>) -> Value {
-        self.keys(path, object, CHECK, |reader, path, _, value| reader.block(path, value, Self::header))
+        self.keys(path, object, &CHECK, |reader, path, _, value| reader.block(path, value, Self::header))
     }
 
     fn header(&mut self, path: &str, object: &Map<String, Value>) -> Value {

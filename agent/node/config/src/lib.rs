@@ -11,6 +11,7 @@ mod backup;
 mod banner;
 mod builder;
 pub mod check_definition;
+pub mod check_field;
 mod contradictions;
 mod convert;
 mod debug_config;

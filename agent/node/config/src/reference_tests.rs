@@ -32,7 +32,7 @@ fn the_page_has_each_key_flag_and_provider() {
         ("keys", agent_keys()),
         ("tls", tls_blocks()),
         ("service", definition_keys(SERVICE_TABLES)),
-        ("check", definition_keys(&[("", CHECK)])),
+        ("check", definition_keys(&[("", &CHECK)])),
         ("providers", PROVIDERS.iter().map(provider).collect::<Vec<_>>().join("\n")),
         ("flags", grouped("flags", "meaning", OTHER_FLAGS.iter().map(|it| (code(&format!("-{}", it.name)), it.help)))),
         ("without effect", grouped("keys", "reason", KEYS.iter().filter_map(|it| Some((names(it), no_effect(it)?))))),

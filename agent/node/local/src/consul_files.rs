@@ -2,16 +2,17 @@
 //! report. `files` parses them when an agent starts on such a directory, and `handover` writes them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use agent_config::check_definition::{Check, Probe};
 use agent_config::service_definition::validate_weights;
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use shared_api::catalog::NodeService;
 use shared_api::service_options::{InService, ServiceOptions};
+use shared_go::duration::to_nanos;
+use shared_go::json::is_empty;
 
 use super::check_report::CheckReport;
 use super::file_error::FileError;
@@ -98,51 +99,24 @@ struct Entry {
     kind: String,
 }
 
-#[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Definition {
+    #[serde(rename = "Status")]
     status: String,
-    script_args: Option<Vec<String>>,
-    #[serde(rename = "HTTP")]
-    http: String,
-    header: Option<BTreeMap<String, Vec<String>>>,
-    method: String,
-    body: String,
-    #[serde(rename = "TCP")]
-    tcp: String,
-    #[serde(rename = "UDP")]
-    udp: String,
-    #[serde(rename = "GRPC")]
-    grpc: String,
-    #[serde(rename = "GRPCUseTLS")]
-    grpc_use_tls: bool,
-    #[serde(rename = "TLSSkipVerify")]
-    tls_skip_verify: bool,
-    alias_node: String,
-    alias_service: String,
-    #[serde(rename = "DockerContainerID")]
-    docker_container_id: String,
-    shell: String,
-    /// The interval in nanoseconds, the unit of all durations in these files.
-    interval: i64,
-    timeout: i64,
-    #[serde(rename = "TTL")]
-    ttl: i64,
-    deregister_critical_service_after: i64,
-    success_before_passing: i64,
-    failures_before_critical: i64,
-    failures_before_warning: i64,
-    #[serde(rename = "TLSServerName")]
-    tls_server_name: String,
-    disable_redirects: bool,
-    #[serde(rename = "TCPUseTLS")]
-    tcp_use_tls: bool,
-    #[serde(rename = "H2PING")]
-    h2ping: String,
     #[serde(rename = "H2PingUseTLS")]
     h2ping_use_tls: Option<bool>,
-    output_max_size: i64,
+    /// All other fields. Durations are in nanoseconds.
+    #[serde(flatten)]
+    fields: Map<String, Value>,
 }
+
+/// A written definition has these fields first, then the other fields of the table, and `OutputMaxSize` last.
+#[rustfmt::skip]
+const FIRST_FIELDS: &[&str] = &[
+    "ScriptArgs", "HTTP", "Header", "Method", "Body", "TCP", "UDP", "GRPC", "GRPCUseTLS", "TLSSkipVerify", "AliasNode",
+    "AliasService", "DockerContainerID", "Shell",
+];
 
 /// The contents of Consul's file `checks/state/HASH`: the last report of a TTL check.
 #[derive(Deserialize)]
@@ -189,6 +163,7 @@ pub(super) fn check(text: &[u8]) -> Result<Check, FileError> {
     let CheckFile { check: entry, chk_type, token } = parse(text)?;
     let is_maintenance = chk_type.is_none();
     let given = chk_type.unwrap_or_default();
+    let defined = Check::from_consul_file(&given.fields)?;
     let status = if given.status.is_empty() { None } else { Some(status(&given.status)?) };
     let check = Check {
         id: entry.id,
@@ -196,34 +171,9 @@ pub(super) fn check(text: &[u8]) -> Result<Check, FileError> {
         notes: entry.notes,
         service_id: entry.service_id,
         status: if is_maintenance { Some(CheckStatus::Critical) } else { status },
-        args: given.script_args.unwrap_or_default(),
-        shell: given.shell,
-        docker_container_id: given.docker_container_id,
-        http: given.http,
-        method: given.method,
-        header: given.header.unwrap_or_default(),
-        body: given.body,
-        tls_skip_verify: given.tls_skip_verify,
-        tcp: given.tcp,
-        udp: given.udp,
-        grpc: given.grpc,
-        grpc_use_tls: given.grpc_use_tls,
-        alias_node: given.alias_node,
-        alias_service: given.alias_service,
-        interval: nanos(given.interval),
-        timeout: nanos(given.timeout),
-        ttl: nanos(given.ttl),
-        deregister_critical_service_after: nanos(given.deregister_critical_service_after),
-        output_max_size: given.output_max_size,
-        success_before_passing: given.success_before_passing,
-        failures_before_critical: given.failures_before_critical,
-        failures_before_warning: given.failures_before_warning,
-        tls_server_name: given.tls_server_name,
-        disable_redirects: given.disable_redirects,
-        tcp_use_tls: given.tcp_use_tls,
-        h2ping_is_plain: !given.h2ping.is_empty() && given.h2ping_use_tls == Some(false),
-        h2ping: given.h2ping,
+        h2ping_is_plain: !defined.h2ping.is_empty() && given.h2ping_use_tls == Some(false),
         token,
+        ..defined
     };
     match check.fault() {
         _ if is_maintenance => Ok(check),
@@ -262,48 +212,22 @@ pub(super) fn to_check_file(check: &Check, service: Option<&ServiceFields>) -> V
 
 /// Converts a check to Consul's definition without the fields that have their defaults, because Consul skips a check
 /// with a field that its release does not know.
-fn to_sparse_definition(check: &Check) -> Value {
-    let defaults =
-        json!(Definition { failures_before_warning: check.failures_before_critical, ..Definition::default() });
-    let mut definition = json!(to_definition(check.clone()));
-    if let Some(fields) = definition.as_object_mut() {
-        fields.retain(|name, value| *value != defaults[name] && *value != 0);
+fn to_sparse_definition(check: &Check) -> Map<String, Value> {
+    let mut fields = check.to_consul(|span| to_nanos(span).into());
+    fields.retain(|_, value| value.is_array() || value.is_object() || !is_empty(value));
+    if check.failures_before_warning == check.failures_before_critical {
+        fields.shift_remove("FailuresBeforeWarning");
     }
+    if check.h2ping_is_plain {
+        fields.insert("H2PingUseTLS".to_owned(), false.into());
+    }
+    let last = fields.shift_remove_entry("OutputMaxSize");
+    let mut definition = Map::new();
+    definition.extend(check.status.map(|status| ("Status".to_owned(), status.as_str().into())));
+    definition.extend(FIRST_FIELDS.iter().filter_map(|name| fields.shift_remove_entry(*name)));
+    definition.extend(fields);
+    definition.extend(last);
     definition
-}
-
-fn to_definition(check: Check) -> Definition {
-    let nanos = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
-    Definition {
-        status: check.status.map(|status| status.as_str().to_owned()).unwrap_or_default(),
-        script_args: Some(check.args),
-        header: Some(check.header),
-        h2ping_use_tls: check.h2ping_is_plain.then_some(false),
-        h2ping: check.h2ping,
-        http: check.http,
-        method: check.method,
-        body: check.body,
-        tcp: check.tcp,
-        udp: check.udp,
-        grpc: check.grpc,
-        grpc_use_tls: check.grpc_use_tls,
-        tls_skip_verify: check.tls_skip_verify,
-        alias_node: check.alias_node,
-        alias_service: check.alias_service,
-        docker_container_id: check.docker_container_id,
-        shell: check.shell,
-        success_before_passing: check.success_before_passing,
-        failures_before_critical: check.failures_before_critical,
-        failures_before_warning: check.failures_before_warning,
-        tls_server_name: check.tls_server_name,
-        disable_redirects: check.disable_redirects,
-        tcp_use_tls: check.tcp_use_tls,
-        output_max_size: check.output_max_size,
-        interval: nanos(check.interval),
-        timeout: nanos(check.timeout),
-        ttl: nanos(check.ttl),
-        deregister_critical_service_after: nanos(check.deregister_critical_service_after),
-    }
 }
 
 pub(super) fn to_report_file(report: &CheckReport) -> Value {
@@ -328,12 +252,10 @@ fn status(text: &str) -> Result<CheckStatus, FileError> {
     all.into_iter().find(|status| status.as_str() == text).ok_or_else(|| FileError::InvalidStatus(text.to_owned()))
 }
 
-fn nanos(nanos: i64) -> Duration {
-    Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -405,6 +327,14 @@ mod tests {
             ..Check::default()
         };
         assert_eq!(check(text).expect("a valid file"), expected);
+    }
+
+    #[test]
+    fn a_definition_is_written_as_it_was_read() {
+        let definition = r#"{"Status":"passing","ScriptArgs":[],"Header":{},"TLSSkipVerify":true,"Shell":"sh","Interval":5,"FailuresBeforeCritical":3,"FailuresBeforeWarning":2,"H2PING":"a:1","H2PingUseTLS":false,"OutputMaxSize":9}"#;
+        let text = format!(r#"{{"Check":{{"CheckID":"c","Name":"c"}},"ChkType":{definition}}}"#);
+        let read = check(text.as_bytes()).expect("a valid file");
+        assert_eq!(to_check_file(&read, None)["ChkType"].to_string(), definition);
     }
 
     #[test]

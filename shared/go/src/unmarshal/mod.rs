@@ -17,6 +17,7 @@ pub use self::fields::Fields;
 use self::parser::{Json, OutOfRange};
 
 /// The Go type of a value. The names appear in error messages.
+#[derive(Clone, Copy)]
 pub enum GoType {
     Text(&'static str),
     /// An integer type: its Go name, minimum and maximum.
@@ -71,6 +72,7 @@ pub enum Decoding {
     Lenient,
 }
 
+#[derive(Clone, Copy)]
 pub struct Field {
     pub name: &'static str,
     /// Alternative names. They apply if the value under `name` is absent or empty.
