@@ -111,13 +111,6 @@ struct Definition {
     fields: Map<String, Value>,
 }
 
-/// A written definition has these fields first, then the other fields of the table, and `OutputMaxSize` last.
-#[rustfmt::skip]
-const FIRST_FIELDS: &[&str] = &[
-    "ScriptArgs", "HTTP", "Header", "Method", "Body", "TCP", "UDP", "GRPC", "GRPCUseTLS", "TLSSkipVerify", "AliasNode",
-    "AliasService", "DockerContainerID", "Shell",
-];
-
 /// The contents of Consul's file `checks/state/HASH`: the last report of a TTL check.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -221,13 +214,8 @@ fn to_sparse_definition(check: &Check) -> Map<String, Value> {
     if check.h2ping_is_plain {
         fields.insert("H2PingUseTLS".to_owned(), false.into());
     }
-    let last = fields.shift_remove_entry("OutputMaxSize");
-    let mut definition = Map::new();
-    definition.extend(check.status.map(|status| ("Status".to_owned(), status.as_str().into())));
-    definition.extend(FIRST_FIELDS.iter().filter_map(|name| fields.shift_remove_entry(*name)));
-    definition.extend(fields);
-    definition.extend(last);
-    definition
+    fields.extend(check.status.map(|status| ("Status".to_owned(), status.as_str().into())));
+    fields
 }
 
 pub(super) fn to_report_file(report: &CheckReport) -> Value {
@@ -334,7 +322,8 @@ mod tests {
         let definition = r#"{"Status":"passing","ScriptArgs":[],"Header":{},"TLSSkipVerify":true,"Shell":"sh","Interval":5,"FailuresBeforeCritical":3,"FailuresBeforeWarning":2,"H2PING":"a:1","H2PingUseTLS":false,"OutputMaxSize":9}"#;
         let text = format!(r#"{{"Check":{{"CheckID":"c","Name":"c"}},"ChkType":{definition}}}"#);
         let read = check(text.as_bytes()).expect("a valid file");
-        assert_eq!(to_check_file(&read, None)["ChkType"].to_string(), definition);
+        let expected: Value = serde_json::from_str(definition).expect("JSON");
+        assert_eq!(to_check_file(&read, None)["ChkType"], expected);
     }
 
     #[test]
