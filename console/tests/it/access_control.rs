@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use console_fixture::{self as fixture, assert_hides, assert_shows};
 use console_ui::connection::{ConnectionError, ConnectionState, Listing};
 use console_ui::polled::Polled;
 use serde_json::json;
 
 use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, Reply, Request, TestClient, hashicorp, status};
-use crate::fixture;
 use crate::pty::run_without_terminal;
-use crate::scenarios::{assert_hides, assert_shows};
 use crate::tables::cluster;
 
 /// The texts for an unknown token: that of Consul 1.8 and Quorate, and that of current Consul.

@@ -1,5 +1,6 @@
 //! Pasted text, and text typed into the wrong window, must not change a cluster.
 
+use console_fixture::{self as fixture, Scenario, assert_shows};
 use console_ui::actions::forecast::Forecast;
 use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::keymap;
@@ -10,9 +11,6 @@ use crossterm::event::{KeyCode, KeyEvent};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::service_impact::ServiceImpact;
 use shared_events::{Body, MemberEvent, MemberStatus};
-
-use crate::fixture::{self, Scenario};
-use crate::scenarios::assert_shows;
 
 /// Ordinary texts that contain all keys that change something.
 const TEXTS: [&str; 6] = [

@@ -1,14 +1,14 @@
 //! Agents that restart, with or without their data, or as another cluster.
 
+use console_fixture::{
+    self as fixture, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won,
+};
 use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
 use console_ui::msg::{Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
 use serde_json::json;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
-
-use crate::fixture::{self, IDS, Scenario, member, progress, raft_state, t, won};
-use crate::scenarios::{assert_hides, assert_shows};
 
 /// The agent of [`fixture::single`] is unreachable from second 30 to 60, then returns as `id` in this state.
 fn restart(id: &str, state: RaftState, past: Option<ElectionRecord>) -> Scenario {

@@ -1,11 +1,10 @@
 //! The terminal is told once of each change for the worse, on whatever screen.
 
+use console_fixture::{self as fixture, IDS, Scenario, crowded_checks, member};
 use console_ui::alerts::{Alerts, Channel};
 use console_ui::connection::ConnectionError;
 use console_ui::polled::Polled;
 use shared_events::{Body, MemberEvent, MemberStatus};
-
-use crate::fixture::{self, IDS, Scenario, crowded_checks, member};
 
 struct Watched {
     scenario: Scenario,

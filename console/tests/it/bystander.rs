@@ -15,12 +15,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use agent_launcher::{Agent, scratch};
+use console_fixture as fixture;
 use console_ui::keymap::commands::{self, Run};
 use console_ui::msg::Action;
 use tempfile::TempDir;
 
 use crate::dev_agent::{DevAgent, GOSSIP_KEY, TOKEN};
-use crate::fixture;
 use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
 
 const CLIENT: &str = "far-client";

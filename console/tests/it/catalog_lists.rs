@@ -1,5 +1,6 @@
 //! The lists that the palette opens, and sidecars.
 
+use console_fixture as fixture;
 use console_ui::kind::ObjectKind;
 use console_ui::msg::Screen;
 use console_ui::polled::Polled;
@@ -8,7 +9,6 @@ use console_ui::subjects::catalog::intentions::INTENTIONS;
 use serde_json::json;
 
 use crate::dev_agent::DevAgent;
-use crate::fixture;
 use crate::links::shows;
 
 #[test]

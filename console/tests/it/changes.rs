@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use console_fixture::{self as fixture, Scenario, t};
 use console_ui::connection::{AgentId, ConnectionError};
 use console_ui::msg::{CatalogWatch, Effect, Msg, Screen};
 use console_ui::polled::Polled;
@@ -17,7 +18,6 @@ use shared_events::Level;
 
 use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, Reply, TestClient, hashicorp, json, status};
-use crate::fixture::{self, Scenario, t};
 use crate::pseudo_terminal::eventually;
 
 fn report(origin: Origin, changes: Vec<Change>) -> Polled {

@@ -1,12 +1,11 @@
 //! The Compare screen: two agents side by side, before and during a network partition.
 
+use console_fixture::{self as fixture, Scenario, answer, peers, t};
 use console_ui::connection::{AgentId, ConnectionError, Identity};
 use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
 use console_ui::polled::{AgentView, Polled};
 use console_ui::update::refresh_derived;
 use serde_json::json;
-
-use crate::fixture::{self, Scenario, answer, peers, t};
 
 /// The report of `srv-N`: its leader, and the servers that it considers alive.
 fn view(at: usize, term: u64, leader: Option<usize>, alive: &[usize]) -> AgentView {

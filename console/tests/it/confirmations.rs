@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, listed, t};
 use console_ui::keymap::TABLE;
 use console_ui::keymap::commands::{self, Run};
 use console_ui::msg::{Action, Effect, Msg};
@@ -14,10 +15,8 @@ use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
 
-use crate::fixture::{self, Scenario, listed, t};
 use crate::key_values::{answered, edited, store};
 use crate::operations::send_probed_agent;
-use crate::scenarios::{assert_hides, assert_shows};
 
 type Dialog = fn() -> Scenario;
 

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use console_client::headless::Target;
+use console_fixture::{
+    self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t, won,
+};
 use console_ui::connection::{AgentKind, ConnectionState, Identity};
 use console_ui::model::discovery::Discover;
 use console_ui::msg::{Action, TimeStep};
@@ -14,8 +17,6 @@ use shared_cluster::timeline::Phase;
 use shared_events::*;
 
 use crate::fake_agent::{FakeAgent, Reply, Request, hashicorp, json as reply};
-use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t, won};
-use crate::scenarios::{assert_hides, assert_shows};
 
 fn first_line(scenario: &mut Scenario) -> String {
     scenario.screen(120, 36).lines().nth(2).expect("a third line").to_owned()

@@ -1,5 +1,6 @@
 //! Dialogs wait for the forecast of their change, and take several marked nodes together.
 
+use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, check, member, t};
 use console_ui::actions::forecast::Change;
 use console_ui::change_request::{AddressProbe, ProbeResult, Response};
 use console_ui::connection::{ConnectionError, Identity};
@@ -9,9 +10,7 @@ use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::service_impact::{Disruption, ServiceImpact, ServiceLoss, Visibility};
 use shared_events::MemberStatus;
 
-use crate::fixture::{self, IDS, Scenario, check, member, t};
 use crate::operations::{send_member, send_probed_agent, send_response, success};
-use crate::scenarios::{assert_hides, assert_shows};
 
 fn outage() -> ServiceImpact {
     let loss = ServiceLoss {

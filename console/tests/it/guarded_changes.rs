@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use console_client::jobs::{self, forecast};
 use console_client::plan::job;
+use console_fixture::{self as fixture, Scenario, answer, assert_hides, assert_shows, listed, t};
 use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::kind::ObjectKind;
 use console_ui::msg::{Effect, Msg};
@@ -17,8 +18,6 @@ use serde_json::{Value, json};
 use shared_client::Settings;
 
 use crate::dev_agent::{DevAgent, TOKEN};
-use crate::fixture::{self, Scenario, answer, listed, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 const NOW_MS: i64 = 60_000;
 const READ: &str = "operator = \"read\"\n";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use console_fixture::{self as fixture, IDS, Scenario, answer, t};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
 use console_ui::model::discovery::Discover;
 use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
@@ -11,8 +12,6 @@ use console_ui::update::refresh_derived;
 use serde_json::json;
 use shared_cluster::election::{Election, OutageDuration, Outcome};
 use shared_events::VoteAnswer::{Granted, Refused, Silent};
-
-use crate::fixture::{self, IDS, Scenario, answer, t};
 
 /// Sends the follower's own Raft state, in which it last heard from the leader `silent` ago.
 fn stats(scenario: &mut Scenario, agent: u8, ms: i64, term: u64, silent: &str, leader: &str) {

@@ -1,12 +1,12 @@
 //! Stepping back in time, and events from servers that are not in use.
 
+use console_fixture::{
+    self as fixture, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won,
+};
 use console_ui::connection::AgentId;
 use console_ui::msg::{Effect, Msg};
 use console_ui::polled::Polled;
 use shared_events::*;
-
-use crate::fixture::{self, IDS, Scenario, member, progress, raft_state, t, won};
-use crate::scenarios::{assert_hides, assert_shows};
 
 fn fails(scenario: &mut Scenario, ms: i64, at: usize) {
     let state = member(&format!("srv-{}", at + 1), &format!("172.20.20.1{at}"), IDS[at], MemberStatus::Failed);

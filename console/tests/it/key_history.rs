@@ -1,5 +1,6 @@
 //! The history of keys on screen, and restores from it.
 
+use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
 use console_ui::actions::forecast::{Change, Forecast};
 use console_ui::msg::{Effect, Msg};
 use console_ui::subjects::keys::plan::{HistoryRestore, Intent, PlanEvent, Proposal};
@@ -10,10 +11,8 @@ use shared_cluster::mark::Mark;
 
 use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, hashicorp};
-use crate::fixture::{self, Scenario, t};
 use crate::plans::{offer, proposal_of, propose, requested, run};
 use crate::pseudo_terminal::console;
-use crate::scenarios::{assert_hides, assert_shows};
 use crate::screens::check;
 use crate::tasks::{close_after, confirm};
 

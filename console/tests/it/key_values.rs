@@ -1,5 +1,6 @@
 //! The Keys screen: folders, values, and changes that never overwrite those of somebody else.
 
+use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
 use console_ui::change_request::Response;
 use console_ui::msg::{Effect, KeyWatch, Msg};
 use console_ui::polled::{Polled, SessionEntry};
@@ -8,10 +9,8 @@ use shared_api::kv::KvPair;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::{Body, LockEvent, SessionEnd, SessionEvent, SessionIdentity};
 
-use crate::fixture::{self, Scenario, t};
 use crate::plans::{offer, proposal_of, requested};
 use crate::pseudo_terminal::Launch;
-use crate::scenarios::{assert_hides, assert_shows};
 use crate::screens::check;
 
 const PORT_80: &[u8] = b"{\"port\": 80}\n";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use console_fixture::{self as fixture, Scenario};
 use console_ui::kind::ObjectKind;
 use console_ui::kind::detail::Field;
 use console_ui::kind::object::ObjectRef;
@@ -15,8 +16,6 @@ use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::update::navigation;
 use serde_json::json;
-
-use crate::fixture::{self, Scenario};
 
 #[test]
 fn names_are_unique_and_every_screen_has_a_kind() {

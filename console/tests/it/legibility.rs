@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, member};
 use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
 use console_ui::model::Colors;
 use console_ui::msg::{Msg, PollError, Source};
@@ -9,9 +10,6 @@ use console_ui::polled::{EntryNode, Polled};
 use console_ui::subjects::metrics::state::Sample;
 use ratatui::style::Modifier;
 use shared_events::*;
-
-use crate::fixture::{self, IDS, Scenario, member};
-use crate::scenarios::{assert_hides, assert_shows};
 
 #[test]
 fn overview_names_failing_services_and_requests_only_them() {

@@ -1,5 +1,6 @@
 //! From object to object with `enter` and `esc`, marks, raw JSON, hidden values and answers.
 
+use console_fixture::{self as fixture, Scenario};
 use console_ui::lookup::Lookup;
 use console_ui::model::place::Overlay;
 use console_ui::msg::{Action, Effect, Msg};
@@ -13,8 +14,6 @@ use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
 use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
-
-use crate::fixture::{self, Scenario};
 
 #[track_caller]
 pub(crate) fn shows(scenario: &mut Scenario, texts: &[&str]) -> String {

@@ -1,5 +1,6 @@
 //! The lists of all panes: filters, sort order and columns work the same on each.
 
+use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, member};
 use console_ui::kind::ObjectKind;
 use console_ui::msg::{Action, CopyFormat, Effect, Msg};
 use console_ui::subjects::catalog::config_entries::CONFIG_ENTRIES;
@@ -13,9 +14,6 @@ use console_ui::subjects::services::kind::SERVICES;
 use console_ui::update::update;
 use serde_json::json;
 use shared_events::{Body, Level, MemberEvent, MemberStatus};
-
-use crate::fixture::{self, Scenario, member};
-use crate::scenarios::{assert_hides, assert_shows};
 
 /// Keys that give each list the focus, in a wide terminal.
 const LISTS: [(&str, &ObjectKind); 8] = [

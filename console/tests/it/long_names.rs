@@ -1,6 +1,7 @@
 //! The screens and dialogs with the names and numbers of a production cluster.
 
-use crate::fixture::{self, Scenario};
+use console_fixture::{self as fixture, Scenario};
+
 use crate::screens::check;
 
 /// The node with the only healthy instance of payments-api, and the last row of Members.

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use console_client::discovery;
+use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, t};
 use console_platform::executor::Executor;
 use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
 use console_ui::model::discovery::Discover;
@@ -14,9 +15,7 @@ use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fake_agent::{FakeAgent, TestClient, hashicorp, status};
-use crate::fixture::{self, AGENT, IDS, Scenario, member, t};
 use crate::pseudo_terminal::PROGRAM;
-use crate::scenarios::{assert_hides, assert_shows};
 
 fn raft_address(server: usize) -> String {
     format!("172.20.20.1{server}:8300")

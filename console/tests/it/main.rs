@@ -25,7 +25,6 @@ mod fake_agent;
 mod files;
 mod files_of_teams;
 mod first_line;
-mod fixture;
 mod forecasts;
 mod guarded_changes;
 mod hashicorp_elections;

@@ -1,11 +1,9 @@
 //! The dialog of a migration, played as messages.
 
+use console_fixture::{self as fixture, Scenario, assert_shows, t};
 use console_ui::job::MigrationEvent;
 use console_ui::msg::{Effect, Msg};
 use shared_cluster::mark::Mark;
-
-use crate::fixture::{self, Scenario, t};
-use crate::scenarios::assert_shows;
 
 fn planned() -> Scenario {
     let mut scenario = fixture::healthy();

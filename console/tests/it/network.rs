@@ -1,10 +1,9 @@
 //! The Network screen: suspicions with their accusers, and round trips between all pairs.
 
+use console_fixture::{self as fixture, Scenario, answer, member};
 use console_ui::polled::Polled;
 use serde_json::json;
 use shared_events::*;
-
-use crate::fixture::{self, Scenario, answer, member};
 
 #[track_caller]
 fn check(name: &str, scenario: &mut Scenario, (width, height): (u16, u16)) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use console_client::inquiry::backup_file;
 use console_client::restore;
+use console_fixture::{self as fixture, Scenario, t};
 use console_platform::executor::Executor;
 use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
 use console_ui::subjects::keys::plan::{Intent, Proposal};
@@ -14,7 +15,6 @@ use serde_json::json;
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fake_agent::{FakeAgent, status};
-use crate::fixture::{self, Scenario, t};
 use crate::key_history::reply;
 use crate::plans::{self, propose, settings};
 use crate::pseudo_terminal::console;

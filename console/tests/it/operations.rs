@@ -1,5 +1,6 @@
 //! Operations on members: the confirmation dialog, the request, and how its result is followed.
 
+use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, t};
 use console_ui::actions::Confirmation;
 use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
@@ -11,9 +12,6 @@ use ratatui::backend::TestBackend;
 use serde_json::json;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::*;
-
-use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 pub(crate) fn success() -> Response {
     Response::Answered { status: 200, text: String::new(), warning: None }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, check, member, t};
 use console_ui::msg::{Msg, PollError, Source};
 use console_ui::polled::{CheckAge, CheckAges, Polled};
 use console_ui::subjects::overview::kind::ATTENTION;
@@ -11,8 +12,6 @@ use shared_api::conditions::{Condition, Conditions, Kind};
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::dev_agent::DevAgent;
-use crate::fixture::{self, AGENT, IDS, Scenario, check, member, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 const REFUSED: &str = r#"Get "http://172.20.20.31/up": dial tcp 172.20.20.31:80: connect: connection refused"#;
 

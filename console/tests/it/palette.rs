@@ -1,5 +1,6 @@
 //! The command palette: what it finds, and what it runs.
 
+use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows};
 use console_ui::actions::AnyAction;
 use console_ui::keymap::{self, TABLE, commands};
 use console_ui::kind::detail::Field;
@@ -10,9 +11,6 @@ use console_ui::msg::{Action, DemoAction, Effect, Msg, Screen};
 use console_ui::update;
 use crossterm::event::{KeyCode, KeyEvent};
 use shared_cluster::operation::OperationKind;
-
-use crate::fixture::{self, Scenario};
-use crate::scenarios::{assert_hides, assert_shows};
 
 /// Types a command and runs it.
 fn run(scenario: &mut Scenario, text: &str) -> Vec<Effect> {

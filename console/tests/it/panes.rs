@@ -1,5 +1,6 @@
 //! The figures, keys and columns that a pane shows, and those that it leaves out.
 
+use console_fixture::{self as fixture, assert_hides, assert_shows, t};
 use console_ui::msg::Msg;
 use console_ui::polled::Polled;
 use console_ui::subjects::access::locks::LOCKS;
@@ -12,8 +13,6 @@ use serde_json::json;
 use shared_cluster::election::OutageDuration;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
-use crate::fixture::{self, t};
-use crate::scenarios::{assert_hides, assert_shows};
 use crate::screens::working_day;
 
 #[test]

@@ -1,5 +1,8 @@
 //! Partitions: the verdict is that of the cluster, or is labelled as one agent's view.
 
+use console_fixture::{
+    self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t,
+};
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
 use console_ui::model::discovery::Discover;
 use console_ui::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
@@ -10,9 +13,6 @@ use shared_cluster::impact::CrashResult;
 use shared_cluster::timeline::Phase;
 use shared_diagnosis::Culprit;
 use shared_events::*;
-
-use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 const ADDRESSES: [&str; 3] = ["172.20.20.10:8500", "172.20.20.11:8500", "172.20.20.12:8500"];
 /// The election of term 41, ten minutes before the console started.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use console_client::jobs::forecast;
 use console_client::plan::job;
+use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
 use console_plan::journal::Journal;
 use console_plan::object::{Content, Name, State, Stored};
 use console_plan::{Plan, Wanted};
@@ -19,8 +20,6 @@ use shared_client::Settings;
 use shared_cluster::mark::Mark;
 
 use crate::dev_agent::{DevAgent, TOKEN};
-use crate::fixture::{self, Scenario, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 pub(crate) fn settings(address: &str) -> Settings {
     Settings { address: address.to_owned(), token: Some(TOKEN.into()), ..Settings::default() }

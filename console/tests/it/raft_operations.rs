@@ -1,5 +1,8 @@
 //! Operations on Raft: leadership transfer, removal of a peer and recovery; and leaders without a quorum.
 
+use console_fixture::{
+    self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, progress, raft_state, t,
+};
 use console_ui::actions::Confirmation;
 use console_ui::change_request::Response;
 use console_ui::connection::{AgentId, Destination};
@@ -10,9 +13,6 @@ use crossterm::event::KeyEvent;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
-
-use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, progress, raft_state, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 fn send_response(scenario: &mut Scenario, ms: i64, id: u64, status: u16, text: &str) {
     let response = Response::Answered { status, text: text.into(), warning: None };

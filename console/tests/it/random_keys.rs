@@ -7,6 +7,7 @@
 
 use std::time::{Duration, Instant};
 
+use console_fixture::{self as fixture, Scenario, t};
 use console_ui::actions::Confirmation;
 use console_ui::keymap;
 use console_ui::msg::{Effect, Msg};
@@ -14,8 +15,6 @@ use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-
-use crate::fixture::{self, Scenario, t};
 
 const CLUSTERS: [fn() -> Scenario; 9] = [
     fixture::connecting,

@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, check, member, t};
 use console_recording::{Limits, Recorder, Recording, Writer};
 use console_ui::connection::{AgentId, AgentKind, ConnectionState, Listing};
 use console_ui::model::discovery::Discover;
@@ -16,9 +17,7 @@ use shared_client::Settings;
 use shared_events::*;
 
 use crate::dev_agent::{DevAgent, TOKEN};
-use crate::fixture::{self, AGENT, IDS, Scenario, check, member, t};
 use crate::pseudo_terminal::{Launch, eventually};
-use crate::scenarios::{assert_hides, assert_shows};
 
 const MINUTE: i64 = 60_000;
 

@@ -1,5 +1,6 @@
 //! The decisions of a rolling restart, played as messages.
 
+use console_fixture::{self as fixture, IDS, Scenario, assert_shows, member, progress, t};
 use console_ui::connection::{AgentId, AgentKind, Identity, Route};
 use console_ui::job::{Job, Outcome};
 use console_ui::model::agent::Agent;
@@ -8,9 +9,6 @@ use console_ui::model::task::TaskState;
 use console_ui::msg::Msg;
 use shared_cluster::mark::Mark;
 use shared_events::{Body, MemberEvent, MemberStatus};
-
-use crate::fixture::{self, IDS, Scenario, member, progress, t};
-use crate::scenarios::assert_shows;
 
 /// A scenario in which srv-1 leads, and a rolling restart has begun.
 struct Restart {

@@ -1,5 +1,8 @@
 //! Sends messages to the model and checks the screen and the effects.
 
+use console_fixture::{
+    self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won,
+};
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::model::place::Overlay;
 use console_ui::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
@@ -8,24 +11,6 @@ use console_ui::subjects::instances::kind::INSTANCES;
 use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::services::kind::SERVICES;
 use shared_events::*;
-
-use crate::fixture::{self, AGENT, IDS, Scenario, member, progress, raft_state, t, won};
-
-#[track_caller]
-pub(crate) fn assert_shows(scenario: &mut Scenario, expected: &[&str]) {
-    let screen = scenario.screen(120, 36);
-    for text in expected {
-        assert!(screen.contains(text), "{text:?} is not on:\n{screen}");
-    }
-}
-
-#[track_caller]
-pub(crate) fn assert_hides(scenario: &mut Scenario, unexpected: &[&str]) {
-    let screen = scenario.screen(120, 36);
-    for text in unexpected {
-        assert!(!screen.contains(text), "{text:?} is on:\n{screen}");
-    }
-}
 
 #[test]
 fn leader_failure_and_election_are_shown() {

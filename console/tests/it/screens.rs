@@ -3,6 +3,7 @@
 //! One snapshot holds one screen; its folder names fixture and size, its file the keys. After a change, run the tests
 //! with `INSTA_UPDATE=always` and review the difference as a user would.
 
+use console_fixture::{self as fixture, Scenario, text};
 use console_ui::polled::Polled;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
 use console_ui::subjects::access::policies::POLICIES;
@@ -14,8 +15,6 @@ use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier};
 use serde_json::json;
 use shared_events::{Body, ElectionEvent, MemberEvent, MemberStatus};
-
-use crate::fixture::{self, Scenario, text};
 
 /// Compares the screens that these keys open at one size.
 #[track_caller]

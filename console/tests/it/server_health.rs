@@ -1,12 +1,10 @@
 //! Server health and contact times on the Raft screen, from autopilot and from the leader's events.
 
+use console_fixture::{self as fixture, AGENT, IDS, Scenario, answer, assert_hides, assert_shows, progress, t};
 use console_ui::msg::{Msg, PollError, Source};
 use console_ui::polled::Polled;
 use serde_json::json;
 use shared_api::operator::AutopilotConfiguration;
-
-use crate::fixture::{self, AGENT, IDS, Scenario, answer, progress, t};
-use crate::scenarios::{assert_hides, assert_shows};
 
 /// Autopilot's health of three servers, of which the third is down.
 fn health(is_healthy: bool) -> Polled {

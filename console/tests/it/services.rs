@@ -1,5 +1,9 @@
 //! The Services screen: counts, requests, status history and maintenance.
 
+use console_fixture::{
+    self as fixture, AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, member, service_check, t,
+    web,
+};
 use console_ui::change_request::{AddressProbe, ProbeResult, Response};
 use console_ui::connection::{Destination, Identity};
 use console_ui::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, ServerKind, Source};
@@ -7,9 +11,6 @@ use console_ui::polled::Polled;
 use console_ui::update::refresh_derived;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::*;
-
-use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, member, service_check, t, web};
-use crate::scenarios::{assert_hides, assert_shows};
 
 const BAD: &str = "HTTP GET http://10.0.0.2/health: 503 Service Unavailable";
 

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use console_fixture::{
+    self as fixture, AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, serf, t, web,
+};
 use console_ui::connection::RetryJoin;
 use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
 use console_ui::subjects::raft::recovery;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
-
-use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, serf, t, web};
-use crate::scenarios::{assert_hides, assert_shows};
 
 fn service_names(names: &[&str]) -> Polled {
     Polled::Services(names.iter().map(|name| ((*name).to_owned(), vec![])).collect::<BTreeMap<_, _>>())

@@ -1,13 +1,12 @@
 //! Draws every screen, dialog and state at every size, also when the terminal's size differs from the model's.
 
+use console_fixture::{self as fixture, Scenario};
 use console_ui::msg::Msg;
 use console_ui::view;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
-
-use crate::fixture::{self, Scenario};
 
 type Make = fn() -> Scenario;
 

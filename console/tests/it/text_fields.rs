@@ -1,13 +1,11 @@
 //! The cursor and the editing keys of dialogs, filters and the palette.
 
+use console_fixture::{self as fixture, Scenario, assert_shows};
 use console_ui::change_request::AddressProbe;
 use console_ui::msg::Effect;
 use console_ui::text_width;
 use ratatui::style::Modifier;
 use shared_cluster::change_request::ChangeRequest;
-
-use crate::fixture::{self, Scenario};
-use crate::scenarios::assert_shows;
 
 /// The keys that open a field, and the text in front of it.
 const FIELDS: [(&str, &str); 5] =

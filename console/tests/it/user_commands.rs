@@ -1,14 +1,13 @@
 //! The commands of `console.toml`: their variables, their guards, and a run in a terminal.
 
 use console_config::configuration::Configuration;
+use console_fixture::{self as fixture, Scenario, assert_shows, member};
 use console_ui::msg::{Action, Effect, Msg};
 use console_ui::update::update;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::dev_agent::{DevAgent, TOKEN};
-use crate::fixture::{self, Scenario, member};
 use crate::pseudo_terminal::Launch;
-use crate::scenarios::assert_shows;
 
 /// Selects a member of this name. `C-o` runs the script.
 fn on_member(name: &str, script: &str) -> Scenario {

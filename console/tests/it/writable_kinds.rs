@@ -1,5 +1,6 @@
 //! `E`, `e` and `X` on every writable kind, and the restore of a whole snapshot: a model against a real agent.
 
+use console_fixture::{self as fixture, answer, assert_hides};
 use console_plan::document::ObjectType;
 use console_ui::actions::Confirmation;
 use console_ui::connection::AgentKind;
@@ -13,10 +14,8 @@ use console_ui::subjects::catalog::queries::QUERIES;
 use serde_json::{Value, json};
 
 use crate::dev_agent::{DevAgent, TOKEN};
-use crate::fixture::{self, answer};
 use crate::guarded_changes::Operator;
 use crate::pseudo_terminal::eventually;
-use crate::scenarios::assert_hides;
 
 /// The node of the agent in use, in the fixture and for real.
 const NODE: &str = "srv-1";

@@ -16,6 +16,7 @@ const PURE: &[&str] = &[
     "agent-state-file",
     "agent-store",
     "agent-swim",
+    "console-fixture",
     "console-plan",
     "console-ui",
     "shared-acl",
