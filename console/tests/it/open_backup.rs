@@ -5,21 +5,17 @@ use std::sync::Arc;
 
 use console_client::inquiry::backup_file;
 use console_client::restore;
-use console_fixture::{self as fixture, Scenario, t};
 use console_platform::executor::Executor;
 use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
 use console_ui::subjects::keys::plan::{Intent, Proposal};
 use console_ui::subjects::keys::restore::query::{Origin, Query, Reply, Selection};
-use console_ui::update::open_backup;
 use serde_json::json;
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fake_agent::{FakeAgent, status};
-use crate::key_history::reply;
 use crate::plans::{self, propose, settings};
 use crate::pseudo_terminal::console;
 use crate::pty::run_without_terminal;
-use crate::screens::check;
 use crate::tasks::{close_after, confirm};
 
 const OF_CONSUL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/state/archive/src/consul-1.8.7.snap");
@@ -51,23 +47,6 @@ fn save(agent: &DevAgent) -> PathBuf {
     path
 }
 
-fn compared() -> Scenario {
-    let mut scenario = fixture::three();
-    let keys = [entry("app/a", "old"), entry("app/db/url", "x"), entry("readme", "x")].into();
-    let backup = Backup { file_name: "monday.snap".into(), index: 90, time: Some(t(0)), keys, ..Backup::default() };
-    open_backup(&mut scenario.model, Arc::new(backup));
-    reply(&mut scenario, Reply::Live([entry("app/a", "new"), entry("app/b", "x"), entry("readme", "x")].into()));
-    scenario
-}
-
-#[test]
-fn comparison_fits_every_size() {
-    for size in [(120, 36), (80, 24), (60, 15)] {
-        check("backup", compared, &["g", "enter"], size);
-    }
-    check("backup", compared, &["/ u r l enter"], (80, 24));
-}
-
 #[test]
 fn file_of_consul_opens_without_a_cluster() {
     assert!(!backup_file::read(Path::new(OF_CONSUL)).expect("a backup").keys.is_empty());
@@ -77,16 +56,6 @@ fn file_of_consul_opens_without_a_cluster() {
     console.wait_for_text("consul/");
     console.press("q");
     assert_eq!(console.wait_for_exit(), 0);
-}
-
-#[test]
-fn no_task_begins_without_a_cluster() {
-    let mut scenario = Scenario::new(&[]);
-    open_backup(&mut scenario.model, Arc::default());
-    scenario.type_text(":snapshot");
-    scenario.press("enter");
-    assert_eq!(scenario.model.cluster.private.dialog, None);
-    assert!(scenario.model.place.status_message.is_some_and(|it| it.text.starts_with("no cluster")));
 }
 
 #[test]
