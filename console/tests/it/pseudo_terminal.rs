@@ -4,9 +4,10 @@
 
 use std::io::{Read, Write};
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
+use agent_launcher::reserve_core;
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -31,13 +32,8 @@ pub(crate) struct Console {
     terminal: Box<dyn MasterPty + Send>,
     /// The terminal's modes before the start.
     modes: String,
-    /// The lock that lets only one demo run at a time. It is held until this demo has ended.
-    demo_lock: Option<MutexGuard<'static, ()>>,
+    is_demo: bool,
 }
-
-/// Lets only one demo run at a time. Each runs five agents, and on two cores several demos would delay each other's
-/// heartbeats.
-static ONE_DEMO_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 pub(crate) struct Launch<'a> {
     pub(crate) arguments: &'a [&'a str],
@@ -62,8 +58,10 @@ impl Launch<'_> {
 
     fn spawn(self, mut command: CommandBuilder) -> Console {
         let is_demo = self.arguments.first() == Some(&"demo");
-        // A lock poisoned by a failed test is still usable: that test has ended its demo.
-        let demo_lock = is_demo.then(|| ONE_DEMO_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner));
+        if is_demo {
+            // A demo runs five agents. More demos than cores would delay each other's heartbeats.
+            reserve_core();
+        }
         let size = PtySize { rows: 36, cols: 120, pixel_width: 0, pixel_height: 0 };
         let pair = native_pty_system().openpty(size).expect("a terminal");
         command.args(self.arguments);
@@ -104,7 +102,7 @@ impl Launch<'_> {
             }
         });
         let child = pair.slave.spawn_command(command).expect("the console");
-        Console { screen, keys, child, terminal: pair.master, modes, demo_lock }
+        Console { screen, keys, child, terminal: pair.master, modes, is_demo }
     }
 }
 
@@ -235,7 +233,7 @@ impl Drop for Console {
     fn drop(&mut self) {
         // Let a demo end by itself first: `kill` allows only a quarter of a second, which on a busy machine is too
         // short for a demo to remove its files.
-        if self.demo_lock.is_some() && matches!(self.child.try_wait(), Ok(None)) {
+        if self.is_demo && matches!(self.child.try_wait(), Ok(None)) {
             self.signal(Signal::TERM);
             self.signal(Signal::CONT);
             let end = Instant::now() + PATIENCE;
