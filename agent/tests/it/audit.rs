@@ -129,7 +129,8 @@ fn full_stalled_and_unwritable_sinks_stop_neither_the_agent_nor_another_sink() {
         "good": { "path": good.join("audit.json"), "rotate_bytes": 100_000, "rotate_max_files": 2 },
     });
     let config = json!({ "audit": { "enabled": true, "sink": sinks } }).to_string();
-    let mut agent = Agent::start(dir.path(), &["-dev", "-hcl", &config]);
+    // At the level of `-dev`, the agent's log would get each of the long requests too.
+    let mut agent = Agent::start(dir.path(), &["-dev", "-log-level=info", "-hcl", &config]);
     let long = ["at", "cas", "id", "keys", "node", "raw", "wan"].map(|name| format!("{name}={}", "x".repeat(2_000)));
     for _ in 0..640 {
         assert_eq!(agent.get(&format!("/v1/agent/services?{}", long.join("&"))).status, 200);
