@@ -309,6 +309,7 @@ fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the header is compared with the time that has passed")]
 fn last_contact_counts_from_the_last_message_of_the_leader() {
+    simulate!();
     let cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     let cut_off = &cluster.servers[(leader + 1) % 3];

@@ -10,7 +10,7 @@ use crate::dns::questions;
 use crate::login::ask;
 use crate::streaming::gauge;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
-use crate::support::{Agent, eventually, http_request_with, own_address, scratch};
+use crate::support::{Agent, eventually, http_request_with, own_address, scratch, simulate};
 use crate::tls::{STRICT, make_certificates, settings, start_servers};
 
 const USE_CACHE: &str = "-hcl=dns_config { use_cache = true }";
@@ -31,6 +31,7 @@ fn register(agent: &Agent, address: &str) {
 
 #[test]
 fn discovery_max_stale_answers_catalog_and_health_without_a_leader() {
+    simulate!();
     let dir = scratch();
     let config = dir.path().join("config.hcl");
     std::fs::write(&config, "discovery_max_stale = \"5m\"\nperformance { rpc_hold_timeout = \"1s\" }").unwrap();
@@ -49,6 +50,7 @@ fn discovery_max_stale_answers_catalog_and_health_without_a_leader() {
 
 #[test]
 fn a_client_answers_for_nodes_and_prepared_queries_without_servers() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let mut server = server_with_acls(dirs[0].path());
     let client = client(dirs[1].path(), &server, &[ACL, USE_CACHE, r#"-hcl=acl { tokens { dns = "root" } }"#]);
@@ -90,6 +92,7 @@ fn dns_reuses_the_result_of_a_prepared_query_for_cache_max_age() {
 
 #[test]
 fn caches_and_blocking_queries_follow_a_server_with_an_older_state() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let mut server = server(dirs[0].path(), &[]);
     let client = client(dirs[1].path(), &server, &[USE_CACHE]);
@@ -133,6 +136,7 @@ fn caches_and_blocking_queries_follow_a_server_with_an_older_state() {
 
 #[test]
 fn the_cache_outlasts_a_remote_datacenter_within_the_down_policy() {
+    simulate!();
     let dirs = [scratch(), scratch(), scratch()];
     let mut primary = server_with_acls(dirs[0].path());
     register(&primary, "10.0.0.1");
@@ -207,6 +211,7 @@ fn checks_show_the_certificate_of_the_agent_if_that_is_enabled() {
 
 #[test]
 fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let mut server = server_with_acls(dir.path());
@@ -229,7 +234,7 @@ fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() 
 
 #[test]
 fn answers_beyond_the_subscriptions_are_revalidated_and_outlast_the_servers() {
-    crate::support::simulate!();
+    simulate!();
     let dirs = [scratch(), scratch()];
     let mut server = server(dirs[0].path(), &[]);
     let client = client(dirs[1].path(), &server, &[]);

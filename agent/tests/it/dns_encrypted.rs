@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +10,10 @@ use agent_tls::Certificates;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use shared_x509::verifier::{Verifier, crypto_provider};
+use tokio::runtime::Runtime;
 
 use crate::dns::{lines, over, questions, serve};
-use crate::support::{eventually, run_alone};
+use crate::support::{eventually, run_command, simulate};
 
 const LONGEST: Duration = Duration::from_secs(30);
 /// The queries of the test. Each name has one answer, so the order of records does not matter.
@@ -26,8 +26,7 @@ svcnode.service.consul A; web1.node.consul TXT";
 fn certificates() -> Certificates {
     let directory = tempfile::tempdir().unwrap();
     for line in ["tls ca create", "tls cert create -server"] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-        let made = command.current_dir(&directory).args(line.split(' ')).output().unwrap();
+        let made = run_command(directory.path(), line.split(' '), &[]);
         assert!(made.status.success(), "{made:?}");
     }
     let path = |name: &str| directory.path().join(name).display().to_string();
@@ -100,38 +99,41 @@ fn wait_for_end(mut stream: impl Read) {
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn silent_and_foreign_clients_are_closed_and_counted() {
-    let certificates = certificates();
-    let served = serve(agent_config::Dns::default()).await;
-    for (protocol, name) in [(Encrypted::Tls, "dot"), (Encrypted::Https, "h2")] {
-        let (server, handle) = served.encrypted(protocol, &certificates).await;
-        let question = questions("web1.node.consul A").remove(0).bytes();
-        let mut http = plain(server);
-        http.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-        let mut dns = plain(server);
-        dns.write_all(&[&[0, 40][..], &question].concat()).unwrap();
-        let silent = plain(server);
-        let silent_inside = connect(server, name);
-        let mut half = connect(server, name);
-        half.write_all(if name == "dot" { &[0, 40, 1, 2, 3] } else { b"PRI * HTTP/2.0\r\n" }).unwrap();
-        let ended = [
-            std::thread::spawn(|| wait_for_end(http)),
-            std::thread::spawn(|| wait_for_end(dns)),
-            std::thread::spawn(|| wait_for_end(silent)),
-            std::thread::spawn(|| wait_for_end(silent_inside)),
-            std::thread::spawn(|| wait_for_end(half)),
-        ];
-        for thread in ended {
-            thread.join().unwrap();
+#[test]
+fn silent_and_foreign_clients_are_closed_and_counted() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let certificates = certificates();
+        let served = serve(agent_config::Dns::default()).await;
+        for (protocol, name) in [(Encrypted::Tls, "dot"), (Encrypted::Https, "h2")] {
+            let (server, handle) = served.encrypted(protocol, &certificates).await;
+            let question = questions("web1.node.consul A").remove(0).bytes();
+            let mut http = plain(server);
+            http.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+            let mut dns = plain(server);
+            dns.write_all(&[&[0, 40][..], &question].concat()).unwrap();
+            let silent = plain(server);
+            let silent_inside = connect(server, name);
+            let mut half = connect(server, name);
+            half.write_all(if name == "dot" { &[0, 40, 1, 2, 3] } else { b"PRI * HTTP/2.0\r\n" }).unwrap();
+            let ended = [
+                std::thread::spawn(|| wait_for_end(http)),
+                std::thread::spawn(|| wait_for_end(dns)),
+                std::thread::spawn(|| wait_for_end(silent)),
+                std::thread::spawn(|| wait_for_end(silent_inside)),
+                std::thread::spawn(|| wait_for_end(half)),
+            ];
+            for thread in ended {
+                thread.join().unwrap();
+            }
+            eventually("failed handshakes", || handle.counters().tls_failed(), |failed| *failed == 3);
+            // DNS over HTTPS counts one more incomplete message than DNS over TLS, because it also counts the client that
+            // stays silent after the TLS handshake.
+            let expected = if name == "dot" { 1 } else { 2 };
+            eventually("broken messages", || handle.counters().tcp_incomplete(), |cut| *cut == expected);
         }
-        eventually("failed handshakes", || handle.counters().tls_failed(), |failed| *failed == 3);
-        // DNS over HTTPS counts one more incomplete message than DNS over TLS, because it also counts the client that
-        // stays silent after the TLS handshake.
-        let expected = if name == "dot" { 1 } else { 2 };
-        eventually("broken messages", || handle.counters().tcp_incomplete(), |cut| *cut == expected);
-    }
-    assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+        assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+    });
 }
 
 /// Sends queries until the server takes no more, and reads nothing.
@@ -140,19 +142,21 @@ fn flood(mut stream: StreamOwned<ClientConnection, TcpStream>, question: &[u8]) 
     while stream.write_all(&framed).is_ok() {}
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_reads_is_closed_and_counted() {
-    run_alone();
-    let certificates = certificates();
-    let served = serve(agent_config::Dns::default()).await;
-    let (server, handle): (_, Handle) = served.encrypted(Encrypted::Tls, &certificates).await;
-    let question = questions("many.service.consul A tcp").remove(0).bytes();
-    let stream = connect(server, "dot");
-    let flooding = std::thread::spawn(move || flood(stream, &question));
-    eventually("broken messages", || handle.counters().tcp_incomplete(), |cut| *cut == 1);
-    flooding.join().unwrap();
-    let asked = questions("web1.node.consul A").remove(0);
-    let answer = lines(&over(&mut connect(server, "dot"), &asked.bytes()));
-    assert!(answer[0].starts_with("NoError"), "{answer:?}");
-    assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+#[test]
+fn a_client_that_never_reads_is_closed_and_counted() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let certificates = certificates();
+        let served = serve(agent_config::Dns::default()).await;
+        let (server, handle): (_, Handle) = served.encrypted(Encrypted::Tls, &certificates).await;
+        let question = questions("many.service.consul A tcp").remove(0).bytes();
+        let stream = connect(server, "dot");
+        let flooding = std::thread::spawn(move || flood(stream, &question));
+        eventually("broken messages", || handle.counters().tcp_incomplete(), |cut| *cut == 1);
+        flooding.join().unwrap();
+        let asked = questions("web1.node.consul A").remove(0);
+        let answer = lines(&over(&mut connect(server, "dot"), &asked.bytes()));
+        assert!(answer[0].starts_with("NoError"), "{answer:?}");
+        assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+    });
 }

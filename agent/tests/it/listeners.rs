@@ -10,7 +10,7 @@ use rustls::{ClientConnection, NamedGroup, StreamOwned};
 use shared_x509::verifier::Verifier;
 
 use crate::support::single_server::server;
-use crate::support::{Agent, scratch};
+use crate::support::{Agent, scratch, simulate};
 use crate::tls::{make_certificates, settings};
 
 /// The test's time limit. It is shorter than all default time-outs, so that only a configured one can end a connection
@@ -51,6 +51,7 @@ fn max_header_bytes_lowers_and_raises_the_limit() {
 
 #[test]
 fn idle_timeout_closes_a_connection_but_not_during_a_blocking_query() {
+    simulate!();
     let dir = scratch();
     let agent = server(dir.path(), &[r#"-hcl=http_config { idle_timeout = "1s" write_timeout = "1s" }"#]);
     for stream in [PATHS[1], "/v1/catalog/nodes?index=9999&wait=2s"].map(|path| send(&agent, &get(path))) {
@@ -60,6 +61,7 @@ fn idle_timeout_closes_a_connection_but_not_during_a_blocking_query() {
 
 #[test]
 fn read_timeouts_end_incomplete_requests_but_not_idle_connections() {
+    simulate!();
     let dir = scratch();
     let agent = server(dir.path(), &[r#"-hcl=http_config { read_header_timeout = "1s" read_timeout = "2s" }"#]);
     let idle = PATHS.map(|path| send(&agent, &get(path)));

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use agent_simulator::simulate;
 use console_client::QUEUE_CAPACITY;
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::msg::{Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
 use shared_events::Level;
+use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -159,16 +161,19 @@ async fn new_log_level_reopens_the_stream() {
     assert!(streams[0].target.contains("level=info") && streams[1].target.contains("level=debug"), "{streams:?}");
 }
 
-#[tokio::test]
-async fn hanging_agent_is_detected_before_the_stream_times_out() {
-    let fake = FakeAgent::new(|request| match request.path() {
-        "/v1/agent/events" => Reply::OpenStream(format!("{}{SNAPSHOT_END}", leader_confirmed(1))),
-        _ => Reply::Silence,
+#[test]
+fn hanging_agent_is_detected_before_the_stream_times_out() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let fake = FakeAgent::new(|request| match request.path() {
+            "/v1/agent/events" => Reply::OpenStream(format!("{}{SNAPSHOT_END}", leader_confirmed(1))),
+            _ => Reply::Silence,
+        });
+        let mut client = TestClient::new(&[&fake.address]);
+        client.wait_for_link("a Quorate agent", |link| matches!(link, ConnectionState::Live { .. })).await;
+        // The ping must detect the hanging agent, since the timeout of the stream is longer than this test waits.
+        assert_eq!(client.wait_for_lost().await, (AGENT, ConnectionError::TimedOut));
     });
-    let mut client = TestClient::new(&[&fake.address]);
-    client.wait_for_link("a Quorate agent", |link| matches!(link, ConnectionState::Live { .. })).await;
-    // The ping must detect the hanging agent, since the timeout of the stream itself is longer than this test waits.
-    assert_eq!(client.wait_for_lost().await, (AGENT, ConnectionError::TimedOut));
 }
 
 #[tokio::test]
@@ -319,22 +324,25 @@ async fn another_agent_is_used_until_the_operator_switches_back() {
     assert_eq!(client.wait_for_link("the second agent again", is_live).await, AgentId(1));
 }
 
-#[tokio::test]
-async fn stream_is_closed_when_nobody_reads_its_messages() {
-    let flood = leader_confirmed(1).repeat(64);
-    let closed = Arc::new(Notify::new());
-    let notifier = closed.clone();
-    let fake = FakeAgent::new(move |request| match request.path() {
-        "/v1/agent/events" => Reply::Flood(flood.clone(), notifier.clone()),
-        _ => status(404, ""),
+#[test]
+fn stream_is_closed_when_nobody_reads_its_messages() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let flood = leader_confirmed(1).repeat(64);
+        let closed = Arc::new(Notify::new());
+        let notifier = closed.clone();
+        let fake = FakeAgent::new(move |request| match request.path() {
+            "/v1/agent/events" => Reply::Flood(flood.clone(), notifier.clone()),
+            _ => status(404, ""),
+        });
+        let mut client = TestClient::new(&[&fake.address]);
+        client.wait_for_link("a Quorate agent", |link| matches!(link, ConnectionState::Live { .. })).await;
+        // Reads no message until the client has closed the connection.
+        timeout(PATIENCE, closed.notified()).await.expect("the client closes the stream");
+        assert_eq!(client.messages.len(), QUEUE_CAPACITY);
+        let (_, error) = client.wait_for_lost().await;
+        assert!(matches!(&error, ConnectionError::Other(why) if why.contains("faster than this console")), "{error:?}");
     });
-    let mut client = TestClient::new(&[&fake.address]);
-    client.wait_for_link("a Quorate agent", |link| matches!(link, ConnectionState::Live { .. })).await;
-    // Reads no message until the client has closed the connection.
-    timeout(PATIENCE, closed.notified()).await.expect("the client closes the stream");
-    assert_eq!(client.messages.len(), QUEUE_CAPACITY);
-    let (_, error) = client.wait_for_lost().await;
-    assert!(matches!(&error, ConnectionError::Other(why) if why.contains("faster than this console")), "{error:?}");
 }
 
 #[tokio::test]
