@@ -1,6 +1,6 @@
 //! Checks that every text of the console and of the agent's pages has a Chinese one, with the same values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::project::texts;
 
@@ -47,13 +47,17 @@ fn unescaped(text: &str) -> String {
 fn differences(files: &[(String, String)], table: &BTreeMap<String, String>) -> (Vec<String>, Vec<String>) {
     let mut code = String::new();
     let mut missing = Vec::new();
+    let mut literals = BTreeSet::new();
     for (path, text) in files {
         let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let is_missing = |text: &String| !table.contains_key(text) && text.chars().any(char::is_alphabetic);
         missing.extend(translated(text).filter(is_missing).map(|text| format!("{path}: {text:?}")));
+        literals.extend(translated(text));
         code.push_str(&unescaped(text));
     }
-    let unused = table.keys().filter(|text| !code.contains(text.as_str())).cloned().collect();
+    // A search of all the code is slow, so it is only for the texts that no `t!` names.
+    let is_used = |text: &String| literals.contains(text) || code.contains(text.as_str());
+    let unused = table.keys().filter(|text| !is_used(text)).cloned().collect();
     (missing, unused)
 }
 
