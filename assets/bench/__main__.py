@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import platform
+import random
 import re
 import resource
 import signal
@@ -109,6 +110,7 @@ def parse() -> argparse.Namespace:
     add("--reps", type=int, help="repetitions (default: 5, or 1 for production, conditions, counts, training, bulk…)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
     add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
+    add("--seed", type=int, default=random.getrandbits(31), help="of the drawn names and tokens (default: random)")
     add("--quick", action="store_true", help="one short, small repetition, to see that a benchmark works")
     add("--out", type=Path, help="also write every sample to this file, as JSON lines")
     options = parser.parse_args()
@@ -220,6 +222,8 @@ def main() -> int:
     print(f"{os.cpu_count()} cores, Linux {platform.release()}, load {os.getloadavg()[0]:.1f} at the start.")
     loads = "" if options.benches == ["cost"] else f" with loads of {options.secs} s"
     print(f"Median (range) of {options.reps} repetitions{loads}, and the ratio of medians.")
+    random.seed(options.seed)
+    print(f"Names and tokens are drawn with --seed {options.seed}.")
     with open(options.out or os.devnull, "w") as out:
         passed = [
             run_cost(paths, options, out) if bench == "cost" else run_in_turns(bench, paths, options, out)

@@ -120,6 +120,7 @@ def deploy(token: str, service: str, address: str) -> None:
     """Retires the oldest instance once a new one passes, in turn by maintenance and by stopping it."""
     agent = Agent(REPLACEMENT, token)
     running: deque[Instance] = deque()
+    pauses = random.Random(f"{service} {address}")
 
     def passing() -> list[str]:
         return [it["Service"]["ID"] for it in agent.await_change(f"health/service/{service}?passing", 5) or []]
@@ -146,7 +147,7 @@ def deploy(token: str, service: str, address: str) -> None:
         with contextlib.suppress(*HTTP_ERRORS):
             agent.client.request("PUT", f"/v1/agent/service/deregister/{old.id}", token=token)
         report(REPLACEMENT)
-        time.sleep(random.uniform(0, 30))
+        time.sleep(pauses.uniform(0, 30))
 
 
 def preview(token: str, address: str) -> None:

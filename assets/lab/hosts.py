@@ -211,11 +211,12 @@ def relay(first: str, second: str, delay_ms: float, loss_percent: float) -> None
     print("ready", flush=True)
     due: list[tuple[float, int, socket.socket, bytes]] = []
     order = itertools.count()
+    losses = random.Random(first)
     while True:
         pause = max(0, due[0][0] - time.monotonic()) if due else None
         for source in select.select([one, other], [], [], pause)[0]:
             frame, origin = source.recvfrom(1 << 17)
-            if origin[2] != socket.PACKET_OUTGOING and random.random() * 100 >= loss_percent:
+            if origin[2] != socket.PACKET_OUTGOING and losses.random() * 100 >= loss_percent:
                 target = other if source is one else one
                 heapq.heappush(due, (time.monotonic() + delay_ms / 1000, next(order), target, frame))
         while due and due[0][0] <= time.monotonic():

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use console_fixture::{won, 
-    self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t,
+use console_fixture::{
+    self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t, won,
 };
 use console_ui::connection::{AgentKind, ConnectionState, Identity};
 use console_ui::msg::{Action, TimeStep};

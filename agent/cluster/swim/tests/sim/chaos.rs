@@ -25,6 +25,7 @@ pub(super) fn seeds(runs: u64) -> std::ops::Range<u64> {
         (Some(seed), _) => seed..seed + 1,
         (None, Some(runs)) => {
             let first = SmallRng::from_os_rng().random_range(0..u64::MAX / 2);
+            println!("{runs} seeds from SIM_SEED={first}");
             first..first + runs
         }
         (None, None) => 0..runs,

@@ -135,9 +135,7 @@ impl Model {
 
 #[tokio::test]
 async fn acknowledged_entries_survive_every_crash() {
-    let seed: u64 = std::env::var("CRASH_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or_else(rand_seed);
-    println!("CRASH_SEED={seed}");
-    let mut rng = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(printed_seed());
     for _ in 0..20 {
         let mut disk = CrashDisk::new(0);
         let mut model = Model::default();
@@ -185,13 +183,17 @@ async fn pages_of_a_failed_sync_are_written_again_before_new_entries() {
     }
 }
 
-fn rand_seed() -> u64 {
-    uuid::Uuid::new_v4().as_u64_pair().0
+/// Returns the seed in `CRASH_SEED`, or a random one.
+fn printed_seed() -> u64 {
+    let given = std::env::var("CRASH_SEED").ok().map(|text| text.parse().expect("a number in CRASH_SEED"));
+    let seed = given.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0);
+    println!("CRASH_SEED={seed}");
+    seed
 }
 
 #[test]
 fn a_written_snapshot_survives_every_crash() {
-    let mut rng = SmallRng::seed_from_u64(rand_seed());
+    let mut rng = SmallRng::seed_from_u64(printed_seed());
     for _ in 0..50 {
         let mut disk = CrashDisk::new(0);
         let mut written: u64 = 0;
