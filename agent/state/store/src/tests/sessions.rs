@@ -220,3 +220,28 @@ fn a_session_check_of_an_earlier_format_is_an_ordinary_check() {
     replica.apply(create(session(3)));
     assert_eq!(replica.apply(leased(4)).0, Outcome::Refused("Check 'lease' is in critical state".to_owned()));
 }
+
+#[test]
+fn replicas_stay_equal_when_one_command_ends_many_sessions() {
+    let mut before = Replica::at(10);
+    before.apply(health(CheckStatus::Passing));
+    // The output of this check names the session that has ended last.
+    before.apply(lease());
+    for number in 1..=50 {
+        assert_eq!(before.apply(create(session(number))).0, Outcome::Done);
+        assert_eq!(before.apply(lock(&format!("k{number}"), "", number)).0, Outcome::Cas(true));
+    }
+    for end in [
+        Command::Session(SessionCommand::Expire { ids: (1..=50).map(id).collect() }),
+        health(CheckStatus::Critical),
+        Command::Deregister(Deregistration::Node { node: "n".to_owned() }),
+    ] {
+        let apply = || {
+            let mut replica = before.clone();
+            let (_, changes) = replica.apply(end.clone());
+            assert_eq!(replica.store.sessions(), []);
+            (replica.store, changes.notices)
+        };
+        assert!(apply() == apply(), "two replicas differ after {end:?}");
+    }
+}
