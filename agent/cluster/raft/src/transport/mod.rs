@@ -14,4 +14,6 @@ pub(super) mod sender_check;
 mod sender_check_tests;
 pub(super) mod server;
 #[cfg(test)]
+mod server_tests;
+#[cfg(test)]
 pub(super) mod snapshot_transfer_tests;

@@ -28,7 +28,7 @@ const VALUE_BYTES: usize = 32 << 10;
 
 pub(crate) struct Server {
     pub(crate) raft: Raft,
-    tasks: Tasks,
+    pub(crate) tasks: Tasks,
     pub(crate) address: String,
 }
 
