@@ -46,6 +46,17 @@ async fn a_service_takes_no_check_of_another_service_or_of_the_node() {
 }
 
 #[tokio::test]
+async fn a_service_replaces_no_other_by_its_id() {
+    let mut requests = Vec::new();
+    for id in ["web", "WEB"] {
+        let service = json!({"ID": id, "Service": "db"});
+        requests.push(("PUT /v1/catalog/register", json!({"Node": "one", "SkipNodeUpdate": true, "Service": service})));
+        requests.push(("PUT /v1/txn", json!([{"Service": {"Verb": "set", "Node": "one", "Service": service}}])));
+    }
+    check(r#"service "db" { policy = "write" }"#, requests).await;
+}
+
+#[tokio::test]
 async fn a_node_replaces_no_other_by_its_id_or_by_the_case_of_its_name() {
     let nodes = [json!({"Node": "new", "ID": NODE_ID, "Address": "a"}), json!({"Node": "ONE", "Address": "a"})];
     let mut requests = vec![("PUT /v1/catalog/deregister", json!({"Node": "ONE"}))];

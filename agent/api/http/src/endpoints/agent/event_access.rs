@@ -86,26 +86,23 @@ pub fn may_read(event: &Event, token: &Authorizer) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use shared_acl::{DefaultPolicy, Rules};
-    use shared_events::{EventId, Origin, SessionIdentity};
+    use shared_events::{EventId, Origin, Registrar, SessionEvent, SessionIdentity};
     use shared_time::WallTime;
 
     use super::*;
+    use crate::tests::test_server::TestServer;
 
-    #[test]
-    fn an_event_is_shown_to_those_who_may_read_its_subject() {
-        let check = |body: Body, rules: &str| {
-            let id = EventId { boot: "b".to_owned(), seq: 1 };
-            let origin = Origin { node: "one".to_owned(), boot: "b".to_owned(), seq: 1 };
-            let event = Event { id, origin, time: WallTime::from_micros(0), node: "one".to_owned(), body };
-            let token = |rules: &str| Authorizer::new(&[Rules::parse(rules).expect("rules")], DefaultPolicy::Deny);
-            assert!(may_read(&event, &token(rules)) && !may_read(&event, &token("")), "{event:?}");
-        };
-        let session = SessionIdentity { session_id: "s".to_owned(), session: String::new() };
-        let lock = LockEvent::Acquired { key: "k".to_owned(), session };
-        check(Body::Lock(lock), r#"key "k" { policy = "read" }"#);
-        let fired = UserEvent::Fired {
-            name: "deploy".to_owned(),
+    fn event(body: Body) -> Event {
+        let id = EventId { boot: "b".to_owned(), seq: 1 };
+        let origin = Origin { node: "one".to_owned(), boot: "b".to_owned(), seq: 1 };
+        Event { id, origin, time: WallTime::from_micros(0), node: "one".to_owned(), body }
+    }
+
+    fn fired(name: &str) -> Body {
+        Body::User(UserEvent::Fired {
+            name: name.to_owned(),
             event_id: None,
             payload: String::new(),
             ltime: 1,
@@ -113,7 +110,49 @@ mod tests {
             node_filter: None,
             service_filter: None,
             tag_filter: None,
+        })
+    }
+
+    #[test]
+    fn an_event_is_shown_to_those_who_may_read_its_subject() {
+        let check = |body: Body, rules: &str| {
+            let event = event(body);
+            let token = |rules: &str| Authorizer::new(&[Rules::parse(rules).expect("rules")], DefaultPolicy::Deny);
+            assert!(may_read(&event, &token(rules)) && !may_read(&event, &token("")), "{event:?}");
         };
-        check(Body::User(fired), r#"event "deploy" { policy = "read" }"#);
+        let session = SessionIdentity { session_id: "s".to_owned(), session: String::new() };
+        let lock = LockEvent::Acquired { key: "k".to_owned(), session };
+        check(Body::Lock(lock), r#"key "k" { policy = "read" }"#);
+        check(fired("deploy"), r#"event "deploy" { policy = "read" }"#);
+    }
+
+    #[tokio::test]
+    async fn a_stream_hides_an_event_from_a_token_that_may_read_all_but_its_subject() {
+        let server = TestServer::new().await;
+        let check = |body: Body, subject: &str| {
+            let frame = format!("data: {}\n\n", json!(event(body)));
+            let is_shown = |policy: &str| {
+                let rules = Rules::parse(&format!(r#"{subject} {{ policy = "{policy}" }}"#)).expect("rules");
+                let token = Arc::new(Authorizer::new(&[rules], DefaultPolicy::Allow));
+                StreamAccess::new(server.api.context.backend.clone(), "one".to_owned(), token)
+                    .may_read(frame.as_bytes())
+            };
+            assert_eq!([is_shown("read"), is_shown("deny")], [true, false], "{subject}");
+        };
+        let session = || SessionIdentity { session_id: "s".to_owned(), session: String::new() };
+        check(Body::Lock(LockEvent::Acquired { key: "k".to_owned(), session: session() }), r#"key "k""#);
+        let created = SessionEvent::Created { session: session(), ttl: String::new(), lock_delay_ms: 0 };
+        check(Body::Session(created), r#"session "one""#);
+        let of_check = |service: &str| {
+            let present = json!({
+                "Type": "present", "CheckID": "c", "Name": "c", "Status": "passing", "Output": "", "Notes": "",
+                "CheckType": "ttl", "ServiceID": service, "Service": service, "Registrar": Registrar::Api,
+            });
+            Body::Check(serde_json::from_value(present).expect("an event of a check"))
+        };
+        check(of_check(""), r#"node "one""#);
+        check(of_check("web"), r#"service "web""#);
+        check(fired("deploy"), r#"event "deploy""#);
+        server.shut_down().await;
     }
 }
