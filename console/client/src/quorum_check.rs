@@ -128,6 +128,12 @@ impl Measurements {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
+    use shared_client::Settings;
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     /// Simulates one poll a second of a leader and two followers. `contacts` are the successive `LastContact` values of
@@ -159,5 +165,33 @@ mod tests {
         assert_eq!(first_success("5ms 6ms 6ms 6ms 6ms 6ms"), None, "measured before the question, published after it");
         assert_eq!(first_success("5ms 6ms -1ns -1ns"), None);
         assert_eq!(first_success("1.1s 2.1s 3.1s 4.1s 5.1s"), None, "a contact from before the question grows older");
+    }
+
+    /// Plays a leader that still believes in its lease, and so answers all reads but the consistent ones. Its quorum is
+    /// back after it has refused one of those.
+    async fn serve_without_quorum(listener: TcpListener, has_quorum: &Cell<bool>) {
+        loop {
+            let (socket, _) = listener.accept().await.expect("a client");
+            let mut lines = BufReader::new(socket).lines();
+            let request = lines.next_line().await.expect("read").expect("a request");
+            while lines.next_line().await.expect("read").is_some_and(|header| !header.is_empty()) {}
+            let is_refused = request.contains("consistent") && !has_quorum.replace(true);
+            let (status, body) = if is_refused { (500, "leadership lost") } else { (200, "[]") };
+            let response = format!("HTTP/1.1 {status} \r\nConnection: close\r\n\r\n{body}");
+            lines.into_inner().write_all(response.as_bytes()).await.expect("written");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_answers_without_its_quorum_does_not_pass_the_check() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        let client = Client::new(&Settings { address, ..Settings::default() }).expect("plain settings");
+        let has_quorum = Cell::new(false);
+        tokio::select! {
+            result = run(&client, Wanted::Spare(0)) => result.expect("the quorum returns"),
+            () = serve_without_quorum(listener, &has_quorum) => unreachable!("the leader serves on"),
+        }
+        assert!(has_quorum.get(), "the check passed before the quorum was back");
     }
 }
