@@ -209,3 +209,17 @@ async fn room_is_made_for_the_next_backup_but_never_by_the_last_intact_one() {
         assert_eq!(kept, expected, "retain {retain}");
     }
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn only_the_owner_may_read_backups() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let dir = tempdir().unwrap();
+    let backups = dir.path().join("backups");
+    check(&mut start(&backups, 1), Fake::Good, 0, "good: 0").await;
+    let files = fs::read_dir(&backups).unwrap().map(|entry| entry.unwrap().path());
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    assert_eq!(mode(&backups), 0o700);
+    assert_eq!(files.map(|file| mode(&file)).collect::<Vec<_>>(), [0o600; 2], "the backup, and the mark of its writer");
+}
