@@ -2,7 +2,10 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// The time limit of a wait for an event. The socket's limit cannot end it, since an agent sends keep-alive comments.
+const EVENT_WAIT_MAX: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone, Default)]
 pub struct Answer {
@@ -109,6 +112,9 @@ fn chunk(reader: &mut impl BufRead) -> std::io::Result<Option<String>> {
     Ok((size > 0).then(|| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
+/// The ID, the kind and the data of an event.
+type Event = (String, String, serde_json::Value);
+
 /// A stream of server-sent events.
 pub struct Stream {
     reader: BufReader<TcpStream>,
@@ -130,42 +136,49 @@ impl Stream {
         self.reader.read_to_end(&mut Vec::new()).is_ok()
     }
 
-    /// Returns the frames up to the first one that `is_last` accepts, which is included.
-    pub fn until(
-        &mut self,
-        mut is_last: impl FnMut(&str, &serde_json::Value) -> bool,
-    ) -> Vec<(String, String, serde_json::Value)> {
+    /// Returns the events up to the first one that `is_last` accepts, which is included.
+    #[expect(clippy::disallowed_methods, reason = "a test has to stop waiting")]
+    pub fn until(&mut self, mut is_last: impl FnMut(&str, &serde_json::Value) -> bool) -> Vec<Event> {
+        let start = Instant::now();
         let mut seen = Vec::new();
-        for frame in self {
-            let last = is_last(&frame.1, &frame.2);
-            seen.push(frame);
+        while let Some(frame) = self.next_frame() {
+            assert!(start.elapsed() < EVENT_WAIT_MAX, "no such event within {EVENT_WAIT_MAX:?}, after {seen:#?}");
+            let Some(event) = parse_event(&frame) else { continue };
+            let last = is_last(&event.1, &event.2);
+            seen.push(event);
             if last {
                 return seen;
             }
         }
         panic!("the stream ended after {seen:#?}");
     }
-}
 
-impl Iterator for Stream {
-    type Item = (String, String, serde_json::Value);
-
-    /// Returns the next frame as (id, event, data), or none at the end of the stream.
-    fn next(&mut self) -> Option<Self::Item> {
+    /// Returns the next event or comment, or none at the end of the stream.
+    fn next_frame(&mut self) -> Option<String> {
         loop {
             if let Some((frame, rest)) = self.buffer.split_once("\n\n") {
-                let field = |name: &str| {
-                    frame.lines().find_map(|line| line.strip_prefix(name)).map(|v| v.trim_start().to_owned())
-                };
-                let parsed = (field("id:"), field("event:"), field("data:"));
+                let frame = frame.to_owned();
                 self.buffer = rest.to_owned();
-                if let (Some(id), Some(event), Some(data)) = parsed {
-                    return Some((id, event, serde_json::from_str(&data).expect("data is JSON")));
-                }
-                continue;
+                return Some(frame);
             }
             let more = chunk(&mut self.reader).ok()??;
             self.buffer.push_str(&more);
         }
     }
+}
+
+impl Iterator for Stream {
+    type Item = Event;
+
+    fn next(&mut self) -> Option<Event> {
+        std::iter::from_fn(|| self.next_frame()).find_map(|frame| parse_event(&frame))
+    }
+}
+
+/// Returns none for a comment.
+fn parse_event(frame: &str) -> Option<Event> {
+    let field = |name: &str| frame.lines().find_map(|line| line.strip_prefix(name)).map(str::trim_start);
+    let id = field("id:")?.to_owned();
+    let kind = field("event:")?.to_owned();
+    Some((id, kind, serde_json::from_str(field("data:")?).expect("data is JSON")))
 }
