@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
+use agent_runtime::atomic_file;
 use agent_state_file::StateError;
 use serde_json::Value;
 use shared_api::query;
@@ -215,7 +216,7 @@ impl Unverified {
     }
 
     fn rename(self, path: &Path) -> Result<(), Output> {
-        std::fs::rename(&self.path, path).map_err(|error| {
+        std::fs::rename(&self.path, path).and_then(|()| atomic_file::sync_parent(path)).map_err(|error| {
             let from = self.path.display();
             let to = path.display();
             let reason = shared_go::os::error_text(&error);
