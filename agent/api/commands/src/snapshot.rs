@@ -216,12 +216,20 @@ impl Unverified {
     }
 
     fn rename(self, path: &Path) -> Result<(), Output> {
-        std::fs::rename(&self.path, path).and_then(|()| atomic_file::sync_parent(path)).map_err(|error| {
+        std::fs::rename(&self.path, path).map_err(|error| {
             let from = self.path.display();
             let to = path.display();
             let reason = shared_go::os::error_text(&error);
             Output::failure(format!("Error renaming \"{from}\" to \"{to}\": rename {from} {to}: {reason}"))
-        })
+        })?;
+        match atomic_file::sync_parent(path) {
+            // A directory that its user may write but not read cannot be opened for a sync.
+            Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
+                let reason = shared_go::os::error_text(&error);
+                Err(Output::failure(format!("Error syncing the directory of \"{}\": {reason}", path.display())))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
