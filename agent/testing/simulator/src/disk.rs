@@ -1,7 +1,7 @@
 //! The disks of hosts. Files are real, but never synced: the kernel keeps what each unsynced write has replaced, and a
 //! power failure puts any part of that back.
 //!
-//! Creations, renames, removals, truncations and allocations of space count as durable at once.
+//! Truncations and allocations of space count as durable at once. `directories` has the names of files.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use libc::{EIO, ENOSPC};
 use rand::Rng;
 
+use crate::chaos::preemption_point;
 use crate::host::Host;
 use crate::kernel::{self, Kernel, Result};
 use crate::libc_calls::files::close_real;
@@ -22,7 +23,7 @@ use crate::scheduler::{self, Wait};
 /// The unit of atomic writes.
 const SECTOR_BYTES: u64 = 512;
 /// Linux writes a dirty page back after this time, also without a sync.
-const WRITEBACK: Duration = Duration::from_secs(30);
+pub(crate) const WRITEBACK: Duration = Duration::from_secs(30);
 
 /// The speed and the faults of a disk.
 #[derive(Clone, Debug)]
@@ -40,6 +41,8 @@ pub struct Disk {
     pub is_broken: bool,
     /// Syncs report success without any effect.
     pub ignores_syncs: bool,
+    /// The range of the probability that a power failure loses an unsynced change.
+    pub loss: RangeInclusive<f64>,
 }
 
 impl Default for Disk {
@@ -53,6 +56,7 @@ impl Default for Disk {
             copies_on_write: false,
             is_broken: false,
             ignores_syncs: false,
+            loss: 0.0..=1.0,
         }
     }
 }
@@ -115,7 +119,7 @@ impl Kernel {
         let now = self.now;
         let dirty_files = std::mem::take(&mut self.host(host).dirty_files);
         for dirty in dirty_files.into_iter().rev().filter(|dirty| now - dirty.written_at < WRITEBACK) {
-            let loss = self.rng.random_range(0.0..=1.0);
+            let loss = self.rng.random_range(self.hosts[host.0].disk.loss.clone());
             for (offset, sector) in &dirty.sectors {
                 if self.rng.random_bool(loss) {
                     dirty.file.write_all_at(sector, *offset).expect("the real disk works");
@@ -135,8 +139,9 @@ impl Kernel {
     }
 }
 
-/// Blocks for the time of a sync, and makes the writes durable that the file had when the sync began.
+/// Blocks for the time of a sync, and makes the changes durable that the file or directory had when the sync began.
 pub(crate) fn sync(fd: RawFd) -> Result<()> {
+    preemption_point();
     let inode = kernel::with(|_| std::fs::metadata(path_of(fd))).map_err(|_| EIO)?.ino();
     let (host, began) = kernel::with(|kernel| (kernel.process().host, kernel.now));
     kernel::with(|kernel| {
@@ -158,6 +163,7 @@ pub(crate) fn sync(fd: RawFd) -> Result<()> {
         }
         if !host.disk.ignores_syncs {
             host.dirty_files.retain(|dirty| dirty.inode != inode || dirty.synced_from.is_none_or(|from| from > began));
+            host.dirty_entries.retain(|dirty| dirty.directory_inode != inode || dirty.changed_at > began);
         }
         Ok(())
     })

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use crate::directories::DirtyEntries;
 use crate::disk::{DirtyFile, Disk};
 use crate::kernel::{self, Kernel};
 use crate::network::Link;
@@ -15,11 +16,14 @@ pub struct Host(pub(crate) usize);
 pub(crate) struct HostState {
     pub address: IpAddr,
     pub has_power: bool,
+    pub is_observer: bool,
     pub clock_error_ms: i64,
     pub rejected_tcp_ports: BTreeSet<u16>,
     pub disk: Disk,
     /// The unsynced writes. Those of one file are in their order.
     pub dirty_files: Vec<DirtyFile>,
+    /// The unsynced changes of directories, in their order.
+    pub dirty_entries: Vec<DirtyEntries>,
 }
 
 impl HostState {
@@ -27,10 +31,12 @@ impl HostState {
         Self {
             address,
             has_power: true,
+            is_observer: false,
             clock_error_ms: 0,
             rejected_tcp_ports: BTreeSet::new(),
             disk: Disk::default(),
             dirty_files: Vec::new(),
+            dirty_entries: Vec::new(),
         }
     }
 }
@@ -67,6 +73,7 @@ impl Host {
                 }
             }
             kernel.lose_unsynced_writes(self);
+            kernel.lose_unsynced_entries(self);
         });
     }
 
@@ -82,6 +89,11 @@ impl Host {
     /// Changes the link from this host to another one, in that direction only.
     pub fn change_link(self, to: Self, change: impl FnOnce(&mut Link)) {
         kernel::with(|kernel| change(kernel.network.links.entry((self, to)).or_default()));
+    }
+
+    /// Exempts the host's links from the delays of chaos mode. Slow requests overlap, and so hide anomalies of order.
+    pub fn make_observer(self) {
+        kernel::with(|kernel| kernel.host(self).is_observer = true);
     }
 
     /// Refuses TCP connections from other hosts to this port, as a firewall does.

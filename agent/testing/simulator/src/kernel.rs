@@ -30,6 +30,7 @@ pub(crate) struct Kernel {
     /// The time since the start of the simulation.
     pub now: Duration,
     pub rng: SmallRng,
+    pub is_chaotic: bool,
     /// A digest of each switch between threads and each packet, with its time.
     pub trace: DefaultHasher,
     pub scheduler: Scheduler,
@@ -39,6 +40,8 @@ pub(crate) struct Kernel {
     pub network: Network,
     /// The owner of each real file that a simulated process has open, by descriptor.
     pub files: BTreeMap<libc::c_int, Process>,
+    /// Numbers the hard links of `directories`.
+    pub saved_entries_total: u64,
 }
 
 impl Kernel {
@@ -53,6 +56,7 @@ pub(crate) fn boot(seed: u64) {
     let kernel = Kernel {
         now: Duration::ZERO,
         rng: SmallRng::seed_from_u64(seed),
+        is_chaotic: false,
         trace: DefaultHasher::new(),
         scheduler: Scheduler::new(host),
         hosts: vec![HostState::new(Ipv4Addr::LOCALHOST.into())],
@@ -60,6 +64,7 @@ pub(crate) fn boot(seed: u64) {
         descriptors: Descriptors::default(),
         network: Network::default(),
         files: BTreeMap::new(),
+        saved_entries_total: 0,
     };
     *KERNEL.lock().expect("the kernel has not panicked") = Some(kernel);
     set_simulated(true);

@@ -2,12 +2,14 @@
 //! random numbers that all follow from a seed. `agent/testing/README.md` has its use and its limits.
 //!
 //! A test binary that links this package gets its `libc_calls` in place of the C library's. Threads outside a
-//! simulation pass through them. Simulated threads are real ones that run one at a time, each until it blocks; when all
-//! are blocked, the clock jumps to the next event.
+//! simulation pass through them. Simulated threads are real ones that run one at a time, each until it blocks or is
+//! preempted; when all are blocked, the clock jumps to the next event.
 //!
 //! [`Simulator`] and [`simulate!`] start a simulation; [`Host`] and [`Process`] are what a test does in it.
 
+mod chaos;
 mod descriptors;
+mod directories;
 mod disk;
 mod host;
 mod kernel;
@@ -22,6 +24,7 @@ mod tcp;
 mod tests;
 mod udp;
 
+pub use self::chaos::enable_chaos;
 pub use self::disk::Disk;
 pub use self::host::Host;
 pub use self::kernel::is_simulated;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use libc::{EADDRINUSE, EADDRNOTAVAIL, EPOLLERR, EPOLLIN, EPOLLOUT, SO_REUSEPORT, SOL_SOCKET, c_int};
 use rand::Rng;
 
+use crate::chaos::Congestion;
 use crate::descriptors::ObjectId;
 use crate::host::Host;
 use crate::kernel::{self, Kernel, Result};
@@ -36,6 +37,7 @@ pub struct Link {
 #[derive(Default)]
 pub(crate) struct Network {
     pub links: BTreeMap<(Host, Host), Link>,
+    pub congestion: BTreeMap<(Host, Host), Congestion>,
     /// The listeners and UDP sockets of each port.
     ports: BTreeMap<(Host, Protocol, u16), Vec<ObjectId>>,
     ephemeral_ports_total: usize,
@@ -189,8 +191,9 @@ impl Kernel {
         self.hosts.iter().position(|host| host.address == ip && host.has_power).map(Host)
     }
 
-    pub(crate) fn link(&self, from: Host, to: Host) -> Link {
-        self.network.links.get(&(from, to)).copied().unwrap_or_default()
+    pub(crate) fn link(&mut self, from: Host, to: Host) -> Link {
+        let link = self.network.links.get(&(from, to)).copied().unwrap_or_default();
+        Link { delay: link.delay + self.congestion_delay(from, to), ..link }
     }
 
     /// Draws the time that a packet takes.

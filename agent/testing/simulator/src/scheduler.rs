@@ -1,6 +1,6 @@
 //! Runs one thread at a time, and advances the clock when all are blocked.
 //!
-//! A thread is never preempted. When it blocks, the seed chooses its successor among the runnable threads.
+//! When a thread blocks, the seed chooses its successor among the runnable threads. Only `chaos` preempts one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::AtomicU32;
@@ -30,6 +30,8 @@ pub(crate) enum Wait {
     ThreadEnd(ThreadId),
     ProcessEnd(Process),
     Disk(Host),
+    /// A preempted thread waits for its deadline, or for a yield in its process.
+    Yield(Process),
 }
 
 pub(crate) enum Event {

@@ -6,11 +6,12 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::{Exit, Host, Process, Simulator, Stdio, simulate};
+use crate::{Exit, Host, Process, Simulator, Stdio, enable_chaos, simulate};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SERVER: &str = "10.0.0.1:80";
@@ -196,6 +197,62 @@ fn a_power_failure_keeps_what_was_synced_and_any_part_of_the_rest() {
         lengths.push(left.len());
     }
     assert!(lengths.contains(&2_000) && lengths.iter().any(|length| *length < 2_000), "{lengths:?}");
+}
+
+#[test]
+fn in_chaos_mode_a_power_failure_undoes_the_changes_of_a_directory_since_its_sync() {
+    simulate!();
+    enable_chaos();
+    let machine = host(1);
+    machine.change_disk(|disk| disk.loss = 1.0..=1.0);
+    spawn(machine, || {
+        for name in ["renamed", "replaced", "removed"] {
+            fs::write(name, name).and_then(|()| File::open(name)?.sync_all()).unwrap();
+        }
+        File::open(".").unwrap().sync_all().unwrap();
+        fs::rename("renamed", "replaced").unwrap();
+        fs::remove_file("removed").unwrap();
+        File::create("created").unwrap().sync_all().unwrap();
+    });
+    machine.power_off();
+    for name in ["renamed", "replaced", "removed"] {
+        assert_eq!(fs::read_to_string(name).unwrap(), name);
+    }
+    assert!(!fs::exists("created").unwrap());
+}
+
+#[test]
+fn only_in_chaos_mode_a_packet_may_arrive_before_its_send_returns() {
+    simulate!();
+    let is_overtaken = || {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let is_sent = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let receiver = scope.spawn(|| socket.recv(&mut [0]).map(|_| !is_sent.load(Ordering::SeqCst)));
+            socket.send_to(b"x", socket.local_addr().unwrap()).unwrap();
+            is_sent.store(true, Ordering::SeqCst);
+            receiver.join().unwrap().unwrap()
+        })
+    };
+    assert!(!(0..500).any(|_| is_overtaken()));
+    enable_chaos();
+    assert!((0..500).any(|_| is_overtaken()));
+}
+
+#[test]
+fn in_chaos_mode_either_direction_of_a_link_is_at_times_the_slower_one() {
+    simulate!();
+    enable_chaos();
+    let sockets = [1, 2].map(|last| host(last).within(|| UdpSocket::bind(format!("10.0.0.{last}:53"))).unwrap());
+    let delay = |from: usize, to: usize| {
+        let start = Instant::now();
+        sockets[from].send_to(b"x", sockets[to].local_addr().unwrap()).unwrap();
+        sockets[to].recv(&mut [0]).unwrap();
+        start.elapsed().as_millis()
+    };
+    let delays: Vec<_> = (0..2_000).map(|_| (delay(0, 1), delay(1, 0))).collect();
+    assert!(delays.iter().any(|(there, back)| *there > back + 10), "{delays:?}");
+    assert!(delays.iter().any(|(there, back)| *back > there + 10), "{delays:?}");
 }
 
 #[test]

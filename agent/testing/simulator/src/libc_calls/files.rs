@@ -1,15 +1,19 @@
 //! The calls that take any kind of descriptor, and those for real files.
 
+use std::ffi::{CStr, OsStr};
 use std::io::{self, IoSlice};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::slice;
 
 use libc::{
-    EINVAL, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, FIONBIO, O_APPEND, O_NONBLOCK, O_RDWR,
-    SEEK_CUR, SEEK_END, c_char, c_int, c_ulong, c_void, iovec, mode_t, off64_t,
+    EINVAL, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, FIONBIO, O_APPEND, O_CREAT, O_NONBLOCK,
+    O_RDWR, SEEK_CUR, SEEK_END, c_char, c_int, c_ulong, c_void, iovec, mode_t, off64_t,
 };
 
 use super::is_virtual;
 use super::sockets::{receive, send_to};
+use crate::chaos::preemption_point;
 use crate::descriptors::Object;
 use crate::disk;
 use crate::kernel::{self, Result};
@@ -38,6 +42,10 @@ pub(super) unsafe fn first_buffer<'a>(parts: *const iovec, count: usize) -> &'a 
     first.map_or(&mut [], |part| unsafe { bytes_mut(part.iov_base, part.iov_len) })
 }
 
+unsafe fn as_path<'a>(path: *const c_char) -> &'a Path {
+    Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes()))
+}
+
 fn checked(result: isize) -> Result<isize> {
     if result < 0 { Err(io::Error::last_os_error().raw_os_error().unwrap_or(EINVAL)) } else { Ok(result) }
 }
@@ -62,7 +70,11 @@ fn write_any(fd: c_int, bytes: &[u8]) -> Result<isize> {
         kernel.notify(id);
         Result::Ok(true)
     })?;
-    if is_counted { Ok(bytes.len() as isize) } else { send_to(fd, bytes, 0, None) }
+    if !is_counted {
+        return send_to(fd, bytes, 0, None);
+    }
+    preemption_point();
+    Ok(bytes.len() as isize)
 }
 
 fn write_real(fd: c_int, bytes: &[u8]) -> Result<isize> {
@@ -89,10 +101,22 @@ fn set_nonblocking(fd: c_int, is_nonblocking: bool) -> Result<c_int> {
 replace! {
     fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
         kernel::with(|kernel| {
-            let fd = checked(libc::open64(path, flags, mode) as isize)? as c_int;
+            let open = || checked(libc::open64(path, flags, mode) as isize);
+            let creates = flags & O_CREAT != 0 && !as_path(path).exists();
+            let fd = if creates { kernel.change_entries(&[as_path(path)], open) } else { open() }? as c_int;
             kernel.files.insert(fd, kernel.scheduler.current().process);
             Ok(fd)
         })
+    }
+
+    fn rename(from: *const c_char, to: *const c_char) -> c_int {
+        let rename = || checked(libc::rename(from, to) as isize);
+        kernel::with(|kernel| kernel.change_entries(&[as_path(from), as_path(to)], rename)).map(|_| 0)
+    }
+
+    fn unlink(path: *const c_char) -> c_int {
+        let unlink = || checked(libc::unlink(path) as isize);
+        kernel::with(|kernel| kernel.change_entries(&[as_path(path)], unlink)).map(|_| 0)
     }
 
     fn close(fd: c_int) -> c_int {
@@ -122,6 +146,7 @@ replace! {
     }
 
     fn pwrite64(fd: c_int, buffer: *const c_void, length: usize, offset: off64_t) -> isize {
+        preemption_point();
         kernel::with(|kernel| {
             kernel.before_write(fd, offset as u64..offset as u64 + length as u64)?;
             checked(libc::pwrite64(fd, buffer, length, offset))

@@ -12,6 +12,7 @@ use libc::{
 
 use super::files::{bytes, bytes_mut, first_buffer, gather};
 use super::{addresses, is_virtual};
+use crate::chaos::preemption_point;
 use crate::descriptors::{Object, ObjectId};
 use crate::kernel::{self, Kernel, Result};
 use crate::network::{Protocol, Socket, State};
@@ -53,6 +54,7 @@ pub(super) fn send_to(fd: c_int, bytes: &[u8], flags: c_int, to: Option<SocketAd
         Protocol::Tcp => kernel.send_stream(id, bytes),
         Protocol::Udp => kernel.send_datagram(id, to, bytes),
     });
+    preemption_point();
     sent.map(|length| length as isize)
 }
 

@@ -11,6 +11,7 @@ use libc::{
 
 use super::duration;
 use super::environment::{UPTIME_AT_START, fill_randomly};
+use crate::chaos::{preemption_point, resume_preempted};
 use crate::kernel::{self, Result};
 use crate::scheduler::{self, Gate, Wait};
 
@@ -73,7 +74,11 @@ fn real_futex(word: &AtomicU32, operation: c_int, value: u32) {
 unsafe fn futex(word: usize, operation: c_int, value: u32, timeout: *const timespec) -> Result<c_long> {
     let deadline = match operation & FUTEX_CMD_MASK {
         FUTEX_WAKE => {
-            return Ok(kernel::with(|kernel| kernel.scheduler.wake(Wait::Futex(word), value as usize)) as c_long);
+            let woken = kernel::with(|kernel| kernel.scheduler.wake(Wait::Futex(word), value as usize));
+            if woken > 0 {
+                preemption_point();
+            }
+            return Ok(woken as c_long);
         }
         FUTEX_WAIT => unsafe { timeout.as_ref() }.map(|time| scheduler::deadline_in(duration(time))),
         FUTEX_WAIT_BITSET => unsafe { timeout.as_ref() }.map(|time| duration(time).saturating_sub(UPTIME_AT_START)),
@@ -122,6 +127,7 @@ replace! {
     }
 
     fn sched_yield() -> c_int {
+        resume_preempted();
         scheduler::sleep(YIELD_TIME);
         Ok(0)
     }
