@@ -1,8 +1,9 @@
-//! The clients: each sends one request at a time to any agent, and records requests and responses.
+//! The clients: each sends one request at a time, and records requests and responses. They choose any agent, except in
+//! a burst, when all read at the same one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -31,6 +32,8 @@ const BEAT: Duration = Duration::from_millis(250);
 /// Each fault begins within a burst, so that it hits requests in flight. A burst ends the pause of every client, and
 /// those of a heavy load make no other during it.
 pub(super) const BURST: Duration = Duration::from_millis(10);
+/// The turns that each client of keys takes in a burst. A turn has one or two requests.
+const BURST_TURNS: usize = 4;
 
 /// The consistency mode of reads. Every read is recorded as consistent, whatever the mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +56,7 @@ pub(super) struct Workload {
     pub(super) is_heavy: AtomicBool,
     burst_end: Mutex<Instant>,
     burst_began: Condvar,
+    burst_agent: AtomicUsize,
     answer_limit: Mutex<Duration>,
     /// Locked while the clients are idle.
     gate: Mutex<()>,
@@ -71,6 +75,7 @@ impl Workload {
             is_heavy: AtomicBool::new(false),
             burst_end: Mutex::new(began),
             burst_began: Condvar::new(),
+            burst_agent: AtomicUsize::new(0),
             answer_limit: Mutex::new(Slowness::default().answer_limit()),
             gate: Mutex::default(),
             values: AtomicU64::new(0),
@@ -105,9 +110,16 @@ impl Workload {
         }
     }
 
-    pub(super) fn begin_burst(&self) {
+    pub(super) fn begin_burst(&self, agent: usize) {
+        self.burst_agent.store(agent, Ordering::SeqCst);
         *self.burst_end.lock().unwrap_or_else(PoisonError::into_inner) = now() + BURST;
         self.burst_began.notify_all();
+    }
+
+    /// Returns the agent of the burst that is under way.
+    fn burst_agent(&self) -> Option<usize> {
+        let burst_end = *self.burst_end.lock().unwrap_or_else(PoisonError::into_inner);
+        (now() < burst_end).then(|| self.burst_agent.load(Ordering::SeqCst))
     }
 
     /// Keeps the clients of a light load from sending for this long.
@@ -158,6 +170,14 @@ pub(super) struct Recording {
     pub(super) refused: u64,
 }
 
+pub(super) fn merged(notes: &mut [Recording]) -> History {
+    let mut history = History::new();
+    for (key, operations) in notes.iter_mut().flat_map(|notes| std::mem::take(&mut notes.history)) {
+        history.entry(key).or_default().extend(operations);
+    }
+    history
+}
+
 pub(super) struct Client<'a> {
     number: usize,
     workload: &'a Workload,
@@ -170,27 +190,54 @@ pub(super) struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    pub(super) fn new(number: usize, workload: &'a Workload) -> Self {
-        let rng = SmallRng::from_os_rng();
+    pub(super) fn new(number: usize, workload: &'a Workload, rng: SmallRng) -> Self {
         let avoided = vec![None; workload.agents.len()];
         Self { number, workload, rng, known: BTreeMap::new(), avoided, notes: Recording::default() }
     }
 
     pub(super) fn run(mut self) -> Recording {
-        let mut prefix = String::new();
         while self.workload.goes_on() {
-            if self.workload.prefix() != prefix {
-                prefix = self.workload.prefix();
-                self.known.clear();
-            }
-            let key = format!("{prefix}k{}", self.rng.random_range(0..KEYS));
-            let Some(agent) = self.agent() else {
+            if let Some(agent) = self.workload.burst_agent() {
+                self.burst(agent);
+            } else if let Some(agent) = self.agent() {
+                self.step(agent);
+            } else {
                 std::thread::sleep(Duration::from_millis(10));
                 continue;
-            };
-            self.step(&key, agent);
+            }
             self.workload.pace();
         }
+        self.finish()
+    }
+
+    /// Sends requests without a pause, until one fails. Returns whether all have succeeded.
+    ///
+    /// Most read a key that only this client writes, at another agent, so that no concurrent write can explain a stale
+    /// value.
+    pub(super) fn burst(&mut self, agent: usize) -> bool {
+        let key = format!("{}c{}", self.workload.prefix(), self.number);
+        (0..BURST_TURNS).all(|_| match self.rng.random_range(0..4) {
+            0 => self.step(agent),
+            1 => self.read(&key, agent),
+            _ => {
+                let count = self.workload.agents.len();
+                let writer = (agent + self.rng.random_range(1..count)) % count;
+                self.perform(&key, writer, Action::Write(self.workload.next_value()), 0) && self.read(&key, agent)
+            }
+        })
+    }
+
+    pub(super) fn read(&mut self, key: &str, agent: usize) -> bool {
+        self.perform(key, agent, Action::Read, 0)
+    }
+
+    /// Returns the keys that this client has written.
+    pub(super) fn keys(&self) -> Vec<String> {
+        let has_write = |operations: &[Operation]| operations.iter().any(|operation| operation.action != Action::Read);
+        self.notes.history.iter().filter(|(_, operations)| has_write(operations)).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(super) fn finish(self) -> Recording {
         self.notes
     }
 
@@ -201,8 +248,15 @@ impl<'a> Client<'a> {
         order.into_iter().find(|agent| !is_avoided(&self.avoided[*agent]))
     }
 
-    fn step(&mut self, key: &str, agent: usize) {
-        let (action, index) = self.choose(key);
+    /// Sends any request for a key that all clients share.
+    fn step(&mut self, agent: usize) -> bool {
+        let key = format!("{}k{}", self.workload.prefix(), self.rng.random_range(0..KEYS));
+        let (action, index) = self.choose(&key);
+        self.perform(&key, agent, action, index)
+    }
+
+    /// Sends a request and records it. Returns whether its response has a result.
+    fn perform(&mut self, key: &str, agent: usize, action: Action, index: u64) -> bool {
         let began = self.workload.micros();
         let answer = ask(
             self.workload.agents[agent],
@@ -217,7 +271,7 @@ impl<'a> Client<'a> {
         let Some(outcome) = outcome(action, &answer) else {
             self.notes.refused += 1;
             std::thread::sleep(Duration::from_millis(2));
-            return;
+            return false;
         };
         let ended = if outcome == Outcome::Unknown { u64::MAX } else { ended };
         if let (Outcome::Found(held), Ok(answer)) = (outcome, &answer) {
@@ -233,10 +287,11 @@ impl<'a> Client<'a> {
             self.workload.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
         if outcome == Outcome::Unknown && action == Action::Read {
-            return;
+            return false;
         }
         let operation = Operation { client: self.number, agent, action, outcome, began, ended };
         self.notes.history.entry(key.to_owned()).or_default().push(operation);
+        outcome != Outcome::Unknown
     }
 
     /// Chooses an action, and the index for its condition.

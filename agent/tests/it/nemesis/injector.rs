@@ -96,7 +96,7 @@ impl<'a> Nemesis<'a> {
     }
 
     pub(super) fn begin(&mut self, fault: Fault) -> ActiveFault {
-        self.workload.begin_burst();
+        self.workload.begin_burst(self.rng.random_range(0..self.cluster.agents.len()));
         std::thread::sleep(BURST.mul_f64(self.rng.random()));
         self.struck += 1;
         let number = self.struck;

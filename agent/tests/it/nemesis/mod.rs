@@ -2,12 +2,15 @@
 //! checker verifies from the responses that no acknowledged write is lost or applied twice, `?consistent` reads are
 //! linearizable, a lock has one holder, each term has at most one leader, and all replicas are equal.
 //! Trials also demand progress during faults that leave a majority connected.
+//! `bursts` also runs on real processes, and `durability` cuts the power after each kind of acknowledged change.
 //! `agent/testing/README.md` explains longer runs.
 
+mod bursts;
 mod checker;
 mod client;
 mod client_reads;
 mod convergence;
+mod durability;
 mod faults;
 mod graphs;
 mod history;

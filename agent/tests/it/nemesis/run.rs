@@ -6,12 +6,13 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agent_simulator::enable_chaos;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use super::checker::{self, Finding};
-use super::client::{CLIENTS, Client, Reads, Recording, Workload};
+use super::client::{CLIENTS, Client, Reads, Recording, Workload, merged};
 use super::faults::{Fault, ScheduledFault, rounds};
 use super::history::{History, Outcome};
 use super::injector::Nemesis;
@@ -86,6 +87,7 @@ struct ThreadResults {
 }
 
 pub(super) fn run(plan: &Plan) -> Report {
+    enable_chaos();
     let cluster = SupervisedCluster::start(plan.servers);
     let seen = Observations::default();
     let began = now();
@@ -155,7 +157,7 @@ fn run_clients_and_faults(
     std::thread::scope(|scope| {
         let stop = StopOnDrop(workload);
         let asking = |number| {
-            let client = Client::new(number, workload);
+            let client = Client::new(number, workload, SmallRng::from_os_rng());
             scope.spawn(move || cluster.outside().within(|| client.run()))
         };
         let clients: Vec<_> = (0..CLIENTS).map(asking).collect();
@@ -243,14 +245,6 @@ impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.stop.store(true, Ordering::SeqCst);
     }
-}
-
-fn merged(notes: &mut [Recording]) -> History {
-    let mut history = History::new();
-    for (key, operations) in notes.iter_mut().flat_map(|notes| std::mem::take(&mut notes.history)) {
-        history.entry(key).or_default().extend(operations);
-    }
-    history
 }
 
 fn evidence(cluster: &SupervisedCluster, fault_log: &[String]) -> String {

@@ -60,7 +60,9 @@ impl SupervisedAgent {
         if !flags.contains(&"-dev") {
             arguments.push(&data_dir);
         }
-        let agent = Agent::launch_at(host.address.clone(), Some(host), dir.path(), &arguments);
+        // A simulated host has one core, and with one worker no task could be preempted by another.
+        let environment = vec![("TOKIO_WORKER_THREADS", "2".to_owned())];
+        let agent = Agent::launch_in(environment, host.address.clone(), Some(host), dir.path(), &arguments);
         Self {
             name,
             address: agent.http().parse().expect("an address"),
@@ -194,6 +196,7 @@ impl SupervisedCluster {
     pub(super) fn start(count: usize) -> Self {
         // Hosts for the servers, the client agent, a stranger and the test clients.
         let lan = Lan::new(count + 3);
+        lan.hosts[count + 2].machine().make_observer();
         let to_join = lan.hosts[..count].iter().chain([&lan.hosts[count + 1]]);
         let joins: Vec<_> = to_join.map(|host| format!("-retry-join={}", host.address)).collect();
         let expect = format!("-bootstrap-expect={count}");
