@@ -16,8 +16,9 @@ impl Terms {
         let leader = match kind {
             // A follower may know no leader.
             "state" | "leader-elected" => event["LeaderID"].as_str().map(str::to_owned),
+            // A stranger that has become a voter may win. `ids` lacks it, so only the events with its ID count.
             "ended" | "past" if event["Result"] == "won" => {
-                event["Candidate"].as_str().map(|name| ids.get(name).cloned().unwrap_or_else(|| name.to_owned()))
+                event["Candidate"].as_str().and_then(|name| ids.get(name).cloned())
             }
             _ => None,
         };
@@ -57,6 +58,7 @@ mod tests {
             json!({ "Type": "ended", "Term": 1, "Result": "lost", "Candidate": "s1" }),
             json!({ "Type": "state", "Term": 2 }),
             json!({ "Type": "leader-elected", "Term": 3, "LeaderID": "b" }),
+            json!({ "Type": "ended", "Term": 3, "Result": "won", "Candidate": "stranger1" }),
         ] {
             terms.see(&event, &ids);
         }
