@@ -136,6 +136,9 @@ impl Simulator {
         command.env(SEED_VARIABLE, seed.to_string()).env("TMPDIR", directory).env("TZ", "UTC");
         // Hides the instruction RDRAND from aws-lc, which would mix it into the keys of TLS.
         command.env("OPENSSL_ia32cap", "~0x4000000000000000");
+        // Lets glibc's allocator keep freed memory. Page faults otherwise take half the time of a test with large values.
+        let allocator = "glibc.malloc.mmap_max=0:glibc.malloc.arena_max=1:glibc.malloc.trim_threshold=4000000000";
+        command.env("GLIBC_TUNABLES", allocator);
         command.current_dir(directory).stdin(Stdio::null());
         command
     }
