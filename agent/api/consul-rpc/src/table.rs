@@ -12,9 +12,10 @@ use agent_backend::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
 use agent_backend::calls::replication::{PolicyBatch, TokenBatch};
 use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_backend::calls::txn::ReadOnlyTxn;
+use agent_backend::operations;
+use agent_backend::operations::forwarded::KEYRING_OPERATION;
 use agent_backend::traffic::Direction;
 use agent_backend::{RequestKind, writes};
-use agent_backend::{keyring, operations};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
@@ -121,7 +122,7 @@ static WRITES: &[(&str, Handler)] = methods![
     "Coordinate.Update"                  => methods::update_coordinate,
     "FederationState.Apply"              => mesh_replication::apply_federation_state,
     "Internal.EventFire"                 => methods::fire_event,
-    keyring::METHOD                      => operator::keyring,
+    KEYRING_OPERATION                    => operator::keyring,
     writes::kv::APPLY                    => methods::write_key,
     writes::operator::SET_AUTOPILOT      => operator::set_autopilot,
     "Operator.RaftRemovePeerByAddress"   => operator::remove_peer_by_address,

@@ -1,4 +1,4 @@
-//! The identity behind the requests of a backend: the agent itself, or a client with a token.
+//! The identity behind a request: the agent itself, or a client with a token.
 
 use std::sync::Arc;
 

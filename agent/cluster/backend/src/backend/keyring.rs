@@ -9,9 +9,7 @@ use shared_api::operator::KeyringResponse;
 use crate::backend::Backend;
 use crate::requests::Error;
 use crate::requests::consul::reply;
-use crate::requests::operations::forwarded::garbage;
-
-pub const METHOD: &str = "Internal.KeyringOperation";
+use crate::requests::operations::forwarded::{KEYRING_OPERATION, garbage};
 
 pub struct KeyringOperation<'a> {
     pub action: KeyAction,
@@ -52,7 +50,7 @@ impl KeyringOperation<'_> {
             .field("Key", self.key)
             .field("RelayFactor", &self.relay_factor)
             .field("Forwarded", &is_local);
-        Ok(reply::field(&backend.ask_once(METHOD, arguments).await?, "Responses").map_err(garbage)?.answer)
+        Ok(reply::field(&backend.ask_once(KEYRING_OPERATION, arguments).await?, "Responses").map_err(garbage)?.answer)
     }
 
     async fn run_here(&self, datacenter: &str, lan: &Gossip, wan: Option<&Gossip>) -> Vec<KeyringResponse> {

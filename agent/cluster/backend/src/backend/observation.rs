@@ -1,4 +1,4 @@
-//! The way to `conditions` and `traffic`, which only observe: no request depends on them.
+//! Exposes `conditions` and `traffic`, which only observe: no request depends on them.
 
 use std::collections::BTreeMap;
 

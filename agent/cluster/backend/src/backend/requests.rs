@@ -1,4 +1,4 @@
-//! The three ways to the state: calls, writes and operations.
+//! Executes calls, writes and operations.
 
 use agent_store::command::{Command, EncodedCommand, Outcome};
 use futures_util::future::BoxFuture;

@@ -1,6 +1,6 @@
 //! PURE: routes a request: answer it locally, forward it to another server, wait, or fail.
 //!
-//! The backend asks again after each attempt and after each change of role; nothing here waits or sends.
+//! `attempt` asks again after each failure and after each change of role; nothing here waits or sends.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The servers of the datacenter, as gossip reports them, and requests to them.
 //!
 //! Agents spread over the servers: each sends its requests to one server until that fails or is outdated.
-//! `consul` translates the requests to HashiCorp's servers.
+//! `requests::consul` translates the requests to HashiCorp's servers.
 //! The root starts the pool with its RPC connections.
 
 use std::future::Future;

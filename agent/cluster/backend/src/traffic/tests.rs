@@ -125,5 +125,5 @@ fn subjects_have_no_ids_and_no_gossip_keys() {
     };
     assert_eq!(subject("KVS.Get", "lock/5F0C11a2-0000-0000-0000-000000000001/x").as_deref(), Some("lock/"));
     assert_eq!(subject("KVS.Get", &"中".repeat(99)), Some("中".repeat(42)));
-    assert_eq!(subject("Internal.KeyringOperation", "secret"), None);
+    assert_eq!(subject(crate::requests::operations::forwarded::KEYRING_OPERATION, "secret"), None);
 }

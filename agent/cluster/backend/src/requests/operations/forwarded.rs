@@ -9,6 +9,8 @@ use crate::requests::consul::{Caller, ReplyError, Server};
 use crate::requests::operations::{Attempted, Operation};
 use crate::requests::{AttemptError, Error, RequestKind};
 
+pub const KEYRING_OPERATION: &str = "Internal.KeyringOperation";
+
 pub(crate) struct Forwarded {
     pub(crate) method: String,
     pub(crate) kind: RequestKind,

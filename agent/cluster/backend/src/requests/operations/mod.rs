@@ -19,7 +19,7 @@ pub mod acl;
 pub mod ca;
 pub mod changes;
 pub(crate) mod execution;
-pub(crate) mod forwarded;
+pub mod forwarded;
 pub mod pieces;
 pub(crate) mod prepared_query;
 pub(crate) mod raft;
