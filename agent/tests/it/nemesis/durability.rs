@@ -244,6 +244,7 @@ fn wait_until_ready(server: &Agent) {
     eventually("a leader that knows the token", read, |answer| answer.status == 200);
 }
 
+/// Runs a command as a change of [`PROMISES`], which has no result.
 fn command(agent: &Agent, line: &str) {
     run(agent, line);
 }

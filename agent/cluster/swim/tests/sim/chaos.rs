@@ -20,6 +20,7 @@ pub(super) fn number(key: &str) -> Option<u64> {
 }
 
 /// Returns the seed in `SIM_SEED`, as many random ones as `SIM_RUNS` says, or else the same ones each time.
+#[expect(clippy::print_stdout, reason = "a random seed is printed")]
 pub(super) fn seeds(runs: u64) -> std::ops::Range<u64> {
     match (number("SIM_SEED"), number("SIM_RUNS")) {
         (Some(seed), _) => seed..seed + 1,
