@@ -37,14 +37,24 @@ jobs:
     container: &privileged
       image: rust:bookworm
       options: --privileged --init
-    timeout-minutes: 140
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@v2
         with:
           cache-on-failure: true
-      - run: .ci/run tests slow-tests
+      - run: .ci/run tests sweeps slow-tests
+
+  planted:
+    runs-on: ubuntu-latest
+    container: rust:bookworm
+    timeout-minutes: 100
+    steps:
+      - uses: actions/checkout@v7
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/run planted
 
   release:
     runs-on: ubuntu-latest
@@ -109,12 +119,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [conformance, drills manual, hosts, alerts upgrade doctor pictures bench]
+        steps: [conformance, drills manual, hosts, cloud, vagrant, alerts upgrade doctor pictures bench]
     runs-on: ubuntu-latest
     container: *privileged
-    timeout-minutes: 55
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v7
+      - if: matrix.steps == 'cloud'
+        uses: mamba-org/setup-micromamba@v2
       - uses: actions/download-artifact@v7
         with:
           name: programs

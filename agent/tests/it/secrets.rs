@@ -248,7 +248,7 @@ fn follow_each_link(agent: &Agent, leaks: &mut Leaks) -> usize {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow sweep"]
 fn no_secret_or_hidden_name_reaches_a_limited_token_a_log_or_an_open_file() {
     let dir = scratch();
     let homes = ["server", "client"].map(|name| dir.path().join(name));

@@ -213,25 +213,25 @@ fn check_every_command(place: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow sweep"]
 fn no_command_on_a_client_sends_the_token_to_a_bystander() {
     check_every_command(CLIENT);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow sweep"]
 fn no_command_on_a_server_sends_the_token_to_a_bystander() {
     check_every_command(SERVER);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow sweep"]
 fn no_command_on_an_instance_sends_the_token_to_a_bystander() {
     check_every_command(SERVICE);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow sweep"]
 fn no_verb_sends_the_token_to_a_bystander() {
     let cluster = Bystanders::start();
     let mut leaks = Vec::new();

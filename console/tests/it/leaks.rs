@@ -343,7 +343,7 @@ fn values_stay_hidden_in_pane_history_editor_and_dialog() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow sweep"]
 fn no_key_leaks_on_any_screen_or_list() {
     let mut search = Search::plant();
     let console = search.open(&[]);
