@@ -50,6 +50,12 @@ def contents(cluster: ReleaseCluster) -> dict[str, Any]:
     return {name: strip(rows, NOT_EXPORTED) for name, rows in lists.items()}
 
 
+def locks_without_a_file(cluster: ReleaseCluster, directory: Path) -> set[str]:
+    """Since 0.6.0, an export leaves out the keys that a session holds."""
+    held = [row["Key"] for row in cluster.get("kv/?recurse") if row.get("Session")]
+    return {key for key in held if not (directory / "keys" / key).exists()}
+
+
 def delete_exported(cluster: ReleaseCluster) -> None:
     cluster.call("DELETE", "kv/?recurse")
     for path, of_one in LISTS.items():
@@ -65,6 +71,8 @@ def check(console: str, cluster: ReleaseCluster, release: Path) -> Iterator[str 
     directory = cluster.directory / "export"
     yield failure("the plan of the restored data", run(console, "plan", directory, "--prune"))
     before = contents(cluster)
+    left_out = locks_without_a_file(cluster, directory)
+    before["kv/?recurse"] = [row for row in before["kv/?recurse"] if row["Key"] not in left_out]
     delete_exported(cluster)
     if text := failure("apply", run(console, "apply", directory, "--yes")):
         yield text
