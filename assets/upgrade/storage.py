@@ -15,6 +15,7 @@ from typing import Any
 
 from lab.http_client import StatusError
 from upgrade import export
+from upgrade.counters import FOLDER, Counter
 from upgrade.replicas import mismatches
 from upgrade.state import FIRST_RELEASE, HOSTS, ROOT, SERVERS, ReleaseCluster, fill
 
@@ -177,6 +178,15 @@ def enables_history(cluster: ReleaseCluster) -> bool:
     return True
 
 
+def depose_leader(cluster: ReleaseCluster) -> None:
+    """Pauses the leader until there is another, which leaves the outcome of the writes in flight unknown."""
+    cluster.settle()
+    leader = cluster.leader()
+    cluster.processes[leader].send_signal(signal.SIGSTOP)
+    cluster.leader([name for name in SERVERS if name != leader])
+    cluster.processes[leader].send_signal(signal.SIGCONT)
+
+
 def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
     """Moves a cluster from the old program to the new one, an agent at a time, under writes."""
     with ReleaseCluster(old, release) as cluster:
@@ -185,13 +195,22 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
         old_has_history = enables_history(cluster)
         before, writer = cluster.answers(), Writer(cluster)
         old_id = cluster.agreed_cluster_id() if cluster.has_cluster_id else None
-        writer.start()
+        counters = [Counter(cluster, name) for name in HOSTS]
+        writers: list[Writer | Counter] = [writer, *counters]
+
+        def wait_for_writes() -> None:
+            for it in writers:
+                it.wait_for_more()
+
+        for it in writers:
+            it.start()
+        wait_for_writes()
         for name in HOSTS:
             cluster.stop(name, signal.SIGTERM if name in SERVERS else signal.SIGKILL)
             cluster.programs[name] = new
             cluster.start(name)
             cluster.ready()
-            writer.wait_for_more()
+            wait_for_writes()
             print(f"{name} is upgraded; {len(writer.acknowledged)} writes acknowledged, {writer.refused} refused")
             if old_id:
                 new_id = cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
@@ -200,8 +219,12 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
             if has_old_server and not old_has_history:
                 yield "the history of keys was enabled beside an old server" if enables_history(cluster) else None
         cluster.eventually("the history of keys", lambda: enables_history(cluster))
-        writer.wait_for_more()
+        # Only now are the formats of the new program in use.
+        depose_leader(cluster)
+        wait_for_writes()
         yield mismatches(cluster)
+        yield from (it.finish() for it in counters)
+        cluster.call("DELETE", f"kv/{FOLDER}?recurse")
         writer.stop.set()
         writer.join(30)
         kept = {int(key.rsplit("/", 1)[1]) for key in cluster.get("kv/roll/?keys")}

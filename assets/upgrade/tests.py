@@ -6,6 +6,7 @@ from pathlib import Path
 from unittest import mock
 
 from upgrade.__main__ import record
+from upgrade.counters import faults
 from upgrade.interfaces import lost
 from upgrade.storage import is_kept
 
@@ -29,6 +30,14 @@ class Comparing(unittest.TestCase):
         changes: list[dict[str, object]] = [{"flags": []}, {"path": [200, "json", []]}, {"path": [404, None, [".A"]]}]
         for change in changes:
             self.assertEqual(len(list(lost(was, {**was, **change}, ""))), 1, change)
+
+
+class Counting(unittest.TestCase):
+    def test_increment_takes_effect_as_it_was_answered(self) -> None:
+        answers = {0: True, 1: False}
+        for stored, expected in ([0], None), ([0, 2], None), ([2], "missing"), ([0, 1], "applied twice"):
+            found = list(faults(stored, answers))
+            self.assertEqual([str(expected) in it for it in found], [True] if expected else [], stored)
 
 
 class Recording(unittest.TestCase):
