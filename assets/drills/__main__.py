@@ -33,6 +33,7 @@ from . import (
 )
 from .doctor import doctor
 from .faults import FAULTS, Fault
+from .hiccups import run as hiccups
 from .installation import Installation
 from .reader import ProcedureError
 from .recovery import run as recovery
@@ -46,6 +47,7 @@ DRILLS = (
     "console",
     "faults",
     "healthy",
+    "hiccups",
     "manual",
     "migrate",
     "recovery",
@@ -217,21 +219,21 @@ def main() -> bool:
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
     parser.add_argument(
-        "--times", type=int, help="console, migrate, rehearsal, strangers: runs of each (4); recovery (1)"
+        "--times", type=int, help="console, migrate, rehearsal, strangers: runs of each (4); hiccups (3); recovery (1)"
     )
     parser.add_argument("--at", choices=list(ROUTES), help="console: only this route")
-    parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
+    parser.add_argument("--quick", action="store_true", help="console, hiccups, manual: only the drills of .ci/run")
     parser.add_argument("--pause", type=float, default=0, help="manual: seconds between the steps of a procedure")
     parser.add_argument("--limit", type=float, default=60, help="recovery: seconds to wait for a recovery")
-    parser.add_argument("--out", type=Path, help="recovery, soak: keep the logs of each run in this directory")
+    parser.add_argument("--out", type=Path, help="hiccups, recovery, soak: keep the logs of each run in this directory")
     args = parser.parse_intermixed_args()
-    args.times = args.times or (1 if args.drill == "recovery" else 4)
+    args.times = args.times or {"hiccups": 3, "recovery": 1}.get(args.drill, 4)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl")
     if args.drill == "soak":
         return soak.run(args.agent or programs.built("agent"), args.console or programs.built("console"), args)
-    if args.drill not in ("recovery", "strangers"):
+    if args.drill not in ("hiccups", "recovery", "strangers"):
         programs.require("haproxy", "ssh", "sshd")
     programs.require(
         *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
@@ -242,6 +244,9 @@ def main() -> bool:
     if args.drill == "recovery":
         programs.require("nft")
         return recovery.run(agents, args)
+    if args.drill == "hiccups":
+        programs.require("nft", "strace", "setsid")
+        return hiccups.run(agents, args)
     console = args.console or programs.built("console")
 
     def maker(kind: str) -> Maker:

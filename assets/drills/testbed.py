@@ -7,7 +7,7 @@ import contextlib
 import os
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Self
 
@@ -109,11 +109,14 @@ class Testbed(Cluster):
             "addresses": {"https": "0.0.0.0" if host in SERVERS else "127.0.0.1"},
         }
 
-    def issue_tokens(self) -> None:
+    def issue_tokens(self, nodes: Mapping[str, str] | None = None) -> None:
+        """`nodes` has the node name of each host. By default the nodes are named after their hosts."""
+
         def create(path: str, body: Settings) -> None:
             until(f"{path} takes {body}", lambda: self.ask(path, body=body))
 
-        agents = {host: agent_rules(host) for host in (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)}
+        nodes = nodes or {host: host for host in (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)}
+        agents = {host: agent_rules(node) for host, node in nodes.items()}
         for name, rules in (agents | RULES).items():
             create("acl/policy", {"Name": name, "Rules": rules})
             create("acl/token", {"Description": name, "SecretID": secret(name), "Policies": [{"Name": name}]})

@@ -1,9 +1,12 @@
-"""Tests of the steps and the judge of the recovery drill, which need no agent."""
+"""Tests of the steps and the judge of the recovery drill, and of the judge of hiccups. They need no agent."""
 
 import unittest
+from collections import Counter
+from dataclasses import replace
 from typing import Any
 
 from drills import pages
+from drills.hiccups.judge import Outcome, worse_columns
 from drills.recovery import goals, model
 from drills.recovery.cases import CASES
 from drills.recovery.judge import REASONS, TOLERANCE_S, Checkpoint, Exit, Record, judge
@@ -89,3 +92,20 @@ class Judging(unittest.TestCase):
         compat = (pages.DOCS / "compat.md").read_text()
         for reason in REASONS:
             self.assertTrue(reason.compat in compat, reason.compat)
+
+
+class Hiccups(unittest.TestCase):
+    USUAL = Outcome(6, 1, 80, Counter(refused=2), longest_write_s=3, out_of_dns_s=2, figure_s=5)
+
+    def test_counts_are_strict_and_times_have_a_tolerance(self) -> None:
+        cases: list[tuple[dict[str, Any], list[str]]] = [
+            ({}, []),
+            ({"locks_lost": 0, "errors": Counter(), "longest_write_s": 4, "out_of_dns_s": 3, "figure_s": 6}, []),
+            ({"locks_lost": 2}, ["locks lost"]),
+            ({"errors": Counter(refused=2, reset=1), "writes": 800}, ["writes failed"]),
+            ({"longest_write_s": 4.1}, ["longest write"]),
+            ({"out_of_dns_s": 3.1, "figure_s": 6.1}, ["out of DNS", "own figure"]),
+        ]
+        for changes, expected in cases:
+            ours = [self.USUAL, replace(self.USUAL, **changes)]
+            self.assertEqual(worse_columns(ours, [self.USUAL] * 2), expected, changes)

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from typing import TypeVar
 
 from lab.cluster import until
 from lab.launcher import ExitedError
@@ -21,10 +22,11 @@ USUAL = ("client", "balancer", "tunnel")
 SETTINGS = {"autopilot": {"server_stabilization_time": "1s"}, "performance": {"leave_drain_time": "1s"}}
 
 Done = subprocess.CompletedProcess[str]
+T = TypeVar("T")
 
 
 class WrongError(Exception):
-    """The console did or said something that contradicts the real state of the cluster."""
+    """A program did or said something that contradicts the real state of the cluster."""
 
 
 def expect(holds: object, otherwise: str, done: Done | None = None) -> None:
@@ -88,7 +90,7 @@ def recover(cluster: Testbed) -> None:
     cluster.settle()
 
 
-def drain(runs: queue.SimpleQueue[Run]) -> Iterator[Run]:
+def drain(runs: queue.SimpleQueue[T]) -> Iterator[T]:
     with contextlib.suppress(queue.Empty):
         while True:
             yield runs.get_nowait()
