@@ -43,7 +43,6 @@ fn a_host_that_is_gone_comes_back_somewhere_else() {
     simulate!();
     let lan = Lan::new(4);
     let mut pool = PoolOf::joined(3, &lan.hosts, &[]);
-    // The host does not respond at all, so no refused connection proves the death.
     lan.part(&[2], &[0, 1]);
     pool.at(2).stop(Signal::KILL);
     pool.among_see(&[0, 1], &[(2, "failed")]);

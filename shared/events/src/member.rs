@@ -190,14 +190,14 @@ pub enum Source {
     PushPull,
 }
 
-/// Why a member failed, left or was removed.
+/// Why a member is suspected, failed, left or was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
     /// The suspicion timed out.
     #[serde(rename = "silent")]
     SuspicionTimedOut,
-    /// The member's host refuses connections, and no other member reaches it.
+    /// The member's host has refused this agent's latest probe, and no other member reaches it.
     Refused,
     /// Another member declared the failure.
     #[serde(rename = "told")]

@@ -104,9 +104,6 @@ fn log_event(scope: Scope, event: &LogEvent) {
             explained warn,
             "memberlist: Was able to connect to {name} but other probes failed, network may be misconfigured"
         ),
-        LogEvent::ConnectionRefused { name } => {
-            line!(scope, memberlist, info, "memberlist: Marking {name} as failed, its address refuses connections");
-        }
         LogEvent::SuspicionTimedOut { name, confirmations } => line!(
             scope,
             memberlist,

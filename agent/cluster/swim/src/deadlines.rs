@@ -10,8 +10,8 @@ use super::name::Name;
 pub(super) enum Timer {
     /// Next step of the probe cycle.
     Probe,
-    /// Dial the probed member again after it refused a stream.
-    StreamPingRetry,
+    /// Tell this member again that we suspect it.
+    Reminder(Name),
     Gossip,
     PushPull,
     /// The suspicion of this member has timed out.

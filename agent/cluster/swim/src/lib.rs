@@ -267,10 +267,6 @@ pub enum LogEvent {
     ProbeFailed {
         name: Name,
     },
-    /// The member's host refuses connections and no other member reaches it: its process has ended.
-    ConnectionRefused {
-        name: Name,
-    },
     /// Only the TCP fallback ping was answered, so UDP packets are lost.
     OnlyTcpReachable {
         name: Name,
@@ -669,7 +665,7 @@ impl Swim {
         while let Some(timer) = self.deadlines.pop(now) {
             match timer {
                 Timer::Probe => self.advance_probe(now, out),
-                Timer::StreamPingRetry => self.retry_stream_ping(now, out),
+                Timer::Reminder(name) => self.remind_suspect(now, name, out),
                 Timer::Gossip => self.gossip(now, out),
                 Timer::PushPull => self.start_push_pull(now, out),
                 Timer::Suspicion(name) => self.suspicion_timed_out(now, &name, out),

@@ -3,26 +3,21 @@
 //! One member per interval gets a direct ping. Without an ack, other members are asked for indirect probes, and a ping
 //! is sent over TCP. Without any answer by the end of the interval, the member becomes suspect.
 //!
-//! A host whose process was killed refuses connections. After two refusals, and no ack through the indirect probes, the
-//! member fails at once. A firewall may refuse them too, so refusals count only at a port that has accepted a TCP ping
-//! while its member was alive. A host that is down, cut off or suspended refuses nothing, so its suspicion takes the
-//! full timeout.
+//! A refused connection shortens nothing, since a restart or a firewall's reload causes one too. It is only reported as
+//! the cause of the suspicion.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::ops::Bound;
 use std::time::Duration;
 
-use shared_events::Cause;
-use shared_events::consul_server::ServerTags;
 use shared_time::Moment;
 
 use super::codec::{Accusation, IndirectPing, Message, Ping, PingSource, State};
 use super::deadlines::Timer;
-use super::member::{Member, to_tags};
+use super::member::Member;
 use super::name::Name;
 use super::packet::pack;
 use super::push_pull::DialPurpose;
+use super::suspicion::FailedProbe;
 use super::transitions::UNKNOWN_INCARNATION;
 use super::{LogEvent, Notice, Output, Packet, Swim};
 
@@ -32,35 +27,12 @@ const NACK_PROTOCOL: u8 = 4;
 /// Indirect probes start after this fraction of memberlist's probe timeout. On a working network an ack takes a
 /// hundredth of the timeout, so waiting longer gains nothing.
 const INDIRECT_AFTER_PART: u32 = 4;
-/// Every other probe cycle goes to our successor in the ring of names, but only in pools with more members than this.
-/// In smaller pools, the ordinary probe order reaches every member often enough.
-const SUCCESSOR_MEMBERS_MIN: usize = 3;
-/// Pause between two TCP pings after the first was refused. A restart that takes longer is reported as a failure.
-const STREAM_PING_RETRY_AFTER: Duration = Duration::from_millis(200);
-/// The largest pool in which the TCP port of every probed member is checked. In larger pools only the port of our
-/// successor in the ring of names is checked, since it is enough that one member can prove a death.
-const PORT_CHECK_MEMBERS_MAX: usize = 16;
-/// The check of a member's TCP port is repeated after one push/pull interval. Its result is forgotten after this many
-/// intervals.
-const PORT_CHECK_INTERVALS_MAX: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Probe {
     phase: ProbePhase,
     /// Index in `Swim::probe_order` of the next member.
     next: usize,
-    /// Whether the last cycle probed the successor.
-    last_was_successor: bool,
-    port_checks: BTreeMap<SocketAddr, PortCheck>,
-}
-
-/// The latest TCP ping to a member that had just sent an ack.
-#[derive(Debug)]
-struct PortCheck {
-    seq: u32,
-    sent: Moment,
-    /// Whether the port accepted the connection in the last check that had a result.
-    has_accepted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +50,7 @@ struct IndirectCycle {
     nacks_expected: u32,
     nacks: u32,
     stream_acked: bool,
-    refusals: u32,
+    is_refused: bool,
 }
 
 #[derive(Debug)]
@@ -99,28 +71,12 @@ impl Probe {
         matches!(self.phase, ProbePhase::Idle)
     }
 
-    fn has_accepted(&self, address: SocketAddr) -> bool {
-        self.port_checks.get(&address).is_some_and(|check| check.has_accepted)
-    }
-
-    fn finish_port_check(&mut self, seq: u32, has_accepted: bool) {
-        if let Some(check) = self.port_checks.values_mut().find(|check| check.seq == seq) {
-            check.has_accepted = has_accepted;
-        }
-    }
-
     fn cycle(&self) -> Option<&Cycle> {
         match &self.phase {
             ProbePhase::Idle => None,
             ProbePhase::Direct(cycle) | ProbePhase::Indirect(IndirectCycle { cycle, .. }) => Some(cycle),
         }
     }
-}
-
-/// Whether a member is a HashiCorp server. A refused connection does not fail such a member at once, because its leader
-/// would release the node's locks immediately, while a migration is still stopping the other followers.
-fn is_hashicorp_server(meta: &[u8]) -> bool {
-    ServerTags::parse(&to_tags(meta)).is_some_and(|server| !server.is_quorate)
 }
 
 impl Swim {
@@ -136,25 +92,6 @@ impl Swim {
             ProbePhase::Direct(cycle) => self.start_indirect_probe(now, cycle, out),
             ProbePhase::Indirect(indirect) => self.finish_probe(now, &indirect, out),
         }
-    }
-
-    /// The member to probe next. Every other cycle probes our successor in the ring of names, so that every member is
-    /// probed at least every two intervals. With a random order alone, one member in a hundred would wait for four
-    /// intervals.
-    fn next_target(&mut self) -> Option<Name> {
-        self.probe.last_was_successor = !self.probe.last_was_successor;
-        if self.probe.last_was_successor && self.live_count() > SUCCESSOR_MEMBERS_MIN {
-            return self.successor();
-        }
-        self.next_in_probe_order()
-    }
-
-    /// The next alive or suspect member after us by name.
-    fn successor(&self) -> Option<Name> {
-        let is_candidate = |(name, member): &(&Name, &Member)| **name != self.me && !member.is_dead_or_left();
-        let after = self.members.range::<_, str>((Bound::Excluded(&*self.me), Bound::Unbounded));
-        let mut ring = after.chain(self.members.range::<_, str>((Bound::Unbounded, Bound::Excluded(&*self.me))));
-        ring.find(is_candidate).map(|(name, _)| Name::clone(name))
     }
 
     /// The next alive or suspect member in probe order, which is shuffled after each round.
@@ -182,7 +119,7 @@ impl Swim {
 
     fn start_probe(&mut self, now: Moment, out: &mut Output) {
         let interval = self.config.timing.probe_interval;
-        let Some(target) = self.next_target() else { return };
+        let Some(target) = self.next_in_probe_order() else { return };
         let seq = self.next_seq();
         let Some(member) = self.members.get(&target) else { return };
         let to = member.address;
@@ -228,7 +165,7 @@ impl Swim {
             self.send(to, &[Message::IndirectPing(ping)], out);
         }
         self.deadlines.arm(Timer::Probe, cycle.deadline.max(now));
-        let indirect = IndirectCycle { cycle, nacks_expected, nacks: 0, stream_acked: false, refusals: 0 };
+        let indirect = IndirectCycle { cycle, nacks_expected, nacks: 0, stream_acked: false, is_refused: false };
         if versions[1] >= STREAM_PING_PROTOCOL {
             self.dial_ping(now, address, &indirect.cycle, out);
         }
@@ -242,51 +179,12 @@ impl Swim {
         self.dial(to, Message::Ping(ping).to_bytes(), limit, DialPurpose::Ping { seq: cycle.seq }, out);
     }
 
-    /// Finds out whether the port of a member that is alive accepts connections from this one.
-    fn check_port(&mut self, now: Moment, target: Name, out: &mut Output) {
-        let is_checked = self.live_count() <= PORT_CHECK_MEMBERS_MAX || self.probe.last_was_successor;
-        let member = self.members.get(&target).filter(|it| is_checked && it.versions[1] >= STREAM_PING_PROTOCOL);
-        let Some(address) = member.map(|member| member.address) else { return };
-        let interval = self.config.timing.push_pull_interval;
-        if self.probe.port_checks.get(&address).is_some_and(|check| now.since(check.sent) < interval) {
-            return;
-        }
-        let seq = self.next_seq();
-        let has_accepted = self.probe.has_accepted(address);
-        self.probe.port_checks.retain(|_, check| now.since(check.sent) < interval * PORT_CHECK_INTERVALS_MAX);
-        self.probe.port_checks.insert(address, PortCheck { seq, sent: now, has_accepted });
-        let cycle = Cycle { target, seq, sent: now, deadline: now + self.config.timing.tcp_timeout };
-        self.dial_ping(now, address, &cycle, out);
-    }
-
-    /// Handles a refused TCP ping. If the port has accepted before, nothing listens there now: the first time the
-    /// member may be restarting, and the second time it has failed.
-    pub(super) fn on_stream_refused(&mut self, now: Moment, seq: u32) {
-        self.probe.finish_port_check(seq, false);
-        let address = self.probe.cycle().and_then(|cycle| self.members.get(&cycle.target)).map(|it| it.address);
-        let has_accepted = address.is_some_and(|address| self.probe.has_accepted(address));
-        let ProbePhase::Indirect(indirect) = &mut self.probe.phase else { return };
-        if indirect.cycle.seq != seq || !has_accepted {
-            return;
-        }
-        indirect.refusals += 1;
-        let wait = STREAM_PING_RETRY_AFTER.min(indirect.cycle.deadline.since(now) / 2);
-        if indirect.refusals == 1 {
-            self.deadlines.arm(Timer::StreamPingRetry, now + wait);
-        } else {
-            // End the cycle now. The indirect probes have had enough time.
-            self.deadlines.arm(Timer::Probe, now);
-        }
-    }
-
-    pub(super) fn retry_stream_ping(&mut self, now: Moment, out: &mut Output) {
-        let phase = std::mem::take(&mut self.probe.phase);
-        if let ProbePhase::Indirect(indirect) = &phase
-            && let Some(member) = self.members.get(&indirect.cycle.target)
+    pub(super) fn on_stream_refused(&mut self, seq: u32) {
+        if let ProbePhase::Indirect(indirect) = &mut self.probe.phase
+            && indirect.cycle.seq == seq
         {
-            self.dial_ping(now, member.address, &indirect.cycle, out);
+            indirect.is_refused = true;
         }
-        self.probe.phase = phase;
     }
 
     fn finish_probe(&mut self, now: Moment, indirect: &IndirectCycle, out: &mut Output) {
@@ -303,23 +201,31 @@ impl Swim {
         let incarnation = member.incarnation;
         let me = Name::clone(&self.me);
         out.notices.push(Notice::Log(LogEvent::ProbeFailed { name: Name::clone(&name) }));
-        if indirect.refusals >= 2 && !is_hashicorp_server(&member.meta) {
-            out.notices.push(Notice::Log(LogEvent::ConnectionRefused { name: Name::clone(&name) }));
-            self.mark_dead(now, &Accusation { incarnation, node: &name, from: &me }, Cause::Refused, out);
-            return;
-        }
         // Lifeguard: helpers that sent neither an ack nor a nack are a sign that our own network is unhealthy.
         let missed = indirect.nacks_expected.saturating_sub(indirect.nacks);
         let penalty = if indirect.nacks_expected > 0 { missed } else { 1 };
         self.awareness.change(i32::try_from(penalty).unwrap_or(i32::MAX));
-        self.on_suspect(now, &Accusation { incarnation, node: &name, from: &me }, out);
+        let has_third_members = self.live_count() > 2;
+        let probe =
+            FailedProbe { is_refused: indirect.is_refused, is_isolated: has_third_members && indirect.nacks == 0 };
+        self.suspect(now, &Accusation { incarnation, node: &name, from: &me }, Some(probe), out);
+        self.remind_suspect(now, name, out);
+    }
+
+    /// Tells a member that has failed our probe of the suspicion, and repeats that while the suspicion lasts. The
+    /// broadcast is over within a second, so a member that was out of reach for longer may hear of it too late.
+    pub(super) fn remind_suspect(&mut self, now: Moment, name: Name, out: &mut Output) {
+        let is_reminded = |member: &&Member| member.state == State::Suspect && self.config.timing.buddy_system;
+        let Some(member) = self.members.get(&name).filter(is_reminded) else { return };
+        let suspect = Message::Suspect(Accusation { incarnation: member.incarnation, node: &name, from: &self.me });
+        out.packets.push(Packet { to: member.address, bytes: pack(&[suspect.to_bytes()], false) });
+        self.deadlines.arm(Timer::Reminder(name), now + self.config.timing.probe_timeout);
     }
 
     /// The next cycle starts one interval after the start of this one, or now if that has passed.
     fn schedule_next_probe(&mut self, now: Moment, cycle: &Cycle) {
         let next = cycle.sent + self.config.timing.probe_interval;
         let earliest = now + Duration::from_millis(1);
-        self.deadlines.disarm(&Timer::StreamPingRetry);
         self.deadlines.arm(Timer::Probe, next.max(earliest));
         self.probe.phase = ProbePhase::Idle;
     }
@@ -343,7 +249,6 @@ impl Swim {
                 self.update_coordinate(now, &cycle.target, round_trip, payload);
             }
             self.schedule_next_probe(now, &cycle);
-            self.check_port(now, cycle.target, out);
         }
     }
 
@@ -357,7 +262,6 @@ impl Swim {
 
     /// Handles an ack over TCP. Within a probe cycle, it means that only the member's UDP packets are lost.
     pub(super) fn on_stream_ack(&mut self, seq: u32) {
-        self.probe.finish_port_check(seq, true);
         if let ProbePhase::Indirect(indirect) = &mut self.probe.phase
             && indirect.cycle.seq == seq
         {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use shared_events::{MemberEvent, MemberReport, Provenance, Source};
+use shared_events::{Cause, MemberEvent, MemberReport, Provenance, Source};
 use shared_time::{Moment, millis};
 
 use super::member::{Member, to_tags};
@@ -50,6 +50,13 @@ pub(super) fn record_suspicion(now: Moment, suspicion: &Suspicion, provenance: &
     provenance.suspected_ms = Some(millis(now.since(suspicion.start)));
 }
 
+/// Adds the state of a suspicion that goes on.
+pub(super) fn record_ongoing_suspicion(now: Moment, suspicion: &Suspicion, provenance: &mut Provenance) {
+    record_suspicion(now, suspicion, provenance);
+    provenance.fails_in_ms = Some(millis(suspicion.deadline().since(now)));
+    provenance.cause = suspicion.is_refused.then_some(Cause::Refused);
+}
+
 impl Swim {
     /// A provenance with `from` as the reporting member and the current input as the source.
     pub(super) fn provenance(&self, from: Option<&str>) -> Provenance {
@@ -80,7 +87,7 @@ mod tests {
     use std::net::SocketAddr;
     use std::time::Duration;
 
-    use shared_events::{Cause, MemberStatus, Pool};
+    use shared_events::{MemberStatus, Pool};
 
     use super::super::codec::{Accusation, Alive, Message};
     use super::super::packet::pack;

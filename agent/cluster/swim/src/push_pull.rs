@@ -290,7 +290,7 @@ impl Swim {
         out: &mut Output,
     ) {
         match self.dials.remove(&dial) {
-            Some(DialPurpose::Ping { seq }) if refused => self.on_stream_refused(now, seq),
+            Some(DialPurpose::Ping { seq }) if refused => self.on_stream_refused(seq),
             Some(DialPurpose::LivenessCheck { seq }) => {
                 let response = if refused { PingResponse::Refused } else { PingResponse::None };
                 self.on_liveness_response(now, seq, response, out);

@@ -7,6 +7,15 @@ use shared_time::Moment;
 
 use super::name::Name;
 
+/// The findings of a probe of our own that got no ack.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct FailedProbe {
+    /// The member's host has refused the TCP ping.
+    pub(super) is_refused: bool,
+    /// The pool has other members, and none has answered as a helper, so the fault may be ours.
+    pub(super) is_isolated: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Suspicion {
     pub(super) start: Moment,
@@ -16,11 +25,23 @@ pub(super) struct Suspicion {
     confirmations_expected: u32,
     /// The first accuser and those that confirmed; at most `confirmations_expected` + 1.
     suspected_by: Vec<Name>,
+    /// Our latest probe of the member was refused.
+    pub(super) is_refused: bool,
+    /// The only evidence is probes of ours that no helper has answered.
+    pub(super) is_uncorroborated: bool,
 }
 
 impl Suspicion {
     pub(super) fn new(start: Moment, from: Name, min: Duration, max: Duration, confirmations_expected: u32) -> Self {
-        Self { start, min, max, confirmations_expected, suspected_by: vec![from] }
+        Self {
+            start,
+            min,
+            max,
+            confirmations_expected,
+            suspected_by: vec![from],
+            is_refused: false,
+            is_uncorroborated: false,
+        }
     }
 
     /// Number of independent confirmations so far.
@@ -49,6 +70,9 @@ impl Suspicion {
 
     /// When the member counts as failed.
     pub(super) fn deadline(&self) -> Moment {
+        if self.is_uncorroborated {
+            return self.start + self.max;
+        }
         self.start + timeout(self.min, self.max, self.confirmations_expected, self.confirmations())
     }
 }

@@ -259,9 +259,66 @@ fn member_without_acks_gets_indirect_and_tcp_pings_then_is_suspect_then_failed()
     assert!(!out.dials.is_empty(), "the stream was tried");
     let suspected = ["a", "b"].iter().any(|name| subject.status(name) == Some(MemberStatus::Suspect));
     assert!(suspected);
-    subject.advance(Duration::from_secs(20));
+    subject.advance(Duration::from_secs(30));
     assert_eq!(subject.status("a"), Some(MemberStatus::Failed));
     assert_eq!(subject.status("b"), Some(MemberStatus::Failed));
+}
+
+/// Lets the host of `a` refuse connections until `a` has failed, and returns the events about it. `b` acks its own
+/// probes. Also returns whether the failure was gossiped.
+fn refuse_until_failed(does_helper_answer: bool) -> (Vec<MemberEvent>, bool) {
+    let mut subject = Subject::among(&["a", "b"]);
+    let mut events = Vec::new();
+    let mut is_gossiped = false;
+    for _ in 0..600 {
+        let out = subject.advance(SECOND / 10);
+        for dial in out.dials.iter().filter(|dial| dial.to == address(2)) {
+            subject.handle(Input::DialFailed { dial: dial.id, reason: String::new(), refused: true });
+        }
+        for (_, bytes) in sent(&out, |_| true) {
+            match Message::read(&bytes).expect("our own message") {
+                Message::Ping(ping) if ping.node == "b" => {
+                    subject.receive(&[Message::Ack { seq: ping.seq, payload: &[] }]);
+                }
+                Message::IndirectPing(ping) if does_helper_answer => {
+                    subject.receive(&[Message::Nack { seq: ping.seq }]);
+                }
+                Message::Dead(_) => is_gossiped = true,
+                _ => {}
+            }
+        }
+        events.extend(
+            out.notices.into_iter().filter_map(|it| if let Notice::Member(event) = it { Some(event) } else { None }),
+        );
+    }
+    (events, is_gossiped)
+}
+
+#[track_caller]
+fn check_refused_member(does_helper_answer: bool, suspected_ms: u64) {
+    let (events, is_gossiped) = refuse_until_failed(does_helper_answer);
+    let [MemberEvent::Suspected(suspected), MemberEvent::Failed(failed)] = &events[..] else { panic!("{events:?}") };
+    assert_eq!([suspected.provenance.cause, failed.provenance.cause], [Some(shared_events::Cause::Refused); 2]);
+    assert_eq!((failed.provenance.suspected_ms, is_gossiped), (Some(suspected_ms), does_helper_answer));
+}
+
+#[test]
+fn refused_connection_is_the_cause_of_a_suspicion_and_does_not_shorten_it() {
+    check_refused_member(true, 4_000);
+}
+
+#[test]
+fn witness_whose_helpers_are_silent_waits_longest_and_keeps_the_failure_to_itself() {
+    check_refused_member(false, 24_000);
+}
+
+#[test]
+fn accuser_that_has_missed_our_refutation_gets_it_again() {
+    let mut subject = Subject::among(&["a", "b"]);
+    subject.receive(&[suspect("me", "a", 1)]);
+    let out = subject.receive(&[suspect("me", "b", 1)]);
+    let answers = sent(&out, |message| matches!(message, Message::Alive(alive) if alive.incarnation == 2));
+    assert_eq!((answers.last().map(|(to, _)| *to), subject.incarnation("me")), (Some(address(3)), 2));
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub struct Timing {
     pub retransmit_multiplier: u32,
     /// The highest multiple of the probe interval for an unhealthy member. 1 disables Lifeguard's LHA-Probe.
     pub awareness_multiplier_max: u8,
-    /// Tell a suspect about the suspicion with each ping (Lifeguard's Buddy System).
+    /// Tell a suspect about the suspicion with each ping (Lifeguard's Buddy System), and after a failed probe.
     pub buddy_system: bool,
     /// After this time another address may take a dead member's name.
     pub dead_node_reclaim_time: Duration,

@@ -16,7 +16,7 @@ use super::name::Name;
 use super::packet::pack;
 use super::provenance::{self, PreviousState};
 use super::serf_codec::Intent;
-use super::suspicion::{self, Suspicion};
+use super::suspicion::{self, FailedProbe, Suspicion};
 use super::{LogEvent, Notice, Output, Packet, Swim, protocol_versions};
 
 /// Limit on listed members.
@@ -210,6 +210,29 @@ impl Swim {
         if accusation.incarnation == UNKNOWN_INCARNATION && accusation.node == &*self.me {
             return self.push_pull_with(accusation.from, out);
         }
+        if accusation.node == &*self.me && accusation.incarnation < self.incarnation {
+            return self.repeat_refutation(accusation.from, out);
+        }
+        self.suspect(now, accusation, None, out);
+    }
+
+    /// Answers an accuser that has missed our refutation, whose broadcast may have ended while we could not send.
+    fn repeat_refutation(&self, accuser: &str, out: &mut Output) {
+        let Some((us, accuser)) = self.members.get(&self.me).zip(self.members.get(accuser)) else { return };
+        if accuser.name != self.me && !self.leave_phase.is_leaving() {
+            let bytes = pack(&[Message::Alive(us.to_alive()).to_bytes()], false);
+            out.packets.push(Packet { to: accuser.address, bytes });
+        }
+    }
+
+    /// Begins or confirms a suspicion. `probe` is set if the accusation follows from a probe of our own.
+    pub(super) fn suspect(
+        &mut self,
+        now: Moment,
+        accusation: &Accusation<'_>,
+        probe: Option<FailedProbe>,
+        out: &mut Output,
+    ) {
         let live_count = self.live_count();
         let mut provenance = self.provenance(Some(accusation.from));
         self.clear_refuted_suspicion(now, accusation, out);
@@ -219,11 +242,12 @@ impl Swim {
             return;
         }
         if let Some(suspicion) = &mut member.suspicion {
-            if suspicion.confirm(accusation.from) {
-                let at = suspicion.deadline();
-                provenance::record_suspicion(now, suspicion, &mut provenance);
-                provenance.fails_in_ms = Some(shared_time::millis(at.since(now)));
-                self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), at.max(now));
+            suspicion.is_refused = probe.map_or(suspicion.is_refused, |probe| probe.is_refused);
+            suspicion.is_uncorroborated &= probe.map_or(accusation.from == &*self.me, |probe| probe.is_isolated);
+            let is_confirmed = suspicion.confirm(accusation.from);
+            self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), suspicion.deadline().max(now));
+            if is_confirmed {
+                provenance::record_ongoing_suspicion(now, suspicion, &mut provenance);
                 self.broadcast(accusation.node, &Message::Suspect(*accusation));
                 self.notify_member(accusation.node, provenance, MemberEvent::Confirmed, out);
             }
@@ -246,10 +270,11 @@ impl Swim {
         let expected = if live_count.saturating_sub(2) < wanted as usize { 0 } else { wanted };
         let min = suspicion::min_timeout(timing.suspicion_multiplier, live_count, timing.probe_interval);
         let max = min * timing.suspicion_multiplier_max;
-        let suspicion = Suspicion::new(now, Name::from(accusation.from), min, max, expected);
+        let mut suspicion = Suspicion::new(now, Name::from(accusation.from), min, max, expected);
+        suspicion.is_refused = probe.is_some_and(|probe| probe.is_refused);
+        suspicion.is_uncorroborated = probe.is_some_and(|probe| probe.is_isolated);
         self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), suspicion.deadline());
-        provenance::record_suspicion(now, &suspicion, &mut provenance);
-        provenance.fails_in_ms = Some(shared_time::millis(suspicion.deadline().since(now)));
+        provenance::record_ongoing_suspicion(now, &suspicion, &mut provenance);
         let before = PreviousState::of(member);
         member.suspicion = Some(Box::new(suspicion));
         member.incarnation = accusation.incarnation;
@@ -284,10 +309,16 @@ impl Swim {
         let Some(member) = self.members.get(name) else { return };
         let (State::Suspect, Some(suspicion)) = (member.state, &member.suspicion) else { return };
         let confirmations = suspicion.confirmations();
+        let cause = if suspicion.is_refused { Cause::Refused } else { Cause::SuspicionTimedOut };
+        let is_uncorroborated = suspicion.is_uncorroborated;
         let incarnation = member.incarnation;
         out.notices.push(Notice::Log(LogEvent::SuspicionTimedOut { name: Name::clone(name), confirmations }));
         let me = Name::clone(&self.me);
-        self.mark_dead(now, &Accusation { incarnation, node: name, from: &me }, Cause::SuspicionTimedOut, out);
+        self.mark_dead(now, &Accusation { incarnation, node: name, from: &me }, cause, out);
+        // Others would accept the failure unchecked, and the leader would end the member's sessions.
+        if is_uncorroborated {
+            self.broadcasts.cancel(&(BroadcastClass::Membership, Name::clone(name)));
+        }
     }
 
     pub(super) fn on_dead(&mut self, now: Moment, accusation: &Accusation<'_>, out: &mut Output) {

@@ -36,7 +36,7 @@ pub fn change(event: &MemberEvent) -> Option<MemberChangeText> {
             let reporter = from.filter(|from| *from != state.name);
             (Mark::Good, "joined", reporter.map(|from| t!("reported by {from}", from)))
         }
-        MemberEvent::Suspected(_) => (Mark::Suspect, "suspected", by()),
+        MemberEvent::Suspected(_) => (Mark::Suspect, "suspected", join([by(), cause(provenance)])),
         MemberEvent::Confirmed(_) => (Mark::Suspect, "confirmed", confirmed(provenance)),
         MemberEvent::Refuted(_) => (Mark::Good, "refuted", refuted(provenance, &state.name, lasted)),
         MemberEvent::Failed(_) => (Mark::Failed, "failed", failed(provenance, lasted)),
@@ -69,7 +69,7 @@ fn confirmed(provenance: &Provenance) -> Option<String> {
         (Some(so_far), Some(expected)) => Some(t!("{so_far} of {expected}", so_far, expected)),
         _ => None,
     };
-    join([by, count])
+    join([by, count, cause(provenance)])
 }
 
 /// Describes a refutation: the accuser, which is known if this agent itself was suspected, and the duration of the

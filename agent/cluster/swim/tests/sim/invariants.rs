@@ -181,6 +181,7 @@ impl InvariantChecker {
                 *highest = (incarnation.max(highest.0), address);
             }
         }
+        let accused = summary.suspicions.iter().any(|(name, _)| name == me).then_some(me);
         for (name, incarnation) in summary.suspicions {
             // Suspicions from before the member was listed, or was listed again, are about an earlier process and are
             // not recorded.
@@ -192,6 +193,7 @@ impl InvariantChecker {
         if let Some(dial) = summary.closed_dial {
             history.open_dials.remove(&dial);
         }
+        self.check_packets(id, accused, &mut history, out);
         self.check_output(id, now, summary.is_wake, instance, &mut history, out);
         // The counts of transmissions about a newly listed member are reset. The output of this step may have
         // broadcasts about that member from before and after it was listed again, which cannot be told apart.
@@ -270,6 +272,22 @@ impl InvariantChecker {
         }
     }
 
+    /// `accused` is this node's name if the input had a suspicion of it.
+    fn check_packets(&mut self, id: NodeId, accused: Option<&str>, history: &mut NodeHistory, out: &Output) {
+        for packet in &out.packets {
+            self.record(id, check_message_size(packet.bytes.len(), PACKET_BYTES_MAX));
+            if self.reads_packets {
+                let limit = self.transmissions_max;
+                let mut most = None;
+                let _ = unpack(&packet.bytes, &mut |bare| {
+                    let times = count_transmission(history, packet.to, accused, bare);
+                    most = most.max(times);
+                });
+                self.record(id, check_transmissions(most, limit));
+            }
+        }
+    }
+
     fn check_output(
         &mut self,
         id: NodeId,
@@ -279,18 +297,6 @@ impl InvariantChecker {
         history: &mut NodeHistory,
         out: &Output,
     ) {
-        for packet in &out.packets {
-            self.record(id, check_message_size(packet.bytes.len(), PACKET_BYTES_MAX));
-            if self.reads_packets {
-                let limit = self.transmissions_max;
-                let mut most = None;
-                let _ = unpack(&packet.bytes, &mut |bare| {
-                    let times = count_transmission(history, packet.to, bare);
-                    most = most.max(times);
-                });
-                self.record(id, check_transmissions(most, limit));
-            }
-        }
         for bytes in out.dials.iter().map(|dial| &dial.bytes).chain(out.replies.iter().map(|reply| &reply.bytes)) {
             self.record(id, check_message_size(bytes.len(), STREAM_BYTES_MAX));
         }
@@ -307,10 +313,12 @@ impl InvariantChecker {
 }
 
 /// Counts a transmission, and returns the total; none for messages that are not broadcasts.
-fn count_transmission(history: &mut NodeHistory, to: SocketAddr, bare: &[u8]) -> Option<u32> {
+fn count_transmission(history: &mut NodeHistory, to: SocketAddr, accused: Option<&str>, bare: &[u8]) -> Option<u32> {
     let about = match Message::read(bare).ok()? {
+        // The answer to an accuser is not a broadcast.
+        Message::Alive(alive) if accused == Some(alive.node) => return None,
         Message::Alive(alive) => alive.node,
-        // The Buddy System tells the suspect with each ping; that is not a broadcast.
+        // Nor are the reminders and pings that tell the suspect.
         Message::Suspect(accusation) if history.listed.get(accusation.node).is_some_and(|view| view.address == to) => {
             return None;
         }

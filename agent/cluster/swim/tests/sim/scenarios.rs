@@ -75,19 +75,49 @@ fn without_faults_no_member_fails() {
 }
 
 #[test]
-fn killed_member_fails_for_all() {
+fn killed_member_fails_for_all_and_no_sooner_than_in_memberlist() {
     run_seeds("kill", 20, |seed| {
-        // In the larger pool, only a member's predecessor in the ring of names checks its TCP port. It does so within
-        // two probes.
-        let mut world = converged_pool(if seed % 2 == 0 { 16 } else { 24 }, seed);
+        let mut world = converged_pool(if seed % 2 == 0 { 3 } else { 16 }, seed);
         world.run(3 * SECOND);
-        world.kill(5);
+        world.kill(2);
+        // One probe interval and the shortest suspicion, less the time of a ping that is on its way.
+        world.run(5 * SECOND - POLL_INTERVAL);
+        assert_eq!(world.checker.failures, []);
         let view =
-            world.run_while_not(5 * SECOND, POLL_INTERVAL, |world| everyone_sees(world, 5, MemberStatus::Failed));
+            world.run_while_not(10 * SECOND, POLL_INTERVAL, |world| everyone_sees(world, 2, MemberStatus::Failed));
         assert!(view, "{}", views(&world));
-        world.start(5);
-        world.join(5, 0);
+        world.start(2);
+        world.join(2, 0);
         ensure_agreement(&mut world, 100 * SECOND);
+    });
+}
+
+#[test]
+fn faults_of_three_seconds_fail_no_member() {
+    run_seeds("short faults", 60, |seed| {
+        let size = 3 + (seed % 4) as usize;
+        let mut world = converged_pool(size, seed);
+        let others: Vec<NodeId> = (1..size).collect();
+        for fault in ["restart", "pause", "silence", "no sending", "no receiving"] {
+            let calm = world.rng().random_range(10_000..11_000);
+            world.run(Duration::from_millis(calm));
+            match fault {
+                "restart" => world.kill(0),
+                "pause" => world.pause(0),
+                "no receiving" => world.network.cut(&others, &[0], false),
+                _ => world.network.cut(&[0], &others, fault == "silence"),
+            }
+            world.run(3 * SECOND);
+            world.network.heal();
+            world.resume(0);
+            if fault == "restart" {
+                world.start(0);
+                world.join(0, 1);
+            }
+            world.run(30 * SECOND);
+            assert_eq!(world.checker.failures, [], "{fault}");
+            ensure_agreement(&mut world, SECOND);
+        }
     });
 }
 
@@ -115,17 +145,6 @@ fn member_whose_firewall_refuses_streams_survives_a_pause_and_fails_when_killed(
         world.kill(3);
         let has_failed = |world: &World| everyone_sees(world, 3, MemberStatus::Failed);
         assert!(world.run_while_not(40 * SECOND, POLL_INTERVAL, has_failed), "{}", views(&world));
-    });
-}
-
-#[test]
-fn refusals_stop_counting_once_a_live_member_refuses_streams() {
-    run_seeds("later firewall", 10, |seed| {
-        let mut world = converged_pool(4, seed);
-        world.run(20 * SECOND);
-        world.network.firewalled.insert(3);
-        world.run(45 * SECOND);
-        check_pauses_cause_no_failure(&mut world);
     });
 }
 

@@ -290,5 +290,8 @@ pub fn describe_suspicion(model: &Model, suspicion: &Suspicion, text: fn(&'stati
         let seconds = at.micros_since(model.now).div_ceil(1_000_000);
         notes.push(fill(text("fails in {seconds}s"), &[("seconds", &seconds)]));
     }
+    if suspicion.is_refused {
+        notes.push(text("its host refuses connections").to_owned());
+    }
     notes.join(", ")
 }

@@ -34,6 +34,8 @@ pub struct Suspicion {
     pub by: Vec<String>,
     pub confirmations: u32,
     pub expected: u32,
+    /// The member's host has refused a probe.
+    pub is_refused: bool,
     /// The time at which the member is declared failed, unless it refutes the suspicion.
     pub fails_at: Option<WallTime>,
 }

@@ -4,7 +4,7 @@
 use shared_cluster::mark::Mark;
 use shared_cluster::member::{self, status_word};
 use shared_cluster::wording::member_text::{self, MemberChangeText, pool_suffix};
-use shared_events::{MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
+use shared_events::{Cause, MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -68,6 +68,7 @@ fn suspicion(time: WallTime, state: &MemberState, provenance: &Provenance) -> Op
         by: provenance.suspected_by.clone(),
         confirmations: provenance.confirmations.unwrap_or(0),
         expected: provenance.expected.unwrap_or(0),
+        is_refused: provenance.cause == Some(Cause::Refused),
         fails_at: provenance.fails_in_ms.map(|ms| later(time, ms)),
     })
 }
