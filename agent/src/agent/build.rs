@@ -110,8 +110,6 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let watches = Watches::new();
     let pool = rpc_pool(start, &engines);
     let (on_applied, session_notices) = session_events::observe(watches.on_applied());
-    let inherited = seed.as_ref().and_then(|seed| seed.store.node_health(&config.node_name)).map(|node| node.checks);
-    let inherited = inherited.iter().flatten().map(|check| check.fields.clone()).collect();
     let raft = open_raft(start, seed, pool.clone(), &engines, raft_notices, on_applied).await?;
     let wan = open_wan(start, raft.as_ref(), &engines, member_notices.clone()).await?;
     let lan = open_pool(start, Pool::Lan, raft.as_ref(), &engines, member_notices, serf_events).await?;
@@ -130,7 +128,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         auto_reload::start(start, control.clone(), &edges);
     }
     start_workers(start, &workers, &lan, wan.as_ref(), raft.as_ref(), &backend);
-    let (local, checks) = local_wiring::open(start, inherited, local_notices, &backend, &workers)?;
+    let (local, checks) = local_wiring::open(start, local_notices, &backend, &workers)?;
     let watchers = tasks.child();
     let settings = user_event_settings(start, &local, &backend, &watchers);
     let user_events = UserEvents::start(settings, lan.clone(), from_pool, user_told, &workers);
@@ -424,6 +422,7 @@ fn start_workers(
             session_timers: start.session_timers.clone(),
             raft: raft.state(),
             members: lan.members(),
+            is_restored: start.snapshot.is_some(),
             autopilot: Some(Autopilot {
                 raft: raft.clone(),
                 lan: lan.clone(),

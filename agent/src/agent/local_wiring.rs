@@ -9,7 +9,7 @@ use agent_checks::{Checks, LocalChecks, NodeChecks};
 use agent_config::check_definition::Check;
 use agent_local::{CheckRunner, DefinitionError, Local};
 use agent_runtime::tasks::Tasks;
-use agent_store::command::{CheckFields, CheckStatus, NodeFields};
+use agent_store::command::{CheckStatus, NodeFields};
 use shared_api::registration::VERSION_METADATA;
 use shared_events::Body;
 use tokio::sync::mpsc;
@@ -19,18 +19,17 @@ use super::start_context::StartContext;
 /// Loads the services and checks of files and of earlier requests, and starts their checks.
 pub(super) fn open(
     start: &StartContext,
-    inherited_checks: Vec<CheckFields>,
     notices: mpsc::Sender<Body>,
     backend: &Backend,
     workers: &Tasks,
 ) -> Result<(Local, Checks), DefinitionError> {
-    let local = local(start, inherited_checks, notices);
+    let local = local(start, notices);
     let checks = connect_checks(start, &local, backend, workers);
     local.open(&start.config.services, &start.config.node_checks)?;
     Ok((local, checks))
 }
 
-fn local(start: &StartContext, inherited_checks: Vec<CheckFields>, notices: mpsc::Sender<Body>) -> Local {
+fn local(start: &StartContext, notices: mpsc::Sender<Body>) -> Local {
     let config = &start.config;
     Local::new(agent_local::Settings {
         node: node(start, &config.node_meta),
@@ -39,7 +38,6 @@ fn local(start: &StartContext, inherited_checks: Vec<CheckFields>, notices: mpsc
         enable_script_checks: config.checks.enable_script,
         data_dir: config.data_dir.clone(),
         keeps_consul_files: start.snapshot.is_some(),
-        inherited_checks,
         events: Some(notices),
     })
 }
@@ -56,9 +54,11 @@ fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, worker
         backend: backend.clone(),
         local: LocalChecks {
             changes: local.changes(),
-            read: Arc::new(move || NodeChecks {
-                services: reader.services().into_iter().map(|service| service.id).collect(),
-                checks: reader.checks().into_iter().map(|(check, _)| check).collect(),
+            read: Arc::new(move |service| {
+                (!reader.awaits_probe(service)).then(|| NodeChecks {
+                    services: reader.services().into_iter().map(|service| service.id).collect(),
+                    checks: reader.checks().into_iter().map(|(check, _)| check).collect(),
+                })
             }),
         },
         report: Box::new(move |id, status, output| report.update_check(id, status, output)),
@@ -72,8 +72,8 @@ fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, worker
 struct Runner(Checks);
 
 impl CheckRunner for Runner {
-    fn start(&self, check: &Check) {
-        self.0.start(check);
+    fn start(&self, check: &Check, is_urgent: bool) {
+        self.0.start(check, is_urgent);
     }
 
     fn stop(&self, id: &str) {

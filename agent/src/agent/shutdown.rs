@@ -2,13 +2,14 @@
 //! `build`. The log has the decision and its reason.
 
 use std::collections::BTreeSet;
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use agent_config::Config;
 use agent_raft::{ChangeError, Operation};
 use agent_swim::identity::State;
 use shared_events::consul_server::ConsulServer;
-use shared_events::{AgentEvent, RaftState, Role};
+use shared_events::{AgentEvent, MemberStatus, RaftState, Role};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -61,17 +62,27 @@ pub(super) enum Decision {
     Stop(String),
 }
 
-/// Decides what SIGINT (`interrupt`) or SIGTERM does. Pure.
-pub(super) fn decide(config: &Config, interrupt: bool, impact: LeaveImpact) -> Decision {
-    if !interrupt {
-        return if config.leave_on_terminate {
+/// A signal that ends the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StopSignal {
+    /// SIGINT to an agent whose standard input is a terminal.
+    CtrlC,
+    /// SIGINT without a terminal, which is how Debian's `consul.service` stops and restarts an agent.
+    Interrupt,
+    Terminate,
+}
+
+/// Decides what a signal does. `has_peers`: this is a server, and its Raft configuration has others. Pure.
+pub(super) fn decide(config: &Config, signal: StopSignal, has_peers: bool, impact: LeaveImpact) -> Decision {
+    match (signal, config.skip_leave_on_interrupt) {
+        (StopSignal::Terminate, _) if config.leave_on_terminate => {
             leave_if_safe(config, impact, "leave_on_terminate is true")
-        } else {
-            Decision::Stop("leave_on_terminate is false".to_owned())
-        };
-    }
-    match config.skip_leave_on_interrupt {
-        Some(true) => Decision::Stop("skip_leave_on_interrupt is true".to_owned()),
+        }
+        (StopSignal::Terminate, _) => Decision::Stop("leave_on_terminate is false".to_owned()),
+        (_, Some(true)) => Decision::Stop("skip_leave_on_interrupt is true".to_owned()),
+        (StopSignal::Interrupt, None) if has_peers => {
+            Decision::Stop("this server has no terminal, and skip_leave_on_interrupt is not false".to_owned())
+        }
         _ => leave_if_safe(config, impact, "received an interrupt"),
     }
 }
@@ -92,13 +103,19 @@ impl Running {
         let Some(raft) = self.backend.status().raft else { return LeaveImpact::None };
         let members = self.lan.members().borrow().clone();
         let servers = members.iter().filter_map(ConsulServer::from_member);
-        let alive: BTreeSet<_> = servers.filter(ConsulServer::is_alive).map(|server| server.tags.id).collect();
+        // A suspect server may have ended seconds ago, so the quorum must not depend on it.
+        let alive = servers.filter(|server| server.member.status == MemberStatus::Alive);
+        let alive: BTreeSet<_> = alive.map(|server| server.tags.id).collect();
         let voters: Vec<_> = raft.peers.iter().filter(|peer| peer.voter).collect();
         leave_impact(Voters {
             total: voters.len(),
             up: voters.iter().filter(|peer| alive.contains(&*peer.id)).count(),
             includes_self: voters.iter().any(|peer| self.server_id == peer.id),
         })
+    }
+
+    fn has_peers(&self) -> bool {
+        self.backend.status().raft.is_some_and(|raft| raft.peers.iter().any(|peer| peer.id != self.server_id))
     }
 
     /// Leaves the Raft configuration and both gossip pools. If `rejoins` is set, the saved members are kept, so that
@@ -287,7 +304,12 @@ impl Running {
                 let decision = if is_replaced {
                     Decision::Leave("another server with bootstrap replaces this one".to_owned())
                 } else {
-                    decide(config, interrupt, self.leave_impact())
+                    let signal = match cause {
+                        Cause::Interrupt if std::io::stdin().is_terminal() => StopSignal::CtrlC,
+                        Cause::Interrupt => StopSignal::Interrupt,
+                        _ => StopSignal::Terminate,
+                    };
+                    decide(config, signal, self.has_peers(), self.leave_impact())
                 };
                 match decision {
                     Decision::Leave(why) => {
@@ -331,6 +353,7 @@ impl Running {
 
 #[cfg(test)]
 mod tests {
+    use super::StopSignal::{CtrlC, Interrupt, Terminate};
     use super::*;
     use crate::agent::dev_config;
 
@@ -338,44 +361,45 @@ mod tests {
     const SAFE: LeaveImpact = LeaveImpact::KeepsQuorum { remain: 2, up: 2, need: 2 };
 
     #[track_caller]
-    fn check(change: impl FnOnce(&mut Config), interrupt: bool, impact: LeaveImpact, leaves: bool, reason: &str) {
+    fn check(change: impl FnOnce(&mut Config), signal: StopSignal, impact: LeaveImpact, leaves: bool, reason: &str) {
         let mut config = dev_config();
         config.leave_on_terminate = false;
         config.skip_leave_on_interrupt = None;
         change(&mut config);
-        let decision = decide(&config, interrupt, impact);
+        let decision = decide(&config, signal, impact == SAFE || impact == LOST, impact);
         assert_eq!(matches!(decision, Decision::Leave(_)), leaves, "{decision:?}");
         let (Decision::Leave(why) | Decision::Stop(why)) = decision;
         assert!(why.contains(reason), "{why}");
     }
 
     #[test]
-    fn an_interrupt_leaves_unless_the_quorum_would_be_lost() {
-        check(|_| (), true, LeaveImpact::OnlyVoter, true, "start it first");
-        check(|_| (), true, SAFE, true, "keep a quorum");
-        check(|_| (), true, LOST, false, "1 of them up, 2 needed");
+    fn ctrl_c_leaves_unless_the_quorum_would_be_lost() {
+        check(|_| (), CtrlC, LeaveImpact::OnlyVoter, true, "start it first");
+        check(|_| (), CtrlC, SAFE, true, "keep a quorum");
+        check(|_| (), CtrlC, LOST, false, "1 of them up, 2 needed");
+    }
+
+    #[test]
+    fn an_interrupt_without_a_terminal_stops_a_server_that_has_peers() {
+        check(|_| (), Interrupt, SAFE, false, "no terminal");
+        check(|_| (), Interrupt, LeaveImpact::OnlyVoter, true, "start it first");
+        check(|c| c.skip_leave_on_interrupt = Some(false), Interrupt, SAFE, true, "keep a quorum");
     }
 
     #[test]
     fn skip_leave_on_interrupt_never_permits_an_unsafe_leave() {
-        check(
-            |c| c.skip_leave_on_interrupt = Some(true),
-            true,
-            LeaveImpact::OnlyVoter,
-            false,
-            "skip_leave_on_interrupt is true",
-        );
-        check(|c| c.skip_leave_on_interrupt = Some(false), true, LOST, false, "no quorum");
+        check(|c| c.skip_leave_on_interrupt = Some(true), CtrlC, SAFE, false, "skip_leave_on_interrupt is true");
+        check(|c| c.skip_leave_on_interrupt = Some(false), Interrupt, LOST, false, "no quorum");
     }
 
     #[test]
     fn terminate_leaves_only_if_configured() {
-        check(|_| (), false, LeaveImpact::OnlyVoter, false, "leave_on_terminate is false");
-        check(|c| c.leave_on_terminate = true, false, LeaveImpact::OnlyVoter, true, "leave_on_terminate is true");
+        check(|_| (), Terminate, LeaveImpact::OnlyVoter, false, "leave_on_terminate is false");
+        check(|c| c.leave_on_terminate = true, Terminate, LeaveImpact::OnlyVoter, true, "leave_on_terminate is true");
     }
 
     #[test]
     fn a_client_always_leaves_on_interrupt() {
-        check(|c| c.server = false, true, LeaveImpact::None, true, "received an interrupt");
+        check(|c| c.server = false, Interrupt, LeaveImpact::None, true, "received an interrupt");
     }
 }

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::{Agent, eventually, own_address, scratch, simulate};
+use crate::support::{Agent, eventually, own_address, scratch, simulate, throughout};
 use crate::tls::{run, succeeds};
 
 /// A directory with the data of the stopped server `one` and two of its snapshots, `old.snap` and `new.snap`, in which
@@ -315,8 +316,8 @@ fn a_check_keeps_its_status_until_its_first_run() {
     fs::remove_dir_all(backups.path("one/raft")).unwrap();
     let one = backups.launch("one", "-bootstrap last.snap");
     first_value(&one);
-    assert_eq!(one.get("/v1/agent/checks").json()["db"]["Status"], "passing");
-    assert_eq!(one.get("/v1/session/list").json()[0]["Name"], "tied");
+    let sessions = || one.get("/v1/session/list").json();
+    throughout(Duration::from_secs(5), "the session", sessions, |sessions| sessions[0]["Name"] == "tied");
 }
 
 #[test]

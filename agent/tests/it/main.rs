@@ -57,6 +57,7 @@ mod rejoin;
 mod replica_check;
 mod request_forwarding;
 mod reregistration;
+mod restarts;
 mod secrets;
 mod self_test;
 mod server;

@@ -199,12 +199,17 @@ fn a_client_gets_its_only_server_back_after_that_has_left() {
 }
 
 #[test]
-fn servers_that_were_all_interrupted_rejoin_each_other_and_the_other_datacenter() {
+fn servers_that_all_left_on_ctrl_c_rejoin_each_other_and_the_other_datacenter() {
     simulate!();
     let dirs = [scratch(), scratch(), scratch()];
     let start = |at: usize, flags: &[&str]| {
         let data = format!("-data-dir={}/data", dirs[at].path().display());
-        Agent::start(dirs[at].path(), &[&["-server", &format!("-node=n{at}"), &data], flags].concat())
+        let node = format!("-node=n{at}");
+        let arguments = [&["-server", &node, &data], flags].concat();
+        let terminal = vec![("TERM", "dumb".to_owned())];
+        let server = Agent::launch_in(terminal, own_address(), None, dirs[at].path(), &arguments);
+        server.wait_for_http();
+        server
     };
     let mut servers = [start(0, &["-datacenter=fra", "-bootstrap"]), start(1, &["-datacenter=fra"])];
     let remote = start(2, &["-datacenter=sin", "-bootstrap"]);

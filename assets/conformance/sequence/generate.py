@@ -59,6 +59,7 @@ class Draw:
         self.random = random.Random(seed)
         self.pick = self.random.choice
         self.usual_host = self.pick(HOSTS)
+        self.has_restarts = False
 
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
@@ -76,7 +77,9 @@ class Draw:
 
     def probe(self) -> Body:
         # No probe runs and no TTL expires during a sequence, so the steps alone decide each status.
-        kind = {"TTL": "1h"} if self.chance(0.8) else {"TCP": "127.0.0.1:1", "Interval": "100000h"}
+        # Quorate would run a probe after a restart.
+        is_ttl = self.chance(0.8) or self.has_restarts
+        kind = {"TTL": "1h"} if is_ttl else {"TCP": "127.0.0.1:1", "Interval": "100000h"}
         return kind | self.some(Status=self.pick(STATUSES), Notes=self.pick("xy"))
 
     def service_fields(self) -> Body:
@@ -235,6 +238,7 @@ def draw_case(seed: int, length: int) -> Case:
     has_acls = seed % 2 == 1
     possible = [kind for kind in WEIGHTS if has_acls or kind != Draw.access]
     kinds = draw.random.sample(possible, draw.random.randint(len(possible) // 2, len(possible)))
+    draw.has_restarts = Draw.restart in kinds
     steps = [draw.new_policy(POLICIES[0]), draw.new_token([POLICIES[0]])] if has_acls else []
     for kind in draw.random.choices(kinds, [WEIGHTS[it] for it in kinds], k=length - len(steps)):
         step = draw.pick(steps) if steps and draw.chance(0.1) else kind(draw)

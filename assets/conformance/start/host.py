@@ -286,11 +286,10 @@ class Host:
         # Consul joins these addresses as they are written, but shows them without white space.
         seen["settings"]["RetryJoinLAN"] = [" ".join(it.split()) for it in seen["settings"]["RetryJoinLAN"] or []]
         for check in seen["checks"].values() if isinstance(seen["checks"], dict) else ():
-            # Consul has no type for a check from a file, and only a TTL check has a status before it has run.
-            has_output = bool(check.pop("Output"))
-            del check["Type"], check["CreateIndex"], check["ModifyIndex"]
+            # Consul has no type for a check from a file, and each program runs a probe at another time.
+            del check["Output"], check["Type"], check["CreateIndex"], check["ModifyIndex"]
             check["ServiceTags"] = check["ServiceTags"] or []
-            if check["Name"].lower().startswith(("pag", "por", "jo")) and has_output:
+            if check["Name"].lower().startswith(("pag", "por", "jo")):
                 check["Status"] = "critical"
         return seen
 

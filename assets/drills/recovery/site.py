@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import shutil
 import struct
 import uuid
@@ -33,6 +34,10 @@ class Site(Testbed):
         hosts = dict.fromkeys(host for step in steps for host in step.hosts)
         self.places = {host: f"n{number}" for number, host in enumerate(hosts, 1)}
         self.host_count = len(hosts)
+        # With a terminal as an agent's input, SIGINT is Ctrl-C.
+        keyboard, self.terminal = os.openpty()
+        self._cleanup.callback(os.close, keyboard)
+        self._cleanup.callback(os.close, self.terminal)
 
     def address(self, host: str) -> str:
         return address(self.places[host])
@@ -99,7 +104,7 @@ class Site(Testbed):
         place = self.places[agent.host]
         self.configure(place, self.settings(agent) | changes)
         argv = [self.program(agent), "agent", "-config-file", str(self.config_file(place)), *flags]
-        self.spawn(agent.host, place, argv)
+        self.launch(agent.host, self.lab.command(place, argv), stdin=self.terminal)
 
     def send(
         self, host: str, path: str, body: str | bytes | None = None, token: str = TOKEN, seconds: float = REQUEST_S

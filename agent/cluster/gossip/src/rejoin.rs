@@ -1,5 +1,7 @@
 //! Rejoins a pool after a restart, with the members from the snapshot. `discovery` decides when to try again.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_swim::JoinCause;
@@ -86,12 +88,15 @@ impl Gossip {
         Ok(best)
     }
 
-    /// Joins more members than a datacenter has servers. Servers that start together could otherwise meet only each
-    /// other, and would not learn what the clients still record about the servers' previous runs.
+    /// Joins former members that are not listed, and more than a datacenter has servers. Servers that start together
+    /// could otherwise meet only each other. They would not learn what the clients still record about the servers'
+    /// previous runs, and their leader would remove the clients' nodes.
     pub fn rejoin_many(&self) -> BoxFuture<'_, Result<(), ForeignServerError>> {
         Box::pin(async move {
-            let nodes = self.shuffled_previous_nodes();
-            let joins = nodes.into_iter().take(PARALLEL_JOINS).map(|node| self.rejoin_node(node));
+            let members = Arc::clone(&self.members.borrow());
+            let listed: BTreeSet<&str> = members.iter().map(|member| member.name.as_str()).collect();
+            let nodes = self.shuffled_previous_nodes().into_iter().filter(|node| !listed.contains(&*node.name));
+            let joins = nodes.take(PARALLEL_JOINS).map(|node| self.rejoin_node(node));
             try_join_all(joins).await.map(drop)
         })
     }

@@ -12,7 +12,6 @@ pub mod health;
 mod history_expiry;
 mod reconcile;
 mod reconnect;
-mod server_grace;
 mod session_expiry;
 #[cfg(test)]
 mod tests;
@@ -34,7 +33,7 @@ use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 use self::catalog::PlanContext;
-use self::server_grace::ServerGrace;
+use self::reconcile::JoinPeriod;
 
 pub use self::acl::AccessControl;
 pub use self::autopilot::Autopilot;
@@ -69,6 +68,8 @@ pub struct Duties {
     pub raft: watch::Receiver<RaftState>,
     /// The LAN pool.
     pub members: watch::Receiver<Arc<Vec<MemberState>>>,
+    /// Whether this server has started from `bootstrap_snapshot`, which is a restore.
+    pub is_restored: bool,
     /// The autopilot; `None` in tests, to leave the Raft configuration alone.
     pub autopilot: Option<Autopilot>,
     /// The leader's ACL settings; `None` if ACLs are disabled.
@@ -96,6 +97,7 @@ impl Duties {
         let mut announced = None;
         let mut advised_at = clock::now();
         let mut inherited_peers = Vec::new();
+        let mut join_period = JoinPeriod::new(if self.is_restored { 0 } else { self.backend.restore_index() });
         loop {
             let state = raft.borrow_and_update().clone();
             let is_leader = self.is_leader(&state);
@@ -121,7 +123,7 @@ impl Duties {
                         }
                     }
                     () = cluster_id::assign(&self.backend) => return,
-                    () = self.reconcile_catalog() => return,
+                    () = self.reconcile_catalog(&mut join_period) => return,
                     () = self.run_autopilot(std::mem::take(&mut inherited_peers)) => return,
                     () = session_expiry::expire_sessions(&self.backend, &self.session_timers) => return,
                     () = history_expiry::expire_versions(&self.backend) => return,
@@ -131,6 +133,7 @@ impl Duties {
             } else {
                 let advice = if state.peers.is_empty() { NO_CLUSTER_ADVICE } else { NO_QUORUM_ADVICE };
                 inherited_peers = state.peers;
+                join_period.follow_restores(clock::now(), self.backend.restore_index());
                 if state.confirmed {
                     advised_at = clock::now();
                 } else if clock::now().since(advised_at) >= ADVICE_INTERVAL {
@@ -190,26 +193,24 @@ impl Duties {
     }
 
     /// Keeps the catalog in step with the members of the pool. Returns only when gossip ends.
-    async fn reconcile_catalog(&self) {
+    async fn reconcile_catalog(&self, join_period: &mut JoinPeriod) {
         let mut context = PlanContext {
             datacenter: self.datacenter.clone(),
             node_name: self.node_name.clone(),
             seen_members: BTreeSet::new(),
             knows_all_members: false,
         };
-        let mut join_period = reconcile::JoinPeriod::new(clock::now());
-        let mut grace = ServerGrace::default();
+        join_period.on_election(clock::now());
         let mut members = self.members.clone();
         loop {
             let present = Arc::clone(&members.borrow_and_update());
             let pass = clock::now();
-            grace.update(pass, &present);
-            let reconciled =
-                reconcile::reconcile(&self.backend, &mut context, &mut join_period, &grace, &present).await;
+            let reconciled = reconcile::reconcile(&self.backend, &mut context, join_period, &present).await;
             let took = clock::now().since(pass);
             metrics::histogram!("consul.leader.reconcile").record(took.as_secs_f64() * 1_000.0);
-            let pause = match reconciled {
-                Ok(()) => RECONCILE_INTERVAL,
+            let pause = match &reconciled {
+                Ok(()) if context.knows_all_members => RECONCILE_INTERVAL,
+                Ok(()) => join_period.time_left(clock::now()),
                 Err(failure) => {
                     error!(target: "agent.server", error = %failure, "failed to reconcile");
                     RETRY_INTERVAL
@@ -217,11 +218,10 @@ impl Duties {
             };
             // Remember the present members, so that the next pass deregisters those that gossip has forgotten by then.
             // After a failed pass, keep the earlier members too, since they may still have to be deregistered.
-            if pause == RECONCILE_INTERVAL {
+            if reconciled.is_ok() {
                 context.seen_members.clear();
             }
             context.seen_members.extend(present.iter().map(|member| member.name.to_lowercase()));
-            let pause = grace.time_to_next_end(pass).map_or(pause, |time| time.min(pause));
             if matches!(timeout(pause, members.changed()).await, Ok(Err(_))) {
                 return;
             }

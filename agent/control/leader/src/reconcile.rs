@@ -10,28 +10,42 @@ use shared_time::Moment;
 use tracing::{error, info};
 
 use super::catalog::{PlanContext, Reason, Step, plan};
-use super::server_grace::ServerGrace;
 
-/// The time that agents have to join the pool before their nodes are removed, with their services and locks.
-const JOIN_TIME: Duration = Duration::from_secs(60);
+/// The time that agents have to join the pool of a new leader before their nodes are removed, with their services and
+/// locks. It is Consul's shortest time from a server's start to its election, after which it removes them at once.
+const JOIN_TIME_AFTER_ELECTION: Duration = Duration::from_secs(5);
+/// The same after a restore: new servers restore the nodes before they join the pool of those nodes' agents.
+const JOIN_TIME_AFTER_RESTORE: Duration = Duration::from_secs(60);
 
-/// Counts [`JOIN_TIME`] from the start of a leadership, and again from each restore, because new servers restore the
-/// nodes before they join the pool of those nodes' agents.
+/// The period in which a node that gossip does not know may still join. It outlasts a leadership.
 pub(super) struct JoinPeriod {
-    start: Moment,
+    end: Moment,
+    /// The latest restore that needs no further wait.
     restore_index: u64,
 }
 
 impl JoinPeriod {
-    pub(super) fn new(start: Moment) -> Self {
-        Self { start, restore_index: 0 }
+    pub(super) fn new(restore_index: u64) -> Self {
+        Self { end: Moment::default(), restore_index }
+    }
+
+    pub(super) fn on_election(&mut self, now: Moment) {
+        self.end = self.end.max(now + JOIN_TIME_AFTER_ELECTION);
+    }
+
+    pub(super) fn time_left(&self, now: Moment) -> Duration {
+        self.end.since(now)
+    }
+
+    pub(super) fn follow_restores(&mut self, now: Moment, restore_index: u64) {
+        if restore_index != self.restore_index {
+            *self = Self { end: now + JOIN_TIME_AFTER_RESTORE, restore_index };
+        }
     }
 
     fn is_over(&mut self, now: Moment, restore_index: u64) -> bool {
-        if restore_index != self.restore_index {
-            *self = Self { start: now, restore_index };
-        }
-        now.since(self.start) >= JOIN_TIME
+        self.follow_restores(now, restore_index);
+        now >= self.end
     }
 }
 
@@ -41,7 +55,6 @@ pub(super) async fn reconcile(
     backend: &Backend,
     context: &mut PlanContext,
     join_period: &mut JoinPeriod,
-    grace: &ServerGrace,
     members: &[MemberState],
 ) -> Result<(), Error> {
     let catalog = backend.call(NodeDump, ReadOptions::default()).await?.answer;
@@ -52,7 +65,6 @@ pub(super) async fn reconcile(
             Reason::Joined => {
                 info!(target: "agent.server", member = %member, "member joined, marking health alive");
             }
-            Reason::Failed if grace.covers(clock::now(), &member) => continue,
             Reason::Failed => {
                 info!(target: "agent.server", member = %member, "member failed, marking health critical");
             }
@@ -79,13 +91,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn agents_have_a_minute_to_join_after_an_election_and_after_a_restore() {
+    fn agents_have_five_seconds_to_join_after_an_election_and_a_minute_after_a_restore() {
         let at = |seconds: u64| Moment::from_micros(seconds * 1_000_000);
-        let mut period = JoinPeriod::new(at(0));
-        for (second, restore_index, expected) in
-            [(59, 0, false), (60, 0, true), (90, 7, false), (149, 7, false), (150, 7, true)]
-        {
+        let mut period = JoinPeriod::new(3);
+        period.on_election(at(0));
+        for (second, restore_index, expected) in [(4, 3, false), (5, 3, true), (90, 7, false)] {
             assert_eq!(period.is_over(at(second), restore_index), expected, "{second}");
         }
+        period.on_election(at(100));
+        assert_eq!([149, 150].map(|second| period.is_over(at(second), 7)), [false, true]);
     }
 }

@@ -60,6 +60,7 @@ async fn the_catalog_follows_the_members_while_this_server_leads() {
         raft: server.raft.state(),
         members,
         session_timers: SessionTimers::default(),
+        is_restored: false,
         autopilot: None,
         acl: None,
     };
@@ -90,6 +91,7 @@ async fn the_duties_pause_while_another_server_leads() {
         raft: server.raft.state(),
         members,
         session_timers: SessionTimers::default(),
+        is_restored: false,
         autopilot: None,
         acl: None,
     };
@@ -112,6 +114,7 @@ async fn a_session_ends_after_twice_its_ttl() {
         raft: server.raft.state(),
         members,
         session_timers: SessionTimers::default(),
+        is_restored: false,
         autopilot: None,
         acl: None,
     };
@@ -165,6 +168,7 @@ async fn built_in_tokens_are_there_also_after_a_restored_snapshot_without_them()
         raft: server.raft.state(),
         members,
         session_timers: SessionTimers::default(),
+        is_restored: false,
         autopilot: None,
         acl: Some(AccessControl { master_token: "any text".into() }),
     };

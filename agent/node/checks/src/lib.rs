@@ -50,8 +50,11 @@ pub struct Settings {
 pub struct LocalChecks {
     /// A counter that grows with each change of this node's services and checks.
     pub changes: watch::Receiver<u64>,
-    pub read: Arc<dyn Fn() -> NodeChecks + Send + Sync>,
+    pub read: ReadLocal,
 }
+
+/// Reads this node's services and checks for the alias of a service. `None` while that service's health is unknown.
+pub type ReadLocal = Arc<dyn Fn(&str) -> Option<NodeChecks> + Send + Sync>;
 
 /// A handle of the running checks; clones share them.
 #[derive(Clone)]
@@ -103,8 +106,8 @@ impl Checks {
         Self(Arc::new(Inner { settings, clients, tasks: tasks.clone(), running }))
     }
 
-    /// Starts a check, in place of the one with its ID.
-    pub fn start(&self, check: &Check) {
+    /// Starts a check, in place of the one with its ID. An urgent check has an early run before its first interval.
+    pub fn start(&self, check: &Check, is_urgent: bool) {
         let probe = check.probe();
         if probe == Probe::Fixed {
             return self.stop(&check.id);
@@ -121,11 +124,12 @@ impl Checks {
         let run = running.started;
         let entry = Running { run, stop: stop.clone(), kind: check.kind(), output_max, ttl: timer };
         running.checks.insert(check.id.clone(), entry);
+        let early_run = is_urgent.then(|| runner::early_run_delay(running.checks.len()));
         drop(running);
         let task = CheckTask { inner: Arc::clone(&self.0), id: check.id.clone(), run, output_max };
         let check = check.clone();
         self.0.tasks.spawn("check", async move {
-            stop.run_until_cancelled(runner::run(check, probe, expiry, task)).await;
+            stop.run_until_cancelled(runner::run(check, probe, expiry, early_run, task)).await;
         });
     }
 

@@ -26,7 +26,23 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The least time between two results of an alias, however often its service changes.
 const ALIAS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(check: Check, probe: Probe, timer: Option<watch::Receiver<TtlTimer>>, task: CheckTask) {
+/// The time before the first early run, in which the agent opens its own ports: a check may use them.
+const EARLY_RUN_DELAY: Duration = Duration::from_secs(1);
+/// The time between the early runs of two checks, so that hundreds of scripts do not start at once.
+const EARLY_RUN_SPACING: Duration = Duration::from_millis(5);
+
+/// The delay of the early run of a check that is this agent's `position`th.
+pub(super) fn early_run_delay(position: usize) -> Duration {
+    EARLY_RUN_DELAY + EARLY_RUN_SPACING.mul_f64(position as f64)
+}
+
+pub(super) async fn run(
+    check: Check,
+    probe: Probe,
+    timer: Option<watch::Receiver<TtlTimer>>,
+    early_run: Option<Duration>,
+    task: CheckTask,
+) {
     match (&probe, timer) {
         (Probe::Ttl { .. }, Some(timer)) => await_expiry(timer, &task).await,
         (Probe::Alias { node, service }, _) if node.is_empty() => follow_local_alias(service, &task).await,
@@ -34,16 +50,17 @@ pub(super) async fn run(check: Check, probe: Probe, timer: Option<watch::Receive
             let backend = task.inner.settings.backend.with_token(check.token.as_str());
             follow_remote_alias(node, service, &backend, &task).await;
         }
-        _ => probe_periodically(&check, &probe, &task).await,
+        _ => probe_periodically(&check, &probe, early_run, &task).await,
     }
 }
 
-async fn probe_periodically(check: &Check, probe: &Probe, task: &CheckTask) {
+async fn probe_periodically(check: &Check, probe: &Probe, early_run: Option<Duration>, task: &CheckTask) {
     let mut thresholds =
         Thresholds::new(check.success_before_passing, check.failures_before_warning, check.failures_before_critical);
     // Consul: a random first delay, so that checks that start together do not run together.
-    let mut pause = check.interval().mul_f64(SmallRng::from_os_rng().random());
-    loop {
+    let stagger = check.interval().mul_f64(SmallRng::from_os_rng().random());
+    let early_run = early_run.filter(|delay| *delay < stagger);
+    for pause in early_run.into_iter().chain([stagger]).chain(std::iter::repeat(check.interval())) {
         sleep(pause).await;
         let (status, output) = run_probe(check, probe, task).await;
         let decision = thresholds.decide(status);
@@ -53,7 +70,6 @@ async fn probe_periodically(check: &Check, probe: &Probe, task: &CheckTask) {
             Decision::Warn => task.report(CheckStatus::Warning, output),
             Decision::NotYetPassing { .. } | Decision::NotYetCritical { .. } => {}
         }
-        pause = check.interval();
     }
 }
 
@@ -119,8 +135,9 @@ async fn follow_local_alias(service: &str, task: &CheckTask) {
     let mut last = None;
     loop {
         changes.borrow_and_update();
-        let result = alias::status(&task.id, "", service, &(local.read)());
-        if last.as_ref() != Some(&result) {
+        if let Some(result) = (local.read)(service).map(|checks| alias::status(&task.id, "", service, &checks))
+            && last.as_ref() != Some(&result)
+        {
             last = Some(result.clone());
             task.report(result.0, result.1);
         }

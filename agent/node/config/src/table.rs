@@ -364,7 +364,7 @@ pub(super) const KEYS: &[Key] = &[
     works("service", Block, "", "A service to register; see service definitions.").reloadable(),
     works("services", Block, "", "Several services to register.").reloadable(),
     works("session_ttl_min", Duration, "10s", "Shortest TTL of a session."),
-    works("skip_leave_on_interrupt", Bool, "(false if the other servers keep a quorum)",
+    works("skip_leave_on_interrupt", Bool, "(true for a server that has others and no terminal)",
         "Stops on SIGINT without leaving the cluster.").reloadable(),
     enterprise("snapshot_agent", Block),
     works("start_join", Hosts, "", "Old name of retry_join; the lists are combined."),

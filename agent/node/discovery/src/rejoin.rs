@@ -41,14 +41,18 @@ async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerErro
                     target: "agent.server",
                     "the members of this server's last run belong to another cluster, so it does not try them again"
                 );
-                break;
+                return Ok(());
             }
+            _ if !gossip.has_nodes_to_rejoin() => break,
             Rejoined::Pool | Rejoined::OnlyStrangers | Rejoined::Nobody => {}
         }
         match backoff.next() {
             NextAttempt::GiveUp => break,
             NextAttempt::Pause(pause) => tokio::time::sleep(pause).await,
         }
+    }
+    if is_server {
+        gossip.rejoin_many().await?;
     }
     Ok(())
 }

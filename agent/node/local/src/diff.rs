@@ -56,6 +56,17 @@ pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
     state.set_orphans(orphans(state, &catalog));
 }
 
+/// Releases the held checks that the catalog lacks, since it has no status to keep. Returns whether there were any.
+pub fn release_new_checks(state: &mut LocalState, catalog: Option<&NodeHealth>) -> bool {
+    let catalog = CatalogEntries::new(catalog);
+    let new = state.held_checks().filter(|check| !catalog.checks.contains_key(&catalog_key(&check.id)));
+    let new: Vec<String> = new.map(|check| check.id.clone()).collect();
+    for id in &new {
+        state.release(id);
+    }
+    !new.is_empty()
+}
+
 /// The catalog's services and checks of this node, by [`catalog_key`].
 #[derive(Default)]
 struct CatalogEntries<'a> {
@@ -116,10 +127,12 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
         let command = Command::Deregister(deregistration);
         pending_writes.push(CatalogWrite { entries: vec![orphan.clone()], is_removal: true, command });
     }
+    let held = held_entries(state);
+    let due = || state.out_of_sync().filter(|entry| !held.contains(*entry));
     // Write a check in the same registration as its service if both are out of sync and have the same token.
     let mut with_service: BTreeMap<&str, Vec<&CheckFields>> = BTreeMap::new();
     let mut alone = Vec::new();
-    for entry in state.out_of_sync() {
+    for entry in due() {
         let EntryId::Check(id) = entry else { continue };
         let Some(check) = state.checks().get(id) else { continue };
         let service = EntryId::Service(check.service_id.clone());
@@ -130,7 +143,7 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
             alone.push(check)
         }
     }
-    for entry in state.out_of_sync() {
+    for entry in due() {
         let EntryId::Service(id) = entry else { continue };
         let Some(service) = state.services().get(id) else { continue };
         let checks = with_service.remove(id.as_str()).unwrap_or_default();
@@ -144,6 +157,19 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
         pending_writes.push(register(vec![EntryId::Check(check.id.clone())], service, vec![check.clone()], true));
     }
     pending_writes
+}
+
+/// The entries that wait for the first result of a check. A service that the catalog may lack waits with all its
+/// checks, because it would count as healthy without the held one.
+fn held_entries(state: &LocalState) -> BTreeSet<EntryId> {
+    if state.held_checks().next().is_none() {
+        return BTreeSet::new();
+    }
+    let is_unwritten = |id: &&String| !id.is_empty() && !state.is_in_sync(&EntryId::Service((*id).clone()));
+    let services: BTreeSet<&String> = state.held_checks().map(|check| &check.service_id).filter(is_unwritten).collect();
+    let siblings = state.checks().values().filter(|check| services.contains(&check.service_id));
+    let checks = state.held_checks().chain(siblings).map(|check| EntryId::Check(check.id.clone()));
+    checks.chain(services.iter().map(|id| EntryId::Service((*id).clone()))).collect()
 }
 
 /// Splits the writes into batches to be written one after the other. The writes of one batch may be written in any

@@ -86,17 +86,14 @@ pub struct Settings {
     pub data_dir: Option<PathBuf>,
     /// Leave the files of a Consul agent in place after reading them, because Consul may run here again.
     pub keeps_consul_files: bool,
-    /// This node's checks in the snapshot from which the server starts. They keep their status until their first run,
-    /// so that the sessions that depend on them do not end.
-    pub inherited_checks: Vec<CheckFields>,
     /// Receives registrations and changes of checks. While the channel is full, only the latest event of each is kept.
     pub events: Option<mpsc::Sender<Body>>,
 }
 
 /// Runs the registered checks. The agent implements this with `agent_checks`.
 pub trait CheckRunner: Send + Sync {
-    /// Starts a check, in place of the one with its ID.
-    fn start(&self, check: &Check);
+    /// Starts a check, in place of the one with its ID. `is_urgent`: the catalog waits for its first result.
+    fn start(&self, check: &Check, is_urgent: bool);
 
     fn stop(&self, id: &str);
 
@@ -267,6 +264,11 @@ impl Local {
         let state = self.0.shared.lock();
         let with_service = |check: &CheckFields| (check.clone(), state.services().get(&check.service_id).cloned());
         state.checks().values().map(with_service).collect()
+    }
+
+    /// Whether the health of a service, or of the node for an empty ID, is not known yet after the agent's start.
+    pub fn awaits_probe(&self, service_id: &str) -> bool {
+        self.0.shared.lock().awaits_probe(service_id)
     }
 
     /// The names of the services that a registration with this ID replaces here or in the catalog, which looks IDs up

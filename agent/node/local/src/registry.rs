@@ -10,10 +10,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_config::check_definition::{Check, DEREGISTER_AFTER_MIN, INTERVAL_MIN};
+use agent_config::check_definition::{Check, DEREGISTER_AFTER_MIN, INTERVAL_MIN, Probe};
 use agent_config::service_definition::ServiceDefinition;
 use agent_runtime::{clock, conditions};
-use agent_store::command::{CheckFields, CheckStatus, Secret, ServiceFields};
+use agent_store::command::{CheckStatus, Secret, ServiceFields};
 use shared_api::conditions::Kind;
 use shared_events::consul_server::{CRITICAL_SERVICE_MESSAGE, REPLACED_SERVICE_MESSAGE};
 use shared_events::{CheckEvent, ServiceEvent};
@@ -77,8 +77,6 @@ pub(super) struct Registry {
     suspended: Vec<Check>,
     /// The journal of the registrations made by requests; `None` if nothing is kept on disk.
     journal: Option<Journal>,
-    /// [`crate::Settings::inherited_checks`] by their IDs, until the start is over.
-    pub(super) inherited: BTreeMap<String, CheckFields>,
 }
 
 #[derive(Debug)]
@@ -100,9 +98,7 @@ impl Registry {
     /// Creates an empty registry. `restore` fills it from the disk.
     pub(super) fn new(shared: Arc<SharedState>) -> Self {
         let journal = shared.settings.data_dir.as_deref().map(Journal::new);
-        let inherited =
-            shared.settings.inherited_checks.iter().map(|check| (check.id.clone(), check.clone())).collect();
-        Self { shared, inherited, services: BTreeMap::new(), checks: BTreeMap::new(), suspended: Vec::new(), journal }
+        Self { shared, services: BTreeMap::new(), checks: BTreeMap::new(), suspended: Vec::new(), journal }
     }
 
     pub(super) fn is_persistent(&self) -> bool {
@@ -328,7 +324,7 @@ impl Registry {
         }
         warn_of_durations(&check);
         let mut fields = check.fields();
-        {
+        let is_held = {
             let mut state = self.shared.lock();
             let old = state.checks().get(&id).map(|old| (old.status, old.output.clone()));
             match (initial, old) {
@@ -336,20 +332,12 @@ impl Registry {
                 (InitialStatus::Critical, _) => fields.status = CheckStatus::Critical,
                 (InitialStatus::Inherited, None) => {}
             }
-            let info = check_info(&check, source);
-            // A TTL check does not inherit its status from the snapshot, because its last report is on disk with the
-            // time at which that expires.
-            if info.ttl.is_none()
-                && let Some(inherited) = self.inherited.get(&id)
-            {
-                fields.status = inherited.status;
-                fields.output.clone_from(&inherited.output);
-            }
-            state.put_check(fields, info, clock::now());
+            state.put_check(fields, check_info(&check, source), clock::now());
             state.set_token(EntryId::Check(id.clone()), &check.token, source);
-        }
+            state.hold_at_start(&id, !matches!(check.probe(), Probe::Ttl { .. } | Probe::Fixed))
+        };
         if let Some(runner) = self.shared.check_runner.get() {
-            runner.start(&check);
+            runner.start(&check, is_held);
         }
         self.drop_suspended(|suspended| suspended.id == id);
         self.checks.insert(id.clone(), Registered { source, definition: check });

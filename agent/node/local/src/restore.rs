@@ -25,6 +25,7 @@ impl Registry {
         let Some(files) = &shared.files else {
             return self.define(services, checks, &Registrations::default());
         };
+        shared.lock().set_restoring(true);
         let recovered = self.journal().map(Journal::open).unwrap_or_default();
         let old_services = files.services();
         let old_checks = files.checks();
@@ -40,7 +41,6 @@ impl Registry {
         registrations.checks.extend(old_checks.items.iter().map(|check| (check.id.clone(), check.clone())));
         self.define(services, checks, &registrations)?;
         let is_complete = self.restore_registrations(registrations);
-        self.inherited.clear();
         let has_old_files = !old_services.items.is_empty() || !old_checks.items.is_empty();
         if has_old_files || !is_complete || !recovered.warnings.is_empty() {
             match self.rewrite_journal() {
@@ -52,6 +52,7 @@ impl Registry {
         for report in reports.items {
             restore_report(shared, report);
         }
+        shared.lock().set_restoring(false);
         Ok(())
     }
 

@@ -125,15 +125,18 @@ impl SharedState {
             let share: f64 = SmallRng::from_os_rng().random();
             now + *update_interval / 2 + update_interval.mul_f64(share)
         });
-        let change = self.lock().update_check(check_id, CheckResult { status, output }, now, defer_until);
+        let mut state = self.lock();
+        let change = state.update_check(check_id, CheckResult { status, output }, now, defer_until);
+        let was_held = state.release(check_id);
+        drop(state);
         match change {
-            CheckChange::Nothing => return,
+            CheckChange::Nothing if !was_held => return,
             CheckChange::Status(from) => {
                 self.note_turn(check_id, from, status);
                 let from = events::status(from);
                 self.send_check_event(check_id, |state| CheckEvent::StatusChanged { state, from });
             }
-            CheckChange::Output | CheckChange::OutputDeferred => {}
+            CheckChange::Nothing | CheckChange::Output | CheckChange::OutputDeferred => {}
         }
         // Notify even if only a deferred output changed, because the sync must learn when that output is due.
         self.notify_changed();

@@ -37,6 +37,11 @@ pub struct LocalState {
     /// The tokens of the requests that deregistered entries, kept until the entry is gone from the catalog. An empty
     /// token means the agent's `default` token.
     removers: BTreeMap<EntryId, Secret>,
+    /// The checks from the agent's start that have not run yet. They are not written, so that the catalog keeps the
+    /// status from the last run, with the DNS records and sessions that depend on it.
+    held: BTreeSet<String>,
+    /// Whether the agent is still registering what it starts with.
+    is_restoring: bool,
 }
 
 /// An entry of this node in the catalog. Ordered as entries are written: the node first, services before checks.
@@ -103,7 +108,46 @@ impl LocalState {
             critical_since: BTreeMap::new(),
             tokens: BTreeMap::new(),
             removers: BTreeMap::new(),
+            held: BTreeSet::new(),
+            is_restoring: false,
         }
+    }
+
+    pub fn set_restoring(&mut self, is_restoring: bool) {
+        self.is_restoring = is_restoring;
+    }
+
+    /// Holds a check back until its first result, if it is part of the agent's start and the agent runs it. Returns
+    /// whether the check is held.
+    pub fn hold_at_start(&mut self, check_id: &str, is_run_by_agent: bool) -> bool {
+        if !is_run_by_agent {
+            self.held.remove(check_id);
+        } else if self.is_restoring {
+            self.held.insert(check_id.to_owned());
+        }
+        self.held.contains(check_id)
+    }
+
+    /// The checks that are not written yet.
+    pub fn held_checks(&self) -> impl Iterator<Item = &CheckFields> {
+        self.held.iter().filter_map(|id| self.checks.get(id))
+    }
+
+    /// Lets a held check be written. Returns whether it was held.
+    pub fn release(&mut self, check_id: &str) -> bool {
+        self.held.remove(check_id)
+    }
+
+    /// Lets all held checks be written. Returns whether there were any.
+    pub fn release_all(&mut self) -> bool {
+        !std::mem::take(&mut self.held).is_empty()
+    }
+
+    /// Whether the health of a service, or of the node for an empty ID, is unknown because a probe has yet to run.
+    pub fn awaits_probe(&self, service_id: &str) -> bool {
+        let is_probe = |check: &CheckFields| self.check_info(&check.id).is_some_and(|info| info.interval.is_some());
+        let counts = |check: &CheckFields| check.service_id.is_empty() || check.service_id == service_id;
+        self.is_restoring || self.held_checks().any(|check| counts(check) && is_probe(check))
     }
 
     /// Sets the token that writes the entry to the catalog and removes it from there.
@@ -171,6 +215,7 @@ impl LocalState {
     pub fn remove_check(&mut self, id: &str) -> Option<CheckFields> {
         let check = self.checks.remove(id)?;
         self.check_info.remove(id);
+        self.held.remove(id);
         self.outputs_due.remove(id);
         self.critical_since.remove(id);
         self.mark_unregistered(EntryId::Check(id.to_owned()));

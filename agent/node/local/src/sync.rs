@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
-use super::diff::{CatalogWrite, batches, compare, confirm_write, pending_writes};
+use super::diff::{CatalogWrite, batches, compare, confirm_write, pending_writes, release_new_checks};
 use super::shared_state::{SharedState, SyncRequests};
 use super::state::{EntryId, EntryToken, LocalState};
 use super::sync_conditions;
@@ -51,6 +51,10 @@ const START_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long a failure must last to be reported as a condition, if an election or the restart of a server could also
 /// cause it.
 const OUTAGE_GRACE: Duration = Duration::from_secs(5);
+
+/// For this long after the start, the catalog keeps the status of a check that has no result yet. It allows for the
+/// default timeout of a probe.
+const HOLD_TIME_MAX: Duration = Duration::from_secs(15);
 
 const CONCURRENT_WRITES_MAX: usize = 64;
 
@@ -158,12 +162,20 @@ impl Syncer {
             self.publish_status(is_full);
             self.publish_conditions();
             self.shared.synced.send_replace(Some(requests.awaited));
-            let output_due = self.shared.lock().next_output_due();
-            let due = output_due.map_or(self.next_full_sync, |due| due.min(self.next_full_sync));
-            let pause = timeout(due.since(clock::now()), self.requests.changed());
+            let pause = timeout(self.next_due().since(clock::now()), self.requests.changed());
             stop.run_until_cancelled(pause).await;
             self.shared.lock().mark_due_outputs(clock::now());
+            if clock::now() >= self.started_at + HOLD_TIME_MAX && self.shared.lock().release_all() {
+                self.shared.notify_changed();
+            }
         }
+    }
+
+    /// The time at which there is work without a request.
+    fn next_due(&self) -> Moment {
+        let state = self.shared.lock();
+        let hold_end = state.held_checks().next().map(|_| self.started_at + HOLD_TIME_MAX);
+        [state.next_output_due(), hold_end].into_iter().flatten().fold(self.next_full_sync, Moment::min)
     }
 
     fn publish_status(&mut self, is_full: bool) {
@@ -233,6 +245,9 @@ impl Syncer {
             self.has_other_address =
                 reply.answer.as_ref().is_some_and(|it| it.node.fields.address != state.node().address);
             log_in_sync(&state);
+        }
+        if !reply.is_filtered && release_new_checks(&mut self.shared.lock(), reply.answer.as_ref()) {
+            self.shared.notify_changed();
         }
         self.push().await
     }

@@ -148,7 +148,7 @@ async fn start_api(start: &StartContext, tasks: &Tasks) -> Result<Arc<agent_http
     }
     let lan = Gossip::detached(name);
     let backend = build::backend(start, raft.as_ref(), watches, pool, &lan, tasks)?;
-    let (local, checks) = local_wiring::open(start, Vec::new(), mpsc::channel(1).0, &backend, tasks)?;
+    let (local, checks) = local_wiring::open(start, mpsc::channel(1).0, &backend, tasks)?;
     let services = Box::new(Vec::new);
     let settings = agent_user_events::Settings { node_name: name.clone(), server: true, services, remote_exec: None };
     let user_events = UserEvents::start(settings, lan.clone(), mpsc::channel(1).1, mpsc::channel(1).0, tasks);

@@ -53,8 +53,8 @@ impl Control for StubControl {
 struct CheckRunner(Checks);
 
 impl agent_local::CheckRunner for CheckRunner {
-    fn start(&self, check: &Check) {
-        self.0.start(check);
+    fn start(&self, check: &Check, is_urgent: bool) {
+        self.0.start(check, is_urgent);
     }
 
     fn stop(&self, id: &str) {
@@ -90,7 +90,8 @@ fn register_service(backend: &Backend, tasks: &Tasks) -> (Local, Checks) {
         .open(&[ServiceDefinition { fields: service, checks: vec![check], ..Default::default() }], &[])
         .expect("registered");
     local.update_check("service:w1", CheckStatus::Warning, text("hm"));
-    let local_checks = LocalChecks { changes: local.changes(), read: Arc::new(agent_checks::NodeChecks::default) };
+    let local_checks =
+        LocalChecks { changes: local.changes(), read: Arc::new(|_| Some(agent_checks::NodeChecks::default())) };
     let report = local.clone();
     let settings = agent_checks::Settings {
         output_max: 4096,

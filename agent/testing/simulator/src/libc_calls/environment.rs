@@ -1,4 +1,4 @@
-//! Clocks, random numbers, the process ID and environment variables.
+//! Clocks, random numbers, the process ID, the terminal and environment variables.
 
 use std::ffi::CStr;
 use std::time::Duration;
@@ -47,6 +47,11 @@ replace! {
 
     fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
         Ok(fill_randomly(buffer, length) as isize)
+    }
+
+    fn isatty(fd: c_int) -> c_int {
+        // A process has a terminal if it was started with the variable `TERM`.
+        Ok(c_int::from(fd == 0 && kernel::with(|kernel| kernel.process().variable(c"TERM").is_some())))
     }
 
     fn getpid() -> pid_t {
