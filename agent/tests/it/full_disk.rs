@@ -156,7 +156,7 @@ fn writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full() {
     let value = "v".repeat(VALUE_BYTES);
     let refused = (0..64).map(|_| servers[0].put("/v1/kv/large", &value)).find(|answer| answer.status != 200);
     let refused = refused.expect("the segments fill up");
-    assert!(refused.body.contains("no quorum can store writes: the disk is full or hangs on n"), "{refused:?}");
+    assert!(refused.body.contains("no quorum can store writes: the disk is full on n"), "{refused:?}");
     disk.make_room();
     eventually("a write", || servers[0].put("/v1/kv/after", "1").body, |body| body.trim() == "true");
 }

@@ -77,3 +77,4 @@ mod tls;
 mod top;
 mod watches;
 mod web;
+mod write_repetition;

@@ -119,7 +119,6 @@ fn survivors_elect_a_leader_as_soon_as_their_links_and_disks_allow() {
         } else {
             servers.machine(0).power_off()
         }
-        // A write that is sent to a host without power waits for its own time limit.
         let (_, election) = timed(|| servers.cluster.leader(Some(servers.leader)));
         assert!(election <= limit, "the election took {election:?}, and may take {limit:?}");
         servers.keep_writing(1, limit);

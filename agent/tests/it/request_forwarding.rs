@@ -88,12 +88,7 @@ fn a_client_fails_over_when_servers_die() {
     assert_eq!(client.put("/v1/kv/a", "1").body.trim(), "true");
     let leader = leader_among(&servers, &client);
     servers.remove(leader).signal(Signal::KILL);
-    // The outcome of a write during the failure is unknown, so it is repeated.
-    eventually(
-        "a write",
-        || client.put("/v1/kv/b", "2"),
-        |answer| answer.status == 200 && answer.body.trim() == "true",
-    );
+    assert_eq!(client.put("/v1/kv/b?cas=0", "2").body.trim(), "true");
     assert_eq!(client.get("/v1/kv/a?raw&consistent").body, "1");
     // With the second failure the quorum is lost: stale reads use the remaining server, writes fail.
     servers[0].signal(Signal::KILL);

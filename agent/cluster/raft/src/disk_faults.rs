@@ -1,6 +1,6 @@
 //! The leader's response to disks that cannot store entries. If the leader's own disk is full or hangs, it transfers
 //! the leadership to a voter whose disk works; without such a voter it stays the leader. If the disks of too many
-//! followers are full or hang, it refuses writes with that cause. `node` starts it.
+//! followers are full, it refuses writes with that cause; for disks that hang, writes wait. `node` starts it.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -113,14 +113,8 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
     while let Ok(commit) = state.wait_for(is_pending).await.map(|state| state.commit) {
         let has_moved = |state: &RaftState| !is_pending(state) || state.commit != commit;
         sleep(STALLED_AFTER).await;
-        let mut reported_since = None;
         while !has_moved(&state.borrow()) {
             let cause = stall_cause(raft).await;
-            reported_since = cause.as_ref().map(|_| reported_since.unwrap_or_else(clock::now));
-            // A follower reports its disk as soon as the disk is slow. Writes are refused only once the reports have
-            // lasted so long that the disk counts as hanging (`SYNC_MAX`).
-            let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= SYNC_MAX);
-            let cause = if is_lasting { cause } else { None };
             if let Some(cause) = &cause
                 && stall.borrow().is_none()
             {
@@ -133,19 +127,18 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
     }
 }
 
-/// Returns an error text that names the voters whose disks store no entries, if the remaining voters are no quorum.
+/// Returns an error text that names the voters whose disks are full, if the remaining voters are no quorum.
 async fn stall_cause(raft: &Reconfiguration) -> Option<Arc<str>> {
     let mut names = Vec::new();
     for follower in raft.followers() {
-        if has_space(raft, &follower).await == Some(false) {
+        if is_voter(raft, &follower) && raft.is_full(follower.id.into()).await {
             names.push(raft.peers.name_of(follower.id.into()));
         }
     }
     let voters = raft.state.borrow().peers.iter().filter(|peer| peer.voter).count();
     let is_stalled = !names.is_empty() && voters.saturating_sub(names.len()) <= voters / 2;
     let names = names.join(", ");
-    is_stalled
-        .then(|| format!("no quorum can store writes: the disk is full or hangs on {names}; see the log there").into())
+    is_stalled.then(|| format!("no quorum can store writes: the disk is full on {names}; see the log there").into())
 }
 
 /// Transfers the leadership to the most up-to-date voter whose disk works. `fault` completes the log text "this
@@ -154,7 +147,8 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
     let mut followers = raft.followers();
     followers.sort_by_key(|follower| Reverse(follower.matched));
     for follower in followers {
-        if !raft.answers(&follower) || has_space(raft, &follower).await != Some(true) {
+        let is_candidate = is_voter(raft, &follower) && raft.answers(&follower);
+        if !is_candidate || raft.takes_entries(follower.id.into()).await != Some(true) {
             continue;
         }
         match raft.transfer_leadership(Some(follower.id)).await {
@@ -177,8 +171,6 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
     }
 }
 
-/// Whether the follower's disk takes entries. `None` if it is no voter, or does not answer.
-async fn has_space(raft: &Reconfiguration, follower: &Follower) -> Option<bool> {
-    let id = follower.id.into();
-    if raft.peers.suffrage_of(id) == Some(Suffrage::Voter) { raft.takes_entries(id).await } else { None }
+fn is_voter(raft: &Reconfiguration, follower: &Follower) -> bool {
+    raft.peers.suffrage_of(follower.id.into()) == Some(Suffrage::Voter)
 }

@@ -118,10 +118,10 @@ pub enum WriteError {
     /// This server does not lead. The command was never appended, so a retry is safe.
     #[error("not the leader")]
     NotLeader,
-    /// The leader's disk is full. The command was never appended.
+    /// The disk of the leader is full, or those of too many followers are. The command was never appended.
     #[error("{0}")]
     NoSpace(String),
-    /// The command may or may not take effect: a retry may apply it twice.
+    /// The command may or may not take effect, so only one with an ID may be repeated.
     #[error("the outcome of the write is unknown: {0}")]
     Unknown(String),
 }
@@ -131,8 +131,7 @@ const COMMAND_BYTES: u32 = 512;
 
 /// The rough size of a command, for limits.
 fn command_size(command: &Command) -> u32 {
-    let value = match command {
-        Command::Authored(authored) => return command_size(&authored.command),
+    let value = match command.bare() {
         Command::Kv(command) => value_bytes(command),
         Command::Txn(ops) => {
             ops.iter().map(|op| if let TxnOp::Kv(command) = op { value_bytes(command) } else { 0 }).sum()

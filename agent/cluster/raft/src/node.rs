@@ -281,7 +281,7 @@ impl Raft {
             if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
                 return Err(self.no_space(&reason));
             }
-            let restored_index = match &*command {
+            let restored_index = match command.bare() {
                 Command::Restore(
                     RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
                 ) => Some(*last_index),

@@ -42,9 +42,18 @@ pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
 /// TCP keepalive: the idle time before the first probe, and the interval of further ones.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// Data that the peer does not acknowledge for this long ends the connection. The kernel's retransmissions back off
-/// exponentially, so after a partition of minutes a heartbeat would otherwise wait for minutes.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
+/// A connection ends when its peer has acknowledged nothing for this long. Consul's yamux gives up after as long.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(40);
+/// The same limit for a connection whose calls may be repeated. The kernel's retransmissions back off exponentially, so
+/// a new connection works sooner after a partition.
+const RECONNECT_AFTER: Duration = Duration::from_secs(4);
+
+/// Whether the calls on a connection may be repeated on a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Calls {
+    Repeatable,
+    Unrepeatable,
+}
 
 /// The time limit for a TCP connect. The handshakes get as much again, plus the time of their round trips.
 const DIAL_MAX: Duration = Duration::from_secs(2);
@@ -107,12 +116,12 @@ impl Connection {
     /// Connects, from the address `source` if given and over TLS if given, and negotiates the protocol version.
     pub(super) async fn dial(
         address: SocketAddr,
-        priority: Priority,
+        (priority, calls): (Priority, Calls),
         (source, tls): (Option<IpAddr>, Option<RpcClient>),
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
         let is_encrypted = tls.is_some();
-        let (socket, within) = connect(address, source, tls.as_ref()).await?;
+        let (socket, within) = connect(address, source, tls.as_ref(), calls).await?;
         let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
         let negotiated = negotiated.map_err(|_| DialError::TimedOut(within))?;
         match &negotiated {
@@ -294,8 +303,9 @@ pub(super) async fn open_stream(
     source: Option<IpAddr>,
     tls: Option<RpcClient>,
     before_tls: &[u8],
+    calls: Calls,
 ) -> Result<Stream, DialError> {
-    let (socket, within) = connect(address, source, tls.as_ref()).await?;
+    let (socket, within) = connect(address, source, tls.as_ref(), calls).await?;
     let opened = timeout(within, start_tls(socket, tls, before_tls)).await.map_err(|_| DialError::TimedOut(within))?;
     match &opened {
         Ok(_) => handshake::report_success(address),
@@ -315,6 +325,7 @@ async fn connect(
     address: SocketAddr,
     source: Option<IpAddr>,
     tls: Option<&RpcClient>,
+    calls: Calls,
 ) -> Result<(TcpStream, Duration), DialError> {
     if tls.is_some_and(|tls| tls.is_waiting) {
         return Err(DialError::Tls("no server has signed the certificate of this client yet (auto_encrypt)".into()));
@@ -323,7 +334,7 @@ async fn connect(
     let connected = timeout(DIAL_MAX, sockets::connect(address, source)).await;
     let stream = connected.map_err(|_| DialError::TimedOut(DIAL_MAX))?.map_err(dial_error)?;
     let round_trip = clock::now().since(start);
-    set_socket_options(&stream).map_err(dial_error)?;
+    set_socket_options(&stream, calls).map_err(dial_error)?;
     Ok((stream, DIAL_MAX + HANDSHAKE_ROUND_TRIPS * round_trip))
 }
 
@@ -357,11 +368,11 @@ async fn negotiate(socket: TcpStream, priority: Priority, tls: Option<RpcClient>
 }
 
 /// Socket options of both ends: no delay, and detection of a vanished peer.
-pub(super) fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
+pub(super) fn set_socket_options(stream: &TcpStream, calls: Calls) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
-    sockets::set_user_timeout(stream, UNACKNOWLEDGED_MAX)
+    sockets::set_user_timeout(stream, if calls == Calls::Repeatable { RECONNECT_AFTER } else { UNACKNOWLEDGED_MAX })
 }
 
 /// Reads responses until the peer closes the connection or sends an invalid frame.

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_yamux::{Config, Control, Session};
 
-use super::connection::{dial_error, flush, open_stream};
+use super::connection::{Calls, dial_error, flush, open_stream};
 use super::msgpack::{Scan, StructWriter, decode};
 use super::server::CONSUL_TLS;
 use super::stream::Stream;
@@ -50,9 +50,12 @@ pub struct ConsulAnswer {
     pub body: Bytes,
 }
 
+/// A server has one connection for the calls that may be repeated, and one for the others.
+type Key = (SocketAddr, Calls);
+
 pub(super) struct ConsulConnections {
-    /// The connection to each address. Calls to one address wait for each other only while it is dialled.
-    slots: Mutex<HashMap<SocketAddr, Arc<tokio::sync::Mutex<Slot>>>>,
+    /// The calls on one connection wait for each other only while it is dialled.
+    slots: Mutex<HashMap<Key, Arc<tokio::sync::Mutex<Slot>>>>,
     calls: Arc<Semaphore>,
 }
 
@@ -108,7 +111,7 @@ impl Pool {
     /// Calls a method of Consul's RPC at `address`, with a time limit of `within`. `arguments` are MessagePack.
     pub fn call_consul<'a>(
         &'a self,
-        address: SocketAddr,
+        (address, calls): Key,
         method: &'a str,
         arguments: Vec<u8>,
         within: Duration,
@@ -127,7 +130,7 @@ impl Pool {
             let stop = self.inner.tasks.token();
             let method = method.to_owned();
             self.inner.tasks.spawn("consul call", async move {
-                let call = pool.complete_consul_call(address, &method, arguments, within);
+                let call = pool.complete_consul_call((address, calls), &method, arguments, within);
                 if let Some(answer) = stop.run_until_cancelled(call).await {
                     // An error is ignored: it means that the caller has given up.
                     let _ = answered.send(answer);
@@ -140,14 +143,14 @@ impl Pool {
 
     async fn complete_consul_call(
         &self,
-        address: SocketAddr,
+        (address, calls): Key,
         method: &str,
         arguments: Vec<u8>,
         within: Duration,
     ) -> Result<ConsulAnswer, Error> {
         let never = |reason| Error::NeverSent { address, reason };
         let deadline = clock::now() + within;
-        let (mut stream, connection) = match timeout(within, self.open_consul_stream(address)).await {
+        let (mut stream, connection) = match timeout(within, self.open_consul_stream((address, calls))).await {
             Ok(opened) => opened.map_err(never)?,
             Err(_) => return Err(never(Unsent::Deadline)),
         };
@@ -174,8 +177,14 @@ impl Pool {
                     .anonymous()
                     .ok_or(DialError::Tls("set ca_file".into()))
                     .map_err(undialled)?;
-                let opened =
-                    open_stream(address, self.inner.source, Some(tls), &[ConsulProtocol::AutoEncrypt as u8]).await;
+                let opened = open_stream(
+                    address,
+                    self.inner.source,
+                    Some(tls),
+                    &[ConsulProtocol::AutoEncrypt as u8],
+                    Calls::Repeatable,
+                )
+                .await;
                 let mut stream = opened.map_err(undialled)?.into_whole();
                 let answer = exchange(&mut stream, AUTO_ENCRYPT_SIGN, arguments).await;
                 let _ = stream.shutdown().await;
@@ -189,7 +198,7 @@ impl Pool {
     pub fn ping_consul_unpooled(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             // The server would log an error if a yamux session closed with frames still on their way.
-            let opened = self.open_consul(address, UNMULTIPLEXED).await;
+            let opened = self.open_consul((address, Calls::Repeatable), UNMULTIPLEXED).await;
             let mut stream =
                 opened.map_err(|why| Error::NeverSent { address, reason: Unsent::Dial(why) })?.into_whole();
             let answer = exchange(&mut stream, "Status.Ping", StructWriter::default().finish()).await;
@@ -205,7 +214,8 @@ impl Pool {
         request: &'a [u8],
     ) -> BoxFuture<'a, Result<Box<dyn ByteStream>, DialError>> {
         Box::pin(async move {
-            let mut stream = self.open_consul(address, ConsulProtocol::Snapshot as u8).await?.into_whole();
+            let mut stream =
+                self.open_consul((address, Calls::Unrepeatable), ConsulProtocol::Snapshot as u8).await?.into_whole();
             stream.write_all(request).await.map_err(dial_error)?;
             stream.flush().await.map_err(dial_error)?;
             Ok(stream)
@@ -214,7 +224,9 @@ impl Pool {
 
     /// Opens a connection for gRPC, which the caller owns.
     pub fn open_grpc(&self, address: SocketAddr) -> BoxFuture<'_, Result<Box<dyn ByteStream>, DialError>> {
-        Box::pin(async move { Ok(self.open_consul(address, ConsulProtocol::Grpc as u8).await?.into_whole()) })
+        Box::pin(async move {
+            Ok(self.open_consul((address, Calls::Repeatable), ConsulProtocol::Grpc as u8).await?.into_whole())
+        })
     }
 
     /// Whether new connections must have TLS. A reload may switch it on.
@@ -224,13 +236,13 @@ impl Pool {
 
     /// Opens a connection to one of HashiCorp's servers if there is none.
     pub fn reach_consul(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), DialError>> {
-        Box::pin(async move { self.consul_connection(address).await.map(drop) })
+        Box::pin(async move { self.consul_connection((address, Calls::Repeatable)).await.map(drop) })
     }
 
-    async fn open_consul_stream(&self, address: SocketAddr) -> Result<(YamuxStream, Connection), Unsent> {
+    async fn open_consul_stream(&self, key: Key) -> Result<(YamuxStream, Connection), Unsent> {
         let mut is_retry = false;
         loop {
-            let mut connection = self.consul_connection(address).await.map_err(Unsent::Dial)?;
+            let mut connection = self.consul_connection(key).await.map_err(Unsent::Dial)?;
             match connection.control.open_stream().await {
                 Ok(stream) => return Ok((YamuxStream(stream), connection)),
                 // The pooled connection had ended while it was idle, so the call is retried once on a new connection.
@@ -241,15 +253,15 @@ impl Pool {
         }
     }
 
-    async fn consul_connection(&self, address: SocketAddr) -> Result<Connection, DialError> {
+    async fn consul_connection(&self, key: Key) -> Result<Connection, DialError> {
         let slot = {
             let mut slots = self.inner.consul.slots.lock();
-            if !slots.contains_key(&address) {
+            if !slots.contains_key(&key) {
                 // Drops the slots of unused addresses. A caller that is dialling holds a reference to its slot, which
                 // therefore stays.
                 slots.retain(|_, slot| Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|it| it.is_in_use()));
             }
-            Arc::clone(slots.entry(address).or_default())
+            Arc::clone(slots.entry(key).or_default())
         };
         let mut slot = slot.lock().await;
         let must_encrypt = self.inner.certificates.always_encrypts();
@@ -267,7 +279,7 @@ impl Pool {
             (_, Some((until, why))) if clock::now() < *until => return Err(why.clone()),
             _ => {}
         }
-        let dialled = self.dial_consul(address).await;
+        let dialled = self.dial_consul(key).await;
         slot.connection = dialled.as_ref().ok().cloned();
         slot.failed = dialled.as_ref().err().map(|why| {
             metrics::counter!("quorate.rpc.dials_failed").increment(1);
@@ -276,20 +288,20 @@ impl Pool {
         dialled
     }
 
-    async fn open_consul(&self, address: SocketAddr, protocol: u8) -> Result<Stream, DialError> {
-        let mut opened = open_stream(address, self.inner.source, self.tls(address), &[CONSUL_TLS]).await;
+    async fn open_consul(&self, (address, calls): Key, protocol: u8) -> Result<Stream, DialError> {
+        let mut opened = open_stream(address, self.inner.source, self.tls(address), &[CONSUL_TLS], calls).await;
         // Falls back to plain text, because a Consul server announces TLS if it has a CA, even without a certificate.
         if matches!(opened, Err(DialError::NoCertificate)) && !self.always_encrypts() {
-            opened = open_stream(address, self.inner.source, None, &[]).await;
+            opened = open_stream(address, self.inner.source, None, &[], calls).await;
         }
         let mut stream = opened?;
         stream.bytes().write_all(&[protocol]).await.map_err(dial_error)?;
         Ok(stream)
     }
 
-    async fn dial_consul(&self, address: SocketAddr) -> Result<Connection, DialError> {
+    async fn dial_consul(&self, key: Key) -> Result<Connection, DialError> {
         let tasks = &self.inner.tasks;
-        let stream = self.open_consul(address, ConsulProtocol::Multiplexed as u8).await?;
+        let stream = self.open_consul(key, ConsulProtocol::Multiplexed as u8).await?;
         let is_encrypted = matches!(stream, Stream::Tls(_));
         // The yamux session answers pings, and closes the connection if the peer leaves its pings unanswered for 30
         // seconds.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_yamux::{Config, Session, StreamHandle};
 
 use super::msgpack::{Json, StructWriter, decode};
-use super::{ConsulAnswer, Error, Pool, Unsent, read_message};
+use super::{Calls, ConsulAnswer, Error, Pool, Unsent, read_message};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -91,7 +91,7 @@ async fn an_error_says_whether_the_call_may_have_arrived() {
         ("Test.Answer", "\"\" b\"\\xa2ok\""),
     ] {
         let within = if method == "Test.Stall" { Duration::from_millis(100) } else { PATIENCE };
-        let found = match pool.call_consul(address, method, vec![0x80], within).await {
+        let found = match pool.call_consul((address, Calls::Repeatable), method, vec![0x80], within).await {
             Ok(ConsulAnswer { error, body }) => format!("{error:?} {body:?}"),
             Err(Error::Closed(_)) => "closed".to_owned(),
             Err(Error::TimedOut(_)) => "timed out".to_owned(),
@@ -100,7 +100,7 @@ async fn an_error_says_whether_the_call_may_have_arrived() {
         assert_eq!(found, expected, "{method}");
     }
     let nobody = ([127, 0, 0, 1], 1).into();
-    let refused = pool.call_consul(nobody, "Test.Answer", vec![0x80], PATIENCE).await;
+    let refused = pool.call_consul((nobody, Calls::Repeatable), "Test.Answer", vec![0x80], PATIENCE).await;
     assert!(matches!(refused, Err(Error::NeverSent { reason: Unsent::Dial(_), .. })), "{refused:?}");
     assert!(tasks.end(PATIENCE).await, "a task did not end");
 }
@@ -110,7 +110,7 @@ async fn a_call_that_is_given_up_does_not_reset_its_stream() {
     let tasks = Tasks::new();
     let (address, mut streams) = serve(&tasks).await;
     let pool = Pool::new(None, &tasks);
-    let given_up = pool.call_consul(address, "Test.Late", vec![0x80], PATIENCE);
+    let given_up = pool.call_consul((address, Calls::Repeatable), "Test.Late", vec![0x80], PATIENCE);
     assert!(timeout(Duration::from_millis(50), given_up).await.is_err());
     assert_eq!(timeout(PATIENCE, streams.recv()).await, Ok(Some(true)));
     assert!(tasks.end(PATIENCE).await, "a task did not end");
@@ -122,7 +122,7 @@ async fn a_call_of_several_windows_does_not_wait_for_a_timer() {
     let (address, _streams) = serve(&tasks).await;
     let pool = Pool::new(None, &tasks);
     let arguments = StructWriter::default().field("Value", &"x".repeat(1 << 20)).finish();
-    let answer = pool.call_consul(address, "Test.Answer", arguments, PATIENCE).await;
+    let answer = pool.call_consul((address, Calls::Repeatable), "Test.Answer", arguments, PATIENCE).await;
     assert!(answer.is_ok(), "{answer:?}");
     assert!(tasks.end(PATIENCE).await, "a task did not end");
 }

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
 
-pub use self::connection::{Connection, flush};
+pub use self::connection::{Calls, Connection, flush};
 pub use self::consul_calls::{AUTO_ENCRYPT_SIGN, ConsulAnswer, read_message};
 pub use self::pool::{LONG_CALLS_MAX, Pool};
 pub use self::server::serve;

@@ -1,7 +1,7 @@
 //! The connection pool for calls to other agents.
 //!
-//! Holds one connection for each address and priority, and a few for long calls and large replies. They are opened on
-//! first use and again after they are lost.
+//! Holds one connection for each address and priority, and a few for long, large and unrepeatable calls. They are opened
+//! on first use and again after they are lost.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::connection::IN_FLIGHT_MAX;
+use super::connection::{Calls, IN_FLIGHT_MAX};
 use super::consul_calls::ConsulConnections;
 use super::{Connection, DialError, Error, Priority, Refusal, RefusalCode, Service, Unsent};
 
@@ -34,6 +34,9 @@ const LONG_CALL_CONNECTIONS: usize = 2;
 /// The number of long calls that always fit. The rest of the connections' capacity is for calls that were given up and
 /// whose cancellation is still on its way.
 pub const LONG_CALLS_MAX: usize = LONG_CALL_CONNECTIONS * IN_FLIGHT_MAX * 3 / 4;
+
+/// The number of the connection for calls that must not be repeated.
+const UNREPEATABLE: usize = 3 + LONG_CALL_CONNECTIONS;
 
 /// A connection's address, priority, and number among those of the same priority.
 type Key = (SocketAddr, Priority, usize);
@@ -224,6 +227,18 @@ impl Pool {
         self.call_over((address, Priority::Bulk, 2 + LONG_CALL_CONNECTIONS), service, payload, within).await
     }
 
+    /// Like [`Pool::call`], for a request that must not be repeated. Such calls have a separate connection, which
+    /// outlasts a short partition.
+    pub async fn call_once(
+        &self,
+        address: SocketAddr,
+        service: Service,
+        payload: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, Error> {
+        self.call_over((address, Priority::Bulk, UNREPEATABLE), service, payload, within).await
+    }
+
     async fn call_over(&self, key: Key, service: Service, payload: Bytes, within: Duration) -> Result<Bytes, Error> {
         let address = key.0;
         let deadline = clock::now() + within;
@@ -256,7 +271,8 @@ impl Pool {
 
     /// Opens a new connection, which the pool does not keep.
     pub async fn open_unpooled(&self, address: SocketAddr) -> Result<Connection, DialError> {
-        Connection::dial(address, Priority::Bulk, (self.inner.source, self.tls(address)), &self.inner.tasks).await
+        let path = (self.inner.source, self.tls(address));
+        Connection::dial(address, (Priority::Bulk, Calls::Repeatable), path, &self.inner.tasks).await
     }
 
     async fn connection(&self, key: Key, ignores_backoff: bool) -> Dialled {
@@ -306,8 +322,9 @@ impl Pool {
             let inner = &pool.inner;
             let end = inner.tasks.token();
             let path = (inner.source, pool.tls(key.0));
+            let calls = if key.2 == UNREPEATABLE { Calls::Unrepeatable } else { Calls::Repeatable };
             let dialled = tokio::select! {
-                dialled = Connection::dial(key.0, key.1, path, &inner.tasks) => dialled,
+                dialled = Connection::dial(key.0, (key.1, calls), path, &inner.tasks) => dialled,
                 () = end.cancelled() => Err(DialError::Stopping),
             };
             let slot = match &dialled {

@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::codec::{Encoder, FramedRead};
 
-use super::connection::{IN_FLIGHT_MAX, flush, set_socket_options};
+use super::connection::{Calls, IN_FLIGHT_MAX, flush, set_socket_options};
 use super::stream::{self, ReadHalf, Stream, WriteHalf};
 use super::wire::{self, Codec, Frame, PROTOCOL, WireError};
 use super::{
@@ -152,7 +152,8 @@ struct AgentConnection {
 
 /// Performs the handshakes of TLS, if the peer begins with it, and of this protocol. None when one fails.
 async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Option<Opened> {
-    set_socket_options(&stream).ok()?;
+    // Only the peer knows whether it can repeat its calls.
+    set_socket_options(&stream, Calls::Unrepeatable).ok()?;
     let is_tls = match handshake::first_byte(&stream).await? {
         CONSUL_TLS => stream.read_u8().await.is_ok(),
         byte if byte == ConsulProtocol::AutoEncrypt as u8 => {

@@ -63,6 +63,7 @@ impl Store {
                 Record::KvIndexes { index, dropped_index, .. } => {
                     agent_codec::append(&Record::KvIndexes { index, dropped_index, past_deletions: None }, &mut buffer);
                 }
+                Record::WriteOutcome(_) => return Ok(()),
                 _ => agent_codec::append(record, &mut buffer),
             }
             bytes += buffer.len() as u64;
@@ -109,6 +110,7 @@ fn table(record: &Record<'_>) -> &'static str {
         Record::AuthMethod(_) => "acl-auth-methods",
         Record::BindingRule(_) => "acl-binding-rules",
         Record::Ca(..) => "ca",
+        Record::Writer(..) | Record::WriteOutcome(_) => "writers",
         Record::Restored(_) | Record::Staged(_) | Record::Unused(..) => RESTORE,
     }
 }

@@ -41,6 +41,7 @@ mod status_changes;
 mod tests;
 mod txn;
 mod weight;
+mod write_results;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -54,7 +55,7 @@ use uuid::Uuid;
 pub use self::catalog::{SERF_HEALTH, SERVER_SERVICE};
 pub use self::changes::{Changes, Topic};
 pub use self::command::FORMAT;
-use self::command::{AssignClusterId, Command, Outcome};
+use self::command::{AssignClusterId, Command, Outcome, WriteId};
 pub use self::digest::Digest;
 pub use self::expansion::TooLarge;
 use self::log_position::LogPosition;
@@ -85,6 +86,8 @@ pub struct Store {
     /// The highest state format among the commands applied so far. Every server of the cluster can read that format.
     format: Format,
     cluster_id: Option<Uuid>,
+    /// Like the cluster ID, these belong to the servers: no archive has them, and a restore keeps them.
+    write_results: write_results::WriteResults,
 }
 
 /// The number of a format of the replicated state.
@@ -134,6 +137,7 @@ impl Store {
         let at = LogPosition { index, time: self.time };
         self.catalog.status_changes.advance(self.time);
         let outcome = self.execute(at, command, &mut changes);
+        self.write_results.expire(self.time);
         (outcome, changes)
     }
 
@@ -177,7 +181,17 @@ impl Store {
                 changes.objects.iter_mut().for_each(|change| change.author = Some(Arc::clone(&authored.author)));
                 outcome
             }
+            Command::Once(id, command) => self.write_results.recall(id).unwrap_or_else(|| {
+                let outcome = self.execute(at, *command, changes);
+                self.write_results.remember(id, at, &outcome);
+                outcome
+            }),
         }
+    }
+
+    /// Whether the write with this ID, or a later one of its writer, has been executed.
+    pub fn has_executed(&self, id: WriteId) -> bool {
+        self.write_results.recall(id).is_some()
     }
 
     /// A node as it is stored. [`Self::node_for_agent`] shows it as its agent shall see it.

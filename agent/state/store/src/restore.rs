@@ -159,6 +159,7 @@ impl Store {
             time: self.time,
             format: self.format,
             cluster_id: self.cluster_id,
+            write_results: self.write_results.clone(),
             restored: Restored { id, offset, index: in_log + offset },
             autopilot,
             staged: None,

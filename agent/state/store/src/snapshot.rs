@@ -25,6 +25,7 @@ use super::record::{
     AclPolicy, AclRole, AclToken, AutopilotEntry, Check, KvEntry, Node, PreparedQuery, Service, Session,
 };
 use super::staged::{Progress, Restored, Staged};
+use super::write_results::{Detail, LastWrite};
 use super::{FORMAT, Format, LoadError, Store};
 
 /// The first state format whose snapshots may include [`PastDeletions`]. Servers that read this format but do not know
@@ -134,6 +135,10 @@ pub(super) enum Record<'a> {
     History(HistoryRecord),
     // The following records were added in format 6.
     ClusterId(Uuid),
+    // The following records were added in format 7.
+    Writer(u64, LastWrite),
+    /// The detailed outcome of a recent write. It is no part of a digest.
+    WriteOutcome(Cow<'a, Detail>),
 }
 
 #[derive(Default)]
@@ -192,6 +197,7 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
         staged: _,
         format,
         cluster_id,
+        write_results,
     } = store;
     write(&Record::Time(*time))?;
     write(&Record::Tables(Borrowed(&catalog.indexes)))?;
@@ -248,6 +254,8 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     if let Some(id) = cluster_id {
         write(&Record::ClusterId(*id))?;
     }
+    write_results.writers().try_for_each(|(writer, last)| write(&Record::Writer(writer, last)))?;
+    write_results.details().try_for_each(|detail| write(&Record::WriteOutcome(Borrowed(detail))))?;
     store.history_records().try_for_each(|record| write(&Record::History(record)))
 }
 
@@ -386,6 +394,8 @@ impl Store {
             Record::Ca(index, authority) => self.ca = Some((index, Arc::new(authority.into_owned()))),
             Record::History(record) => self.kv.history.load(record)?,
             Record::ClusterId(id) => self.cluster_id = Some(id),
+            Record::Writer(writer, last) => self.write_results.insert_writer(writer, last),
+            Record::WriteOutcome(detail) => self.write_results.insert_detail(detail.into_owned()),
             Record::End { .. } | Record::Staged(_) => return Err(Damage::Misplaced),
         }
         Ok(())

@@ -18,7 +18,9 @@ impl Store {
         let staged = self.staged.as_ref().map_or(0, |staged| staged.store.weight());
         let deletions = self.kv.tombstone_count() + self.kv.past_deletions.mark_count();
         let keys = keys_weight(self.kv.total()) + deletions * KEY_WEIGHT + self.kv.history.bytes();
-        keys + (self.catalog.nodes.len() + self.catalog.services.len()) * ROW_WEIGHT + staged
+        keys + (self.catalog.nodes.len() + self.catalog.services.len()) * ROW_WEIGHT
+            + self.write_results.bytes()
+            + staged
     }
 
     /// The weight of reading all rows of a list. 0 for the topics of single objects.
@@ -51,8 +53,7 @@ impl Store {
             TxnOp::Deregister { what: Deregistration::Node { node }, .. } => self.weight_of_node(node),
             _ => 0,
         };
-        match command {
-            Command::Authored(authored) => self.weight_of_command(&authored.command),
+        match command.bare() {
             Command::Txn(operations) => operations.iter().map(of_operation).sum(),
             Command::Kv(KvCommand::DeleteTree { prefix }) => self.weight_of_prefix(prefix),
             Command::Deregister(Deregistration::Node { node }) => self.weight_of_node(node),

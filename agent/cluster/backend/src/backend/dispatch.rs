@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_rpc::{Call, Refusal, RefusalCode, payload};
 use agent_runtime::bulk;
-use agent_store::command::{AclOutcome, Outcome};
+use agent_store::command::{AclOutcome, EncodedCommand, Outcome, WriteId};
 use agent_store::query::AclTokenRow;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -123,9 +123,8 @@ impl Backend {
                 let options = crate::requests::wire::options(consistency, min_index, wait_ms);
                 (RequestKind::Read(consistency), Reader { router: self.router, origin, options }.answer(query))
             }
-            Request::Write(command) => {
-                (RequestKind::Write, async move { self.write_for(origin, command).await.map(written) }.boxed())
-            }
+            Request::Write(command) => self.sent_write(origin, None, command),
+            Request::WriteOnce(id, command) => self.sent_write(origin, Some(id), command),
             Request::WithToken { .. } => refusal("the request has two tokens".to_owned()),
             Request::RaftPeers { stale } => self.operation(origin, ListPeers { stale }, Response::RaftPeers),
             Request::Operate(change) => self.operation(origin, Reconfigure(change), Response::Text),
@@ -149,6 +148,10 @@ impl Backend {
         }
     }
 
+    fn sent_write(self, origin: Origin, id: Option<WriteId>, command: EncodedCommand) -> Dispatched {
+        (RequestKind::Write, async move { self.write_for(origin, id, command).await.map(written) }.boxed())
+    }
+
     fn operation<O: Operation>(self, origin: Origin, operation: O, respond: fn(O::Reply) -> Response) -> Dispatched {
         (operation.kind(), async move { self.router.perform(origin, operation).await.map(respond) }.boxed())
     }
@@ -160,8 +163,8 @@ impl Backend {
         (!self.shared.sent_writes.is_closed()).then_some(running)
     }
 
-    /// Refuses the writes of other agents from now on, and waits for those in progress. Their senders could not repeat
-    /// them, because the outcome of a write without a response is unknown. False: some did not end within `limit`.
+    /// Refuses the writes of other agents from now on, and waits for those in progress. Consul's agents and those of
+    /// earlier releases could not repeat them. False: some did not end within `limit`.
     pub async fn end_sent_writes(&self, limit: Duration) -> bool {
         self.shared.sent_writes.close();
         timeout(limit, self.shared.sent_writes.wait()).await.is_ok()

@@ -1,6 +1,6 @@
 //! Executes calls, writes and operations.
 
-use agent_store::command::{Command, EncodedCommand, Outcome};
+use agent_store::command::{Command, EncodedCommand, Outcome, WriteId};
 use futures_util::future::BoxFuture;
 
 use super::change_observer;
@@ -59,14 +59,19 @@ impl Backend {
     /// Like [`Self::apply`], for any command. Returns its index and outcome; [`Outcome::Refused`] becomes
     /// [`Error::Refused`].
     pub async fn write(&self, command: Command) -> Result<(u64, Outcome), Error> {
-        self.write_for(Origin::Client, command.into()).await
+        self.write_for(Origin::Client, None, command.into()).await
     }
 
-    pub(super) fn write_for(&self, origin: Origin, command: EncodedCommand) -> BoxFuture<'_, Result<Written, Error>> {
+    pub(super) fn write_for(
+        &self,
+        origin: Origin,
+        sent_id: Option<WriteId>,
+        command: EncodedCommand,
+    ) -> BoxFuture<'_, Result<Written, Error>> {
         Box::pin(async move {
             change_observer::note(&command);
             traffic::Change::note(&command);
-            self.router.write(origin, command).await
+            self.router.write(origin, sent_id, command).await
         })
     }
 

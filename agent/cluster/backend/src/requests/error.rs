@@ -32,6 +32,10 @@ pub enum Error {
     /// The write may or may not have been applied.
     #[error("the outcome of the write is unknown: {0}")]
     OutcomeUnknown(String),
+    /// The servers do not take this write's ID, so the attempt changed nothing. The agent that chose the ID sends the
+    /// write without one.
+    #[error("the servers do not take the ID of the write")]
+    WriteIdRefused,
     /// The state refused the write. Nothing changed.
     #[error("{0}")]
     Refused(String),
@@ -119,6 +123,14 @@ impl Error {
     /// Whether the limit of one server was reached, so that another may take the request.
     pub fn is_throttled_by_one(&self) -> bool {
         matches!(self.origin(), Self::Throttled(Throttled::Elsewhere))
+    }
+
+    /// The error for a write that this failure may have applied.
+    pub(crate) fn into_unknown_outcome(self) -> Self {
+        match self {
+            Self::OutcomeUnknown(_) | Self::Remote(_) => self,
+            other => Self::OutcomeUnknown(other.to_string()),
+        }
     }
 
     /// The error as it arrives after `hops` further agents have passed it on.

@@ -15,7 +15,7 @@ const PASSED: &str = "rpc error making call: ";
 pub enum AttemptError {
     /// The request was not applied. Safe to retry.
     NotApplied(Error),
-    /// The request was sent and its outcome is unknown. A read can be retried, a write cannot.
+    /// The request was sent and its outcome is unknown. A read can be retried, a write only if it has an ID.
     MaybeApplied(Error),
     /// A retry would fail in the same way.
     Permanent(Error),
@@ -72,6 +72,7 @@ pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
         Error::NoLeader | Error::NoServers | Error::NotLeader => AttemptError::NotApplied(error),
         Error::OutcomeUnknown(_) | Error::Unreachable(_) => AttemptError::MaybeApplied(error),
         Error::Refused(_)
+        | Error::WriteIdRefused
         | Error::NoPath
         | Error::TooManyWaiting(_)
         | Error::RateExceeded

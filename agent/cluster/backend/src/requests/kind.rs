@@ -10,7 +10,7 @@ use crate::requests::Consistency;
 pub enum RequestKind {
     /// A read, which may be repeated.
     Read(Consistency),
-    /// A write, which goes to the leader, and is not repeated once it may have arrived.
+    /// A write, which goes to the leader, and without an ID is not repeated once it may have arrived.
     Write,
 }
 

@@ -10,6 +10,9 @@ pub const JITTER_FRACTION: u32 = 16;
 /// A call on a new connection with TLS takes four round trips, each of up to 600 ms.
 pub(crate) const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// Consul gives an append to the log this long. A write with an unknown outcome is repeated for as long.
+pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// Limits on the calls to servers, which a reload replaces.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CallLimits {

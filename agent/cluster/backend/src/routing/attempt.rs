@@ -12,7 +12,7 @@ use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::execute::Admitted;
 use crate::routing::route::{self, Destination, Origin, Route};
 use crate::routing::router::Router;
-use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
+use crate::routing::server_pool::response_unless_lost;
 use crate::server::LocalServer;
 use crate::server::freshness::Staleness;
 use crate::server::role::LocalRole;
@@ -64,7 +64,7 @@ impl Admitted<'_> {
                 exchange.confirm_state();
                 self.execute_here(exchange, staleness).await.map_err(AttemptError::into_forwarded)
             }
-            Route::ToLeader(id) => router.send_to_leader(&id, exchange).boxed().await,
+            Route::ToLeader(id) => router.send_to_leader(&id, exchange, permit).boxed().await,
             Route::ToServer(id) => router.send_to_server(&id.to_string(), exchange).boxed().await,
             Route::ToAnyServer => self.send_to_any(exchange).await,
         };
@@ -105,7 +105,7 @@ impl Admitted<'_> {
     async fn write_permit(&self, route: &Route) -> Result<Option<SemaphorePermit<'_>>, Error> {
         match (route, self.router.local()) {
             (Route::Local | Route::ToLeader(_), Some(server)) if self.needs_write_permit => {
-                server.write_permit(self.deadlines.hold_until).await.map(Some)
+                server.write_permit(self.write_deadline()).await.map(Some)
             }
             _ => Ok(None),
         }
@@ -180,17 +180,23 @@ impl Router {
         resolve().await.map(drop)
     }
 
-    pub(super) async fn send_to_leader(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
+    /// A write gives its `permit` back once that leader is lost, even if it goes on waiting for the answer.
+    pub(super) async fn send_to_leader(
+        &self,
+        id: &str,
+        exchange: &mut dyn Exchange,
+        permit: Option<SemaphorePermit<'_>>,
+    ) -> Result<(), AttemptError> {
         let server = self.routed_server();
         // Gossip is preferred, because it learns of a server's new address before the Raft configuration does.
         let address = self.servers().address_of(id).or_else(|| server.configured_address(id));
         let address = address.ok_or(AttemptError::NotApplied(Error::NoLeader))?;
         let kind = exchange.kind();
+        let is_repeatable = exchange.is_repeatable();
         let request = exchange.request(self.servers().format_of(id).unwrap_or(1));
         let sending =
             self.servers().send(address, Origin::Server, request, exchange, Some(self.credentials()), &self.options);
         // A paused or partitioned leader never answers; its successor does.
-        let responds = || self.servers().responds(address).boxed();
         let lost = async {
             if kind == STALE_READ {
                 // A stale read needs no leader, so it gives up when this leader is lost, without waiting for a
@@ -199,8 +205,9 @@ impl Router {
             } else {
                 server.leader_replaced(id).await;
             }
+            drop(permit);
         };
-        server_pool::response_unless_lost(sending, lost, responds, self.servers().widen(LATE_ANSWER_MAX), kind).await
+        response_unless_lost(sending, lost, kind, is_repeatable).await
     }
 
     async fn send_to_server(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {

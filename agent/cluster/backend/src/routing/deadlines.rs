@@ -19,7 +19,7 @@ pub const PROBE_WAIT: Duration = Duration::from_millis(1);
 pub(super) struct Deadlines {
     /// The deadline for finding a leader. No retry begins after it, and no attempt waits longer for a leader.
     pub(super) hold_until: Moment,
-    /// The end of the caller's wait.
+    /// The end of the caller's wait. For a request that does not block, its start.
     wait_until: Moment,
     is_probe: bool,
     /// Whether the request is for another datacenter. The reply to a probe, an attempt with a shortened wait, is then
@@ -64,6 +64,11 @@ impl Deadlines {
         *wait = PROBE_WAIT;
         self.is_probe = !self.is_remote;
         self.hold_until = self.hold_until.max(self.wait_until.min(now + options.rpc_hold_timeout));
+    }
+
+    /// The start of a request that does not block.
+    pub(super) fn start(&self) -> Moment {
+        self.wait_until
     }
 
     /// Called when this server's staleness has changed while it held a blocking query. The query is then routed again

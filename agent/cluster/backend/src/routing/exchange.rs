@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use agent_rpc::Calls;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
 use uuid::Uuid;
@@ -19,8 +20,21 @@ pub(crate) type Attempting<'a> = BoxFuture<'a, Result<(), AttemptError>>;
 
 /// A request, and the place for its typed reply. A trait object, so that the loop is compiled once.
 pub(crate) trait Exchange: Send {
-    /// Whether the request is a read or a write, which decides where it goes and whether it may be repeated.
+    /// Whether the request is a read or a write, which decides where it goes.
     fn kind(&self) -> RequestKind;
+
+    /// Whether the request may be sent again after it may have been executed.
+    fn is_repeatable(&self) -> bool {
+        self.kind() != RequestKind::Write
+    }
+
+    /// The kind of connection that carries the request.
+    fn calls(&self) -> Calls {
+        if self.is_repeatable() { Calls::Repeatable } else { Calls::Unrepeatable }
+    }
+
+    /// Tells a write that an attempt that failed with `cause` may have applied it.
+    fn note_unknown_outcome(&mut self, _cause: &Error) {}
 
     /// Whether `limits.request_limits` counts the request. Operators and the resolution of tokens are exempt.
     fn is_limited(&self) -> bool;

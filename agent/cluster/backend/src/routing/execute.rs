@@ -4,6 +4,8 @@
 
 use agent_runtime::clock;
 use futures_util::FutureExt;
+use shared_time::Moment;
+use tokio::time::timeout;
 
 use crate::acl::identity::Resolved;
 use crate::requests::{AttemptError, Error, RequestKind};
@@ -32,7 +34,11 @@ impl Router {
     pub(super) async fn execute(&self, origin: Origin, exchange: &mut dyn Exchange) -> Result<(), Error> {
         let mut request = self.admit(origin, exchange).await?;
         loop {
-            let ending = request.attempt(exchange).await?;
+            let ending = if request.attempts.is_repeating {
+                request.repeat(exchange).boxed().await?
+            } else {
+                request.attempt(exchange).await?
+            };
             match ending {
                 Ending::Answered if request.resumes_wait(exchange) => continue,
                 Ending::Answered => break,
@@ -90,6 +96,17 @@ impl Router {
 }
 
 impl Admitted<'_> {
+    /// The end of a write's time, which is as long as Consul lets it wait for the log.
+    pub(super) fn write_deadline(&self) -> Moment {
+        self.deadlines.start() + self.router.servers().write_time_max(&self.router.options)
+    }
+
+    /// Makes an attempt at a write that may have been applied, within the rest of its time.
+    async fn repeat(&self, exchange: &mut dyn Exchange) -> Result<Ending, Error> {
+        let time_left = self.write_deadline().since(clock::now());
+        timeout(time_left, self.attempt(exchange)).await.unwrap_or(Err(Error::NoLeader))
+    }
+
     /// Whether the reply only ended a probe. The blocking query then goes on waiting, without its earlier failures.
     fn resumes_wait(&mut self, exchange: &mut dyn Exchange) -> bool {
         let resumes = exchange.is_unchanged() && self.deadlines.resume(clock::now, exchange.wait());
@@ -108,6 +125,13 @@ impl Admitted<'_> {
 
     /// Records a failure, from which the next route follows: a retry, or the end of the request.
     async fn record_failure(&mut self, failure: AttemptError, exchange: &mut dyn Exchange) {
+        let may_have_written = self.kind == RequestKind::Write && matches!(failure, AttemptError::MaybeApplied(_));
+        if may_have_written && exchange.is_repeatable() {
+            metrics::counter!("quorate.backend.repeated_writes").increment(1);
+            exchange.note_unknown_outcome(failure.error());
+            self.attempts.is_repeating = true;
+            self.deadlines.hold_until = self.write_deadline();
+        }
         pause_after(&failure, &self.attempts).await;
         self.deadlines.fail(clock::now(), &self.router.options, exchange.wait());
         self.attempts.record(failure);

@@ -180,7 +180,8 @@ impl<'a> CrossDcCall<'a> {
         metrics::counter!("consul.rpc.cross-dc").increment(1);
         let caller = Caller { datacenter, token: &self.token };
         let is_for_cache = router.waiter == Waiter::Cache;
-        let transport = &ConsulTransport { connections: router.servers().connections(), address, within };
+        let connections = router.servers().connections();
+        let transport = &ConsulTransport { connections, address, calls: exchange.calls(), within };
         let server = Server { transport, caller, is_for_cache };
         let next = position + 1;
         let watched = if self.is_blocking { None } else { link };

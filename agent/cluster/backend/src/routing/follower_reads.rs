@@ -160,7 +160,10 @@ impl Router {
         }
         let start = clock::now();
         let mut asking = Performing { operation: ReadIndex(consistency), reply: None };
-        timeout(self.servers().widen(ANSWER_TIME_MAX), self.send_to_leader(&leader, &mut asking)).await.ok()?.ok()?;
+        timeout(self.servers().widen(ANSWER_TIME_MAX), self.send_to_leader(&leader, &mut asking, None))
+            .await
+            .ok()?
+            .ok()?;
         let limit = clock::now().since(start).max(CATCH_UP_TIME);
         timeout(limit, server.raft().until_applied(asking.reply?)).await.ok()?;
         is_current().then_some(())

@@ -17,6 +17,8 @@ mod secondary;
 mod server_choice;
 pub(crate) mod server_pool;
 mod server_rotation;
+mod silent_server;
 mod tokens;
 mod unpooled;
+mod write_ids;
 mod writing;

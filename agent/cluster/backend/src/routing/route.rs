@@ -73,7 +73,9 @@ pub(crate) struct Attempts {
     /// The failures by the rate limit of one server.
     throttled: usize,
     last: Option<AttemptError>,
-    /// `rpc_hold_timeout` has passed. Never set before the first attempt.
+    /// The request is a write with an ID, and one of its attempts may have applied it.
+    pub(crate) is_repeating: bool,
+    /// The time for retries has passed. Never set before the first attempt.
     pub(crate) is_time_up: bool,
 }
 
@@ -86,9 +88,10 @@ impl Attempts {
 
     /// Returns the pause after a `failure` that is not recorded yet. The pause grows while servers answer that they
     /// have no leader, because a server without a state gives that answer at once, and before the first election no
-    /// server has a state.
+    /// server has a state. It also grows while a write is repeated, which may go on for long.
     pub(crate) fn pause_after(&self, failure: &AttemptError) -> Duration {
-        let factor = if failure.is_leaderless_server() { (self.failures + 1).min(PAUSE_FACTOR_MAX) } else { 1 };
+        let grows = failure.is_leaderless_server() || self.is_repeating;
+        let factor = if grows { (self.failures + 1).min(PAUSE_FACTOR_MAX) } else { 1 };
         RETRY_PAUSE * factor as u32
     }
 
@@ -127,11 +130,8 @@ pub(crate) fn route(destination: &Destination, kind: RequestKind, origin: Origin
     match &attempts.last {
         Some(AttemptError::Permanent(error)) if error.is_throttled_by_one() && has_unasked_servers => {}
         Some(AttemptError::Permanent(error)) => return Route::Fail(error.clone()),
-        Some(AttemptError::MaybeApplied(error)) if kind == RequestKind::Write => {
-            return Route::Fail(match error {
-                Error::OutcomeUnknown(_) | Error::Remote(_) => error.clone(),
-                other => Error::OutcomeUnknown(other.to_string()),
-            });
+        Some(AttemptError::MaybeApplied(error)) if kind == RequestKind::Write && !attempts.is_repeating => {
+            return Route::Fail(error.clone().into_unknown_outcome());
         }
         _ => {}
     }
@@ -170,7 +170,7 @@ pub(crate) fn route(destination: &Destination, kind: RequestKind, origin: Origin
 fn in_this_datacenter(role: &LocalRole, kind: RequestKind, origin: Origin, attempts: &Attempts) -> Route {
     match (role, kind) {
         (LocalRole::Client { .. }, _) if attempts.is_time_up => attempts.give_up(Error::NoServers),
-        (LocalRole::Client { servers: 0 }, _) => attempts.give_up(Error::NoServers),
+        (LocalRole::Client { servers: 0 }, _) if !attempts.is_repeating => attempts.give_up(Error::NoServers),
         (LocalRole::Client { .. }, _) => Route::ToAnyServer,
         (_, RequestKind::Read(Consistency::Stale)) if attempts.last.is_none() => Route::Local,
         _ if attempts.is_time_up => Route::Fail(Error::NoLeader),
@@ -348,6 +348,27 @@ mod tests {
         check(&follower(Some("b")), READ, Some(&maybe_applied), "to b", NO_LEADER);
         let refused = AttemptError::Permanent(Error::Refused("no".to_owned()));
         check(&client, RequestKind::Write, Some(&refused), "fail: no", "fail: no");
+    }
+
+    #[test]
+    fn a_write_with_an_id_is_repeated_until_its_time_is_up_even_without_a_known_server() {
+        let roles = [
+            (LocalRole::Client { servers: 3 }, "to any"),
+            (LocalRole::Client { servers: 0 }, "to any"),
+            (LocalRole::Leader { confirmed: true }, "local"),
+            (follower(Some("b")), "to b"),
+            (follower(None), "wait"),
+        ];
+        for (role, expected) in roles {
+            let destination = Destination::ThisDatacenter(role);
+            let next = |is_time_up| {
+                let last = Some(AttemptError::MaybeApplied(Error::Unreachable("closed".to_owned())));
+                let attempts = Attempts { last, is_repeating: true, is_time_up, ..Attempts::default() };
+                route(&destination, RequestKind::Write, Origin::Client, &attempts)
+            };
+            assert_eq!(text(&next(false)), expected);
+            assert!(matches!(next(true), Route::Fail(_)), "{destination:?}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::requests::Options;
 use crate::routing::federation::Federation;
 use crate::routing::follower_reads::FollowerReads;
 use crate::routing::server_pool::ServerPool;
+use crate::routing::write_ids::WriteIds;
 use crate::server::LocalServer;
 use crate::server::role::LocalRole;
 use crate::server::watches::Waiter;
@@ -49,6 +50,7 @@ struct Shared {
     /// Set on a server that has a WAN pool.
     federation: OnceLock<Federation>,
     follower_reads: FollowerReads,
+    write_ids: WriteIds,
 }
 
 impl Router {
@@ -59,8 +61,14 @@ impl Router {
         options: Options,
         access: AccessControl,
     ) -> Self {
-        let shared =
-            Shared { local, servers, access, federation: OnceLock::new(), follower_reads: FollowerReads::default() };
+        let shared = Shared {
+            local,
+            servers,
+            access,
+            federation: OnceLock::new(),
+            follower_reads: FollowerReads::default(),
+            write_ids: WriteIds::default(),
+        };
         let router = Self {
             shared: Arc::new(shared),
             options,
@@ -103,6 +111,10 @@ impl Router {
 
     pub(super) fn follower_reads(&self) -> &FollowerReads {
         &self.shared.follower_reads
+    }
+
+    pub(super) fn write_ids(&self) -> &WriteIds {
+        &self.shared.write_ids
     }
 
     pub(crate) fn federation(&self) -> Option<&Federation> {

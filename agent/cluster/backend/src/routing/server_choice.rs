@@ -110,7 +110,7 @@ async fn prefer_most_recent(servers: &ServerPool, own: SocketAddr) {
     }
 }
 
-fn has_current_state(reply: &Reply<()>) -> bool {
+pub(super) fn has_current_state(reply: &Reply<()>) -> bool {
     reply.known_leader && !reply.is_outdated()
 }
 
@@ -120,7 +120,7 @@ fn age(reply: &Reply<()>) -> Duration {
 
 /// Sends a server a cheap stale read, only to learn the age of its state from the reply. This read needs no token, and
 /// no rate limit counts it.
-async fn ask(servers: &ServerPool, address: SocketAddr) -> Option<Reply<()>> {
+pub(super) async fn ask(servers: &ServerPool, address: SocketAddr) -> Option<Reply<()>> {
     let call = ResolveToken { secret: ANONYMOUS_SECRET.into(), datacenter: servers.datacenter().to_owned() };
     let mut reading = Reading::new(&call, ReadOptions::STALE);
     let request = reading.request(CALL_FORMAT);

@@ -29,22 +29,14 @@ use crate::requests::consul::{self, Caller};
 use crate::requests::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
 use crate::requests::{
     AttemptError, CallLimits, Consistency, Credentials, Error, NETWORK_TIME_MAX, Options, RateLimit, RequestKind,
-    STATE_AGE_MAX, TokenBucket, classify_remote_error, classify_rpc_error,
+    STATE_AGE_MAX, TokenBucket, WRITE_TIME_MAX, classify_remote_error, classify_rpc_error,
 };
 use crate::routing::consul_transport::ConsulTransport;
 use crate::routing::exchange::Exchange;
 use crate::routing::route::Origin;
 use crate::routing::server_choice::{self, Surveys};
 use crate::routing::server_rotation::{Rotation, ServerEntry};
-
-/// The time that a server gives an append to the log.
-const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
-
-/// How long to wait for the answer to a write from a server that lost its leadership and still responds.
-pub(crate) const LATE_ANSWER_MAX: Duration = Duration::from_secs(1);
-
-/// A server that sends nothing for this long counts as partitioned or paused.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+use crate::routing::silent_server::Probes;
 
 /// For this long after a server was lost or replaced, callers may still have its indexes.
 const LOSS_WINDOW: Duration = Duration::from_secs(30);
@@ -64,6 +56,7 @@ struct Inner {
     /// A copy of [`Rotation::order`] for tasks that wait for it to change.
     published: watch::Sender<Vec<ServerEntry>>,
     surveys: Surveys,
+    probes: Probes,
     /// The duration of the last successful call that was no blocking query.
     latency_ms: AtomicU64,
     /// The last time that a server failed or left, or that one joined after that.
@@ -99,6 +92,7 @@ impl ServerPool {
             rotation,
             published,
             surveys: Surveys::new(tasks),
+            probes: Probes::new(tasks),
             latency_ms: AtomicU64::new(0),
             lost_at: Mutex::default(),
             blocking_queries,
@@ -155,6 +149,11 @@ impl ServerPool {
         let configured = if exchange.is_limited() { self.call_limits().timeout } else { None };
         let queued = if exchange.is_scan() { agent_runtime::bulk::WAIT_MAX } else { Duration::ZERO };
         configured.unwrap_or(hold + if exchange.is_slow() { WRITE_TIME_MAX } else { queued })
+    }
+
+    /// How long after its start a write may wait for its turn, or be repeated.
+    pub(super) fn write_time_max(&self, options: &Options) -> Duration {
+        self.call_limits().timeout.unwrap_or(WRITE_TIME_MAX.max(options.rpc_hold_timeout))
     }
 
     /// Adapts a time limit that suits a quick network and disk to the latency of calls.
@@ -241,6 +240,12 @@ impl ServerPool {
         self.lock().prefer(address);
     }
 
+    /// Leaves a server that has fallen silent for the one at `address`.
+    pub(super) fn move_to(&self, address: SocketAddr) {
+        self.record_loss();
+        self.prefer(address);
+    }
+
     pub(crate) fn demote(&self, address: SocketAddr) {
         self.record_loss();
         self.lock().demote(address);
@@ -260,6 +265,11 @@ impl ServerPool {
         self.lock().known.iter().all(|server| server.format >= format)
     }
 
+    /// See [`Rotation::common_format`].
+    pub(super) fn common_format(&self) -> u32 {
+        self.lock().common_format
+    }
+
     /// Sends the request to the first server of the rotation that understands it. Moves that server to the end if it
     /// does not answer, and searches for a better one if it has no leader or an outdated state.
     pub(crate) async fn send_to_any(
@@ -275,17 +285,16 @@ impl ServerPool {
         self.check_rate_limit().map_err(AttemptError::Permanent)?;
         let kind = exchange.kind();
         let request = if server.is_quorate { exchange.request(server.format) } else { None };
+        let is_repeatable = exchange.is_repeatable();
+        let is_probed = server.reports_age() && exchange.wait().is_none();
         let sending = self.send(server.address, Origin::Client, request, exchange, credentials, options);
-        let responds = || {
-            if server.is_quorate {
-                self.responds(server.address).boxed()
-            } else {
-                let within = self.widen(PROBE_TIMEOUT);
-                ConsulTransport { connections: &self.0.connections, address: server.address, within }.responds().boxed()
+        let lost = async {
+            tokio::select! {
+                () = self.removed(&server) => {}
+                () = async { self.0.probes.until_left(self, server.address).boxed().await }, if is_probed => {}
             }
         };
-        let response =
-            response_unless_lost(sending, self.removed(&server), responds, self.widen(LATE_ANSWER_MAX), kind).await;
+        let response = response_unless_lost(sending, lost, kind, is_repeatable).await;
         if let Err(failure) = &response {
             self.on_failure(&server, failure, kind).boxed().await;
         } else if exchange.state_age() > STATE_AGE_MAX {
@@ -376,7 +385,7 @@ impl ServerPool {
         let Some(request) = request else {
             let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
             let caller = Caller { datacenter: &self.0.datacenter, token };
-            let transport = &ConsulTransport { connections, address, within };
+            let transport = &ConsulTransport { connections, address, calls: exchange.calls(), within };
             let server = consul::Server { transport, caller, is_for_cache: false };
             return exchange.execute_by_consul_rpc(&server, options).await.inspect(record_latency);
         };
@@ -405,8 +414,10 @@ impl ServerPool {
             connections.call_long(address, Service::Backend, payload, within).await
         } else if exchange.is_scan() {
             connections.call_large(address, Service::Backend, payload, within).await
-        } else {
+        } else if exchange.is_repeatable() {
             connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
+        } else {
+            connections.call_once(address, Service::Backend, payload, within).boxed().await
         };
         let undecodable =
             |error| AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {error}")));
@@ -429,22 +440,26 @@ impl ServerPool {
         let Some(server) = rotation.at(address, needs_token) else {
             // Gossip does not know this server, but any server decodes requests of format 1. Other requests are retried
             // until gossip reports this server, or a successor.
-            let is_enough = !needs_token && !request.depends_on_format();
-            return if is_enough { Ok(1) } else { Err(AttemptError::NotApplied(Error::NoLeader)) };
+            return match request {
+                Request::WriteOnce(..) if !needs_token => Err(AttemptError::Permanent(Error::WriteIdRefused)),
+                _ if needs_token || request.depends_on_format() => Err(AttemptError::NotApplied(Error::NoLeader)),
+                _ => Ok(1),
+            };
         };
         let has_response = server.format >= request.format() || compatibility::empty_response(request).is_some();
         // A server that reads no tokens would execute what the token may not do.
         let has_response = has_response && (!needs_token || server.format >= TOKEN_FORMAT);
         if has_response {
             Ok(server.format)
+        } else if matches!(request, Request::WriteOnce(..)) {
+            Err(AttemptError::Permanent(Error::WriteIdRefused))
         } else {
             Err(AttemptError::Permanent(compatibility::unsupported(&server.name)))
         }
     }
 
-    /// Whether the server at `address` sends any response, be it an error. A request that waits for its answer
-    /// fails by itself only when its connection ends.
-    pub(crate) async fn responds(&self, address: SocketAddr) -> bool {
+    /// Whether the server at `address` answers on a connection that carries no other requests of a client.
+    pub(super) async fn answers_ping(&self, address: SocketAddr) -> bool {
         let payload = Envelope {
             from_server: true,
             cluster: None,
@@ -453,8 +468,7 @@ impl ServerPool {
             request: Request::RaftPeers { stale: true },
         }
         .encode();
-        let calling = self.0.connections.call(address, Priority::Bulk, Service::Backend, payload, NETWORK_TIME_MAX);
-        timeout(self.widen(PROBE_TIMEOUT), calling).await.is_ok()
+        self.0.connections.call(address, Priority::Urgent, Service::Backend, payload, NETWORK_TIME_MAX).await.is_ok()
     }
 
     fn update(&self, members: &[MemberState]) {
@@ -499,15 +513,13 @@ impl ServerPool {
     }
 }
 
-/// The response, unless the server is `lost` before. Then a read may be retried elsewhere at once. The outcome of
-/// a write is unknown, but a server that `responds` may still report it: a deposed leader learns from its successor
-/// which of its last writes were committed. `responds` is a closure so that a waiting request holds no memory for it.
-pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
+/// The response, unless the server is `lost` before, so that the request is repeated elsewhere at once. A request that
+/// cannot be repeated goes on waiting, as in Consul: its server may only be paused or cut off for a moment.
+pub(crate) async fn response_unless_lost<T>(
     response: impl Future<Output = Result<T, AttemptError>>,
     lost: impl Future<Output = ()>,
-    responds: impl FnOnce() -> R,
-    late_answer_max: Duration,
     kind: RequestKind,
+    is_repeatable: bool,
 ) -> Result<T, AttemptError> {
     let mut response = std::pin::pin!(response);
     tokio::select! {
@@ -515,20 +527,11 @@ pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
         response = &mut response => return response,
         () = lost => {}
     }
-    let server_lost = || Error::Unreachable("the server was lost while it was asked".to_owned());
-    if kind != RequestKind::Write {
-        return Err(AttemptError::NotApplied(server_lost()));
+    if !is_repeatable {
+        return response.await;
     }
-    let given_up = async {
-        if responds().await {
-            tokio::time::sleep(late_answer_max).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        response = response => response,
-        () = given_up => Err(AttemptError::MaybeApplied(server_lost())),
-    }
+    let error = Error::Unreachable("the server was lost while it was asked".to_owned());
+    Err(if kind == RequestKind::Write { AttemptError::MaybeApplied(error) } else { AttemptError::NotApplied(error) })
 }
 
 /// The time until the next change of server. It is random, so that agents started together do not change servers
@@ -550,36 +553,15 @@ mod tests {
     use crate::requests::wire::released::Query;
     use crate::routing::server_rotation::tests::member;
 
-    /// A server that is lost at once, answers after `after_ms` and may respond to probes, on a paused clock.
-    #[track_caller]
-    fn check_lost(kind: RequestKind, responds: bool, after_ms: u64, expected: &str) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        let answer = async {
-            tokio::time::sleep(Duration::from_millis(after_ms)).await;
-            Ok(Response::Text("done".to_owned()))
+    #[tokio::test(start_paused = true)]
+    async fn only_a_request_that_can_be_repeated_gives_up_on_a_lost_server() {
+        let ask = |kind, is_repeatable| {
+            let late_answer = tokio::time::sleep(Duration::from_secs(20)).map(Ok);
+            response_unless_lost(late_answer, std::future::ready(()), kind, is_repeatable)
         };
-        let probe = move || async move {
-            tokio::time::sleep(PROBE_TIMEOUT).await;
-            responds
-        };
-        let lost = std::future::ready(());
-        let response = runtime.unwrap().block_on(response_unless_lost(answer, lost, probe, LATE_ANSWER_MAX, kind));
-        let outcome = match response {
-            Ok(_) => "answered",
-            Err(AttemptError::NotApplied(_)) => "not applied",
-            Err(AttemptError::MaybeApplied(_)) => "maybe applied",
-            Err(AttemptError::Permanent(_)) => "permanent",
-        };
-        assert_eq!(outcome, expected, "{kind:?}, {responds}, {after_ms} ms");
-    }
-
-    #[test]
-    fn a_write_waits_for_a_lost_leader_only_while_that_may_answer() {
-        check_lost(RequestKind::Write, true, 900, "answered");
-        check_lost(RequestKind::Write, true, 2_000, "maybe applied");
-        check_lost(RequestKind::Write, false, 100, "answered");
-        check_lost(RequestKind::Write, false, 900, "maybe applied");
-        check_lost(RequestKind::Read(crate::requests::Consistency::Default), true, 1, "not applied");
+        assert!(matches!(ask(RequestKind::Write, false).await, Ok(())));
+        assert!(matches!(ask(RequestKind::Write, true).await, Err(AttemptError::MaybeApplied(_))));
+        assert!(matches!(ask(RequestKind::Read(Consistency::Default), true).await, Err(AttemptError::NotApplied(_))));
     }
 
     /// Starts a server that gives each read an empty reply from a state of this age. It has a leader if the age is 0.

@@ -4,8 +4,9 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::net::SocketAddr;
 
-use shared_events::MemberState;
+use agent_store::FORMAT;
 use shared_events::consul_server::ConsulServer;
+use shared_events::{MemberState, MemberStatus};
 
 use crate::requests::wire::CALL_FORMAT;
 
@@ -36,6 +37,8 @@ pub(crate) struct Rotation {
     pub(crate) order: Vec<ServerEntry>,
     /// All servers of Quorate that gossip knows, failed ones too.
     pub(crate) known: Vec<ServerEntry>,
+    /// The newest format that all servers read which may be Raft peers: a failed one may be, and one that left is not.
+    pub(crate) common_format: u32,
 }
 
 fn entry(server: &ConsulServer<'_>) -> Option<ServerEntry> {
@@ -54,7 +57,7 @@ fn servers(members: &[MemberState], datacenter: &str) -> Vec<ServerEntry> {
 
 impl Rotation {
     pub(crate) fn new(seed: String) -> Self {
-        Self { seed, round: 0, order: Vec::new(), known: Vec::new() }
+        Self { seed, round: 0, order: Vec::new(), known: Vec::new(), common_format: FORMAT }
     }
 
     /// Finds the Quorate server at an address. Unless `is_alive` is set, failed servers count too, because gossip may
@@ -75,6 +78,10 @@ impl Rotation {
     pub(crate) fn follow(&mut self, members: &[MemberState], datacenter: &str) -> bool {
         let known = members.iter().filter_map(ConsulServer::from_member).filter_map(|server| entry(&server));
         self.known = known.filter(|server| server.is_quorate).collect();
+        let staying = members.iter().filter(|member| member.status != MemberStatus::Left);
+        // A Consul server that has failed was replaced in a migration, or its peers are alive.
+        let peers = staying.filter_map(ConsulServer::from_member).filter(|it| it.tags.is_quorate || it.is_alive());
+        self.common_format = peers.map(|server| server.tags.state_format).min().unwrap_or(FORMAT);
         self.update(servers(members, datacenter))
     }
 

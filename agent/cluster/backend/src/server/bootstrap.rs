@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use agent_store::command::{AclCommand, AclOutcome, Outcome, Secret};
+use agent_store::command::{AclCommand, AclOutcome, Outcome, Secret, WriteId};
 use uuid::Uuid;
 
 use crate::requests::writes::Written;
@@ -17,6 +17,7 @@ impl LocalServer {
     /// Creates the first token. Bootstraps again if the reset file has the index of the last bootstrap.
     pub(crate) async fn bootstrap(
         &self,
+        id: Option<WriteId>,
         accessor: Uuid,
         secret: Secret,
         is_secondary: bool,
@@ -39,7 +40,7 @@ impl LocalServer {
             let text = format!("Invalid bootstrap reset index (specified {reset_index}, reset index: {expected})");
             return Err(AttemptError::refused(text));
         }
-        let response = self.write(AclCommand::Bootstrap { accessor, secret, reset_index }.into()).await?;
+        let response = self.write_as(id, None, AclCommand::Bootstrap { accessor, secret, reset_index }.into()).await?;
         if let (_, Outcome::Acl(outcome)) = &response
             && matches!(**outcome, AclOutcome::Token(_))
         {

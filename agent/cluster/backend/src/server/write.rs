@@ -8,7 +8,7 @@ use agent_runtime::{bulk, clock};
 use agent_store::Store;
 use agent_store::command::{
     AclCommand, Command, EncodedCommand, HISTORY_FORMAT, KvCommand, LoginCommand, Outcome, RestoreCommand,
-    SessionCommand,
+    SessionCommand, WRITE_ID_FORMAT, WriteId,
 };
 use futures_util::FutureExt;
 use shared_acl::TokenInfo;
@@ -20,37 +20,40 @@ use super::{millis, session_ttl, too_large};
 use crate::acl::identity::Permissions;
 use crate::requests::wire::compatibility;
 use crate::requests::writes::{Decision, Written, change};
-use crate::requests::{AttemptError, Error, Throttled};
+use crate::requests::{AttemptError, Error, Throttled, WRITE_TIME_MAX};
 use crate::server::kv_history::{authored, restores_by_time};
 use crate::server::token_expiry::date_tokens;
 use crate::server::{Invocation, LocalServer};
 
-/// Consul gives an append 30 seconds. Later its outcome is unknown here.
-const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
-
 impl LocalServer {
     /// Authorizes a command and writes it. The log gets the command encoded anew, never the sender's bytes, which may
-    /// have fields that only later versions read.
+    /// have fields that only later versions read. A repetition is authorized like the first attempt.
     pub(crate) async fn authorize_and_write(
         &self,
+        id: Option<WriteId>,
         command: &Command,
         hold_until: Moment,
         permissions: Permissions<'_>,
     ) -> Result<Written, AttemptError> {
-        if matches!(command, Command::Authored(_)) {
-            return Err(AttemptError::refused("only the leader names the author of a write"));
+        if matches!(command, Command::Authored(_) | Command::Once(..)) {
+            return Err(AttemptError::refused("only the leader adds an author or an ID to a command"));
+        }
+        if id.is_some() && self.check_servers(WRITE_ID_FORMAT).is_err() {
+            return Err(AttemptError::Permanent(Error::WriteIdRefused));
         }
         let is_secondary = permissions.is_secondary();
         if let Command::Acl(acl) = command
             && let AclCommand::Bootstrap { accessor, secret, .. } = &**acl
         {
-            return self.bootstrap(*accessor, secret.clone(), is_secondary).boxed().await;
+            return self.bootstrap(id, *accessor, secret.clone(), is_secondary).boxed().await;
         }
         let view = self.store();
         let token = permissions.authorizer(&view).map_err(AttemptError::Permanent)?;
         match token.as_ref().map_or(Decision::Allowed, |token| change(command).authorize(&view, token)) {
             Decision::Allowed => {}
             Decision::Denied(denial) => return Err(AttemptError::Permanent(denial.into())),
+            // The first attempt of a deregistration has removed what its permissions depend on.
+            Decision::Refused(_) if id.is_some_and(|id| view.has_executed(id)) => {}
             Decision::Refused(reason) => return Err(AttemptError::refused(reason)),
             Decision::Outcome(outcome) => return Ok((0, outcome)),
         }
@@ -84,7 +87,7 @@ impl LocalServer {
             };
             *login = validator.complete(login.clone(), invocation).await?;
         }
-        let (index, outcome) = self.write_as(author, proposed).await?;
+        let (index, outcome) = self.write_as(id, author, proposed).await?;
         match token {
             Some(token) => Ok((index, change(command).filter(outcome, &token))),
             None => Ok((index, outcome)),
@@ -93,10 +96,15 @@ impl LocalServer {
 
     /// Writes a command that needs no authorization. Fails unless this server leads.
     pub async fn write(&self, command: Command) -> Result<Written, AttemptError> {
-        self.write_as(None, command).await
+        self.write_as(None, None, command).await
     }
 
-    async fn write_as(&self, author: Option<&TokenInfo>, mut command: Command) -> Result<Written, AttemptError> {
+    pub(super) async fn write_as(
+        &self,
+        id: Option<WriteId>,
+        author: Option<&TokenInfo>,
+        mut command: Command,
+    ) -> Result<Written, AttemptError> {
         let now = clock::wall();
         date_tokens(&mut command, &self.store(), now);
         command = match command {
@@ -125,10 +133,16 @@ impl LocalServer {
         if let Some(author) = author {
             command = authored(author, command);
         }
+        if let Some(id) = id {
+            command = command.with_id(id);
+        }
         let command = EncodedCommand::from(command);
         command.check_depth().map_err(AttemptError::refused)?;
         match timeout(WRITE_TIME_MAX, self.raft.write_encoded(command)).await {
-            Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
+            // A refusal of a write with an ID stays an outcome, since it also holds for the earlier attempts.
+            Ok(Ok((_, Outcome::Refused(reason)))) if id.is_none() => Err(AttemptError::refused(reason)),
+            Ok(Ok((_, Outcome::Forgotten))) => Err(AttemptError::refused("its first result is no longer kept")),
+            Ok(Ok((_, Outcome::Superseded))) => Err(AttemptError::Permanent(Error::WriteIdRefused)),
             Ok(Ok((index, outcome))) => {
                 latency.into_iter().for_each(|latency| latency.record(millis(clock::now().since(start))));
                 let outcome = match outcome {
@@ -162,11 +176,11 @@ impl LocalServer {
         bulk::run_now(weight, || view.check_command(command)).map_err(too_large)
     }
 
-    /// Waits until a client's write may begin, and refuses it at `hold_until`.
-    pub(crate) async fn write_permit(&self, hold_until: Moment) -> Result<SemaphorePermit<'_>, Error> {
+    /// Waits until a client's write may begin, and refuses it at `deadline`.
+    pub(crate) async fn write_permit(&self, deadline: Moment) -> Result<SemaphorePermit<'_>, Error> {
         let permit = match self.write_permits.try_acquire() {
             Ok(permit) => Some(permit),
-            Err(_) => timeout(hold_until.since(clock::now()), self.write_permits.acquire())
+            Err(_) => timeout(deadline.since(clock::now()), self.write_permits.acquire())
                 .boxed()
                 .await
                 .ok()

@@ -201,7 +201,9 @@ fn the_services_of_a_node_are_read_as_a_list() {
 #[tokio::test]
 async fn operations_that_consul_lacks_are_refused() {
     let connections = &agent_rpc::Pool::new(None, &Tasks::new());
-    let transport = &ConsulTransport { connections, address: ([127, 0, 0, 1], 0).into(), within: Duration::ZERO };
+    let address = ([127, 0, 0, 1], 0).into();
+    let transport =
+        &ConsulTransport { connections, address, calls: agent_rpc::Calls::Repeatable, within: Duration::ZERO };
     let server = Server { transport, caller: CALLER, is_for_cache: false };
     let failures = [
         Reconfigure(agent_raft::Operation::Transfer(None)).ask_consul(&server).await.err(),

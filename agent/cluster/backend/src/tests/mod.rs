@@ -68,8 +68,10 @@ async fn a_hold_timeout_of_zero_still_allows_one_attempt() {
 
 #[tokio::test]
 async fn a_write_that_gets_no_permit_is_refused_and_the_agents_own_needs_none() {
-    let options = Options { rpc_hold_timeout: Duration::from_millis(50), ..Options::default() };
-    let server = Server::open(true, options).await;
+    let server = Server::open(true, Options::default()).await;
+    server
+        .backend
+        .set_call_limits(crate::CallLimits { timeout: Some(Duration::from_millis(50)), ..Default::default() });
     soon(server.raft.state().wait_for(|state| state.confirmed)).await.expect("a leader");
     let local = server.backend.local_server().expect("a server");
     let client = server.backend.with_sent_token("");

@@ -46,7 +46,8 @@ impl SentRead {
             | Request::ReadSnapshot { .. }
             | Request::RemovePeer(_)
             | Request::WithToken { .. }
-            | Request::Write(_) => return None,
+            | Request::Write(_)
+            | Request::WriteOnce(..) => return None,
         };
         let sent = if let Request::Call { arguments, .. } = request { &arguments[..] } else { &[] };
         let mut arguments = [0; ARGUMENT_BYTES_MAX];

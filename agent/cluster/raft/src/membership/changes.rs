@@ -275,6 +275,14 @@ impl Reconfiguration {
             Err(error) => error.is_unsupported().then_some(true),
         }
     }
+
+    /// Whether a server says that its disk is full.
+    pub(crate) async fn is_full(&self, id: ServerId) -> bool {
+        let Some(address) = self.peers.address_of(id) else { return false };
+        let limit = self.timing.current().silence();
+        let response = request::send(&self.pool, Priority::Urgent, (id, address), Message::IsFull, limit).await;
+        matches!(response, Ok(Response::IsFull(true)))
+    }
 }
 
 fn change_error(error: ClientWriteError<Config>) -> ChangeError {

@@ -36,7 +36,7 @@ pub(crate) enum Message {
     Operate(Operation),
     /// From the leader to a server without a log: tells the server that it is a learner and may accept entries.
     AdmitLearner(VoteRecord),
-    /// Asks whether there is disk space for more entries.
+    /// Asks whether the disk takes more entries: it is neither full nor slow.
     HasSpace,
     /// Like `Vote` and `PreVote`, and answered with `VoteWithObjection`. Earlier versions refuse it as malformed.
     RequestVote {
@@ -55,6 +55,8 @@ pub(crate) enum Message {
     Term,
     /// Asks how long a sync of the log takes, and measures the round trip. Earlier versions refuse it as malformed.
     SyncTime,
+    /// Asks whether the disk is full, and not merely slow. Earlier versions refuse it as malformed.
+    IsFull,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,6 +71,7 @@ pub(crate) enum Response {
     Admitted,
     Checkpoints(Vec<Checkpoint>),
     HasSpace(bool),
+    IsFull(bool),
     VoteWithObjection {
         response: VoteResponseRecord,
         objection: Option<Objection>,

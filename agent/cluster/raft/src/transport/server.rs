@@ -148,6 +148,7 @@ impl Server {
                 Response::Admitted
             }
             Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none() && !self.log.is_slow()),
+            Message::IsFull => Response::IsFull(self.log.no_space().borrow().is_some()),
             // A server without a log cannot be the original of a copy: its data directory was moved, not copied.
             Message::Address if self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none() => {
                 Response::NoLog

@@ -50,6 +50,30 @@ pub enum Command {
     History(Box<HistoryCommand>),
     Authored(Box<Authored>),
     AssignClusterId(AssignClusterId),
+    /// A command that is executed once, however often it is in the log with this ID. Only the leader makes one.
+    Once(WriteId, Box<Self>),
+}
+
+/// Identifies a write through all its repetitions. It is in every entry of the log, so its fields have no names there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(u64, u64)", into = "(u64, u64)")]
+pub struct WriteId {
+    /// A random number. A writer has one write in progress at a time.
+    pub writer: u64,
+    /// Higher than that of the writer's earlier writes.
+    pub number: u64,
+}
+
+impl From<(u64, u64)> for WriteId {
+    fn from((writer, number): (u64, u64)) -> Self {
+        Self { writer, number }
+    }
+}
+
+impl From<WriteId> for (u64, u64) {
+    fn from(id: WriteId) -> Self {
+        (id.writer, id.number)
+    }
 }
 
 /// The newest format that this version reads.
@@ -65,7 +89,11 @@ pub enum Command {
 ///    Tokens that have a name or last more than a day, policies with a slash, and roles with long names.
 ///    The history of keys.
 /// 6. The cluster ID, the timelines of histories, and deletions of large trees without tombstones.
-pub const FORMAT: u32 = 6;
+/// 7. The IDs of writes, and their results.
+pub const FORMAT: u32 = 7;
+
+/// The format with the IDs of writes.
+pub const WRITE_ID_FORMAT: u32 = 7;
 
 /// The format with the cluster ID.
 pub const CLUSTER_ID_FORMAT: u32 = 6;
@@ -112,6 +140,20 @@ impl Command {
             Self::History(_) => HISTORY_FORMAT,
             Self::AssignClusterId(_) => CLUSTER_ID_FORMAT,
             Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),
+            Self::Once(_, command) => command.format().max(WRITE_ID_FORMAT),
+        }
+    }
+
+    pub fn with_id(self, id: WriteId) -> Self {
+        Self::Once(id, Box::new(self))
+    }
+
+    /// The command as its caller gave it, without the ID and the author that the leader adds.
+    pub fn bare(&self) -> &Self {
+        match self {
+            Self::Once(_, command) => command.bare(),
+            Self::Authored(authored) => authored.command.bare(),
+            other => other,
         }
     }
 
@@ -386,4 +428,8 @@ pub enum Outcome {
     /// The entry was created with this ID instead of the one in the command. Only HashiCorp's servers choose IDs.
     Created(Uuid),
     KeysRestored(Box<RestorePlan>),
+    /// The command changed nothing, because a later write of the same writer has been executed.
+    Superseded,
+    /// The command changed nothing, because it has been executed before. That outcome is no longer kept.
+    Forgotten,
 }

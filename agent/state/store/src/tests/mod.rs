@@ -20,6 +20,7 @@ mod reads;
 mod scenarios;
 mod sessions;
 mod transactions;
+mod write_results;
 
 use shared_time::WallTime;
 

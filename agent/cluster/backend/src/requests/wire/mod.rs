@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::payload;
-use agent_store::command::{EncodedCommand, Outcome, Secret};
+use agent_store::command::{EncodedCommand, Outcome, Secret, WRITE_ID_FORMAT, WriteId};
 use agent_store::query::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -121,6 +121,8 @@ pub(crate) enum Request {
     Ca(CaRequest),
     /// The state of the replication from the primary datacenter.
     Replication,
+    /// A write that may be repeated with this ID.
+    WriteOnce(WriteId, EncodedCommand),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -200,6 +202,8 @@ pub(crate) enum WireError {
     Unreachable(String),
     PermissionDenied,
     AclNotFound,
+    /// Only in the response to [`Request::WriteOnce`].
+    WriteIdRefused,
 }
 
 // The codecs are large. In functions of their own they are compiled once, not in each package that awaits a request.
@@ -236,6 +240,7 @@ impl Request {
     pub(crate) fn format(&self) -> u32 {
         match self {
             Self::Write(command) => command.format(),
+            Self::WriteOnce(_, command) => command.format().max(WRITE_ID_FORMAT),
             Self::Read { query, .. } => query.format(),
             Self::RenewSession(_) | Self::OpenSnapshot { .. } | Self::ReadSnapshot { .. } => 2,
             Self::WithToken { .. } => TOKEN_FORMAT,
@@ -325,6 +330,7 @@ impl From<Error> for Response {
             Error::NoServers => WireError::NoServers,
             Error::NotLeader => WireError::NotLeader,
             Error::OutcomeUnknown(text) => WireError::OutcomeUnknown(text),
+            Error::WriteIdRefused => WireError::WriteIdRefused,
             Error::Refused(text) => WireError::Refused(text),
             Error::NoPath | Error::Throttled(_) => WireError::Refused(error.to_string()),
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
@@ -345,6 +351,7 @@ fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
         WireError::NoServers => Error::NoServers,
         WireError::NotLeader => Error::NotLeader,
         WireError::OutcomeUnknown(text) => Error::OutcomeUnknown(text),
+        WireError::WriteIdRefused => Error::WriteIdRefused,
         WireError::Refused(text) => Error::Refused(text),
         WireError::TooManyWaiting(limit) => Error::TooManyWaiting(usize::try_from(limit).unwrap_or(usize::MAX)),
         WireError::Unreachable(text) => Error::Unreachable(text),

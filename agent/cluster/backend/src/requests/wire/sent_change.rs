@@ -24,7 +24,7 @@ impl SentChange {
     pub fn of(message: &[u8]) -> Option<Self> {
         let (request, token, _) = payload::decode_untrusted::<Envelope>(message).ok()?.request.split_token();
         let MethodCall { method, arguments } = match request {
-            Request::Write(command) => of_command(&command)?,
+            Request::Write(command) | Request::WriteOnce(_, command) => of_command(&command)?,
             Request::Operate(Operation::Transfer(_)) => bare("Operator.TransferLeader"),
             Request::Operate(Operation::Remove(id)) => {
                 with("Operator.RaftRemovePeerByID", "ID", &Uuid::from_u128(id).to_string())

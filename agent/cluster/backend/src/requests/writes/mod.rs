@@ -100,7 +100,7 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::Ca(command) => command,
         Command::AssignClusterId(command) => command,
         Command::History(command) => &**command,
-        Command::Authored(authored) => change(&authored.command),
+        Command::Authored(_) | Command::Once(..) => change(command.bare()),
     }
 }
 
