@@ -11,10 +11,19 @@ jobs:
     runs-on: ubuntu-latest
     container: rust:bookworm
     timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { command: draw, seeds: 5000 }
+          - { command: hiccups, seeds: 1000 }
+          - { command: outages, seeds: 500 }
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: cargo run --locked --release -p agent-operations -- draw "${GITHUB_RUN_NUMBER}0000" 5000
+      - run: >-
+          cargo run --locked --release -p agent-operations --
+          ${{ matrix.command }} "${GITHUB_RUN_NUMBER}0000" ${{ matrix.seeds }}
 
   nemesis:
     runs-on: ubuntu-latest

@@ -172,7 +172,7 @@ fn single_steps(operator: &mut Operator) -> Procedure {
 fn fault(operator: &mut Operator) -> String {
     let host = operator.agent();
     let server = operator.server();
-    match operator.rng.random_range(0..13) {
+    match operator.rng.random_range(0..15) {
         0 => format!("silence {host}"),
         1 => format!("freeze {host}"),
         2 => format!("cut {host} {server}"),
@@ -185,6 +185,8 @@ fn fault(operator: &mut Operator) -> String {
         9 => format!("break-disk {server}"),
         10 => format!("fill-disk {host}"),
         11 => format!("skew {host} {}", operator.rng.random_range(-600..600)),
+        12 => format!("reject-in {host} {}", operator.one_of(&["", "tcp-reset"])),
+        13 => format!("reject-out {host} {}", operator.one_of(&["", "tcp-reset"])),
         _ => format!("transfer {server}"),
     }
 }
@@ -323,7 +325,7 @@ fn laptop(operator: &mut Operator) -> Procedure {
 
 #[test]
 fn the_draws_have_every_verb_and_no_other() {
-    let steps = (0..1_000).flat_map(|seed| draw(seed).0);
+    let steps = crate::DRAWS.iter().flat_map(|(_, draw)| (0..1_000).flat_map(|seed| draw(seed).0));
     let drawn: std::collections::BTreeSet<String> = steps.map(|step| step.verb).collect();
     assert_eq!(drawn, crate::perform::VERBS.iter().map(|(verb, _)| verb.to_string()).collect());
 }

@@ -9,7 +9,7 @@ use crate::programs::{History, Key, Seen, Tenure};
 use crate::steps::datacenter_of;
 
 /// The kinds of failure, the gravest first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     /// The replicas have found that their states differ.
     Diverged,
@@ -18,8 +18,14 @@ pub(crate) enum Kind {
     TwoHolders,
     /// A read was older than its mode allows.
     StaleRead,
-    /// A running client's service has left the catalog.
+    /// A session has ended that no program destroyed.
+    LostSession,
+    /// A write was applied twice, or got another result than that of its first application.
+    WrongResult,
+    /// A running client's service has left the catalog, or a healthy service has left DNS.
     LostService,
+    FailedRequest,
+    SlowWrite,
     /// The cluster does not serve again, and no advice in a log makes it do so.
     NoRecovery,
 }

@@ -1,8 +1,8 @@
 //! Operators' procedures and faults on whole simulated clusters, while programs use the clients.
 //!
 //! `draw` makes a sequence of `steps` from a seed, `perform` takes them on a `site`, `recovery` demands that the
-//! cluster serves again, and `judge` checks what the `programs` were told. `agent/testing/README.md` has the steps and
-//! the verdicts.
+//! cluster serves again, and `judge` checks what the `programs` were told. `strict` adds the runs in which programs
+//! must not notice a fault. `agent/testing/README.md` has the steps and the verdicts.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that reports its runs")]
 
@@ -15,6 +15,7 @@ mod programs;
 mod recovery;
 mod site;
 mod steps;
+mod strict;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -28,13 +29,22 @@ use agent_simulator::{Simulator, seeds};
 use self::steps::Steps;
 use self::trial::{Trial, in_parallel};
 
+/// Makes the sequence of a seed.
+type Draw = fn(u64) -> Steps;
+
+/// The kinds of drawn sequences, by their commands.
+const DRAWS: [(&str, Draw); 3] =
+    [("draw", draw::draw), ("hiccups", strict::draw::hiccups), ("outages", strict::draw::outage)];
 const SEEDS_PER_CASE: u64 = 2;
 const USAGE: &str = "\
-Usage: agent-operations cases                   runs the named sequences
-       agent-operations draw FIRST_SEED COUNT   runs drawn sequences, and shrinks the shortest failure
-       agent-operations run SEED [STEPS]        runs the drawn or the given sequence, and prints its steps
-       agent-operations shrink SEED [STEPS]     the same, after removing all that its failure does not need
+Usage: agent-operations cases                      runs the named sequences
+       agent-operations draw FIRST_SEED COUNT      runs drawn sequences, and shrinks the shortest failure
+       agent-operations hiccups FIRST_SEED COUNT   the same with short faults, which no program may notice
+       agent-operations outages FIRST_SEED COUNT   the same with the loss of one server
+       agent-operations run SEED [STEPS]           runs the drawn or the given sequence, and prints its steps
+       agent-operations shrink SEED [STEPS]        the same, after removing all that its failure does not need
 
+STEPS may also be `hiccups` or `outages`, for the sequence that this command draws.
 With SIM_LOGS=1, the agents' logs are printed too.";
 
 fn main() -> ExitCode {
@@ -42,14 +52,16 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let number = |at: usize| arguments.get(at)?.parse::<u64>().ok();
     let trial = |seed| {
-        let steps = arguments.get(2).map_or_else(|| draw::draw(seed), |text| Steps::parse(text));
+        let text = arguments.get(2).map_or("draw", String::as_str);
+        let steps = draw_named(text).map_or_else(|| Steps::parse(text), |draw| draw(seed));
         Trial::run(&simulator, seed, steps)
     };
-    let shown = match (arguments.first().map(String::as_str), number(1), number(2)) {
-        (Some("cases"), None, None) => return run_cases(&simulator),
-        (Some("draw"), Some(first), Some(count)) => draw_all(&simulator, first..first.saturating_add(count)),
-        (Some("run"), Some(seed), None) => Some(trial(seed)),
-        (Some("shrink"), Some(seed), None) => Some(trial(seed).shrink(&simulator)),
+    let command = arguments.first().map_or("", String::as_str);
+    let shown = match (command, draw_named(command), number(1), number(2)) {
+        ("cases", _, None, None) => return run_cases(&simulator),
+        (_, Some(draw), Some(first), Some(count)) => draw_all(&simulator, draw, first..first.saturating_add(count)),
+        ("run", _, Some(seed), None) => Some(trial(seed)),
+        ("shrink", _, Some(seed), None) => Some(trial(seed).shrink(&simulator)),
         _ => {
             eprintln!("{USAGE}");
             return ExitCode::from(2);
@@ -57,6 +69,10 @@ fn main() -> ExitCode {
     };
     shown.iter().for_each(|trial| println!("{}", trial.report()));
     ExitCode::from(u8::from(shown.as_ref().is_some_and(Trial::has_failed)))
+}
+
+fn draw_named(name: &str) -> Option<Draw> {
+    DRAWS.iter().find(|(known, _)| *known == name).map(|(_, draw)| *draw)
 }
 
 fn run_cases(simulator: &Simulator) -> ExitCode {
@@ -75,9 +91,9 @@ fn run_cases(simulator: &Simulator) -> ExitCode {
 }
 
 /// Runs the sequences of these seeds. Returns the shortest failure, shrunk.
-fn draw_all(simulator: &Simulator, seeds: Range<u64>) -> Option<Trial> {
+fn draw_all(simulator: &Simulator, draw: Draw, seeds: Range<u64>) -> Option<Trial> {
     let trials = in_parallel(seeds, |seed| {
-        let trial = Trial::run(simulator, seed, draw::draw(seed));
+        let trial = Trial::run(simulator, seed, draw(seed));
         println!("seed {seed}: {}", trial.verdict());
         trial
     });

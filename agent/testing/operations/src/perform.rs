@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
-use agent_simulator::{Disk, Link};
+use agent_simulator::{Chain, Disk, Link, Reject};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -16,6 +16,7 @@ use crate::judge::{Failure, Forfeits};
 use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, copy_directory, data_dir, keys_on_disk, remove_directory};
 use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
+use crate::strict::Workload;
 
 /// The verbs that leave the cluster as healthy as it is.
 const HARMLESS: [&str; 6] = ["wait", "image", "copy", "save", "catch-up", "await"];
@@ -52,6 +53,8 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("split", Whole(|run, step| run.split(&step.hosts()))),
     ("cut", Pair(|run, from, to| run.change_link(from, to, |link| link.is_cut = true))),
     ("reset", Pair(|run, from, to| run.change_link(from, to, |link| link.resets = true))),
+    ("reject-in", Each(|run, host, step| run.reject(host, Chain::Input, step))),
+    ("reject-out", Each(|run, host, step| run.reject(host, Chain::Output, step))),
     ("lose", Each(|run, host, step| run.lose(host, step.number() / 100.0))),
     ("delay", Each(|run, host, step| run.change_links(host, |link| link.jitter = milliseconds(step)))),
     (
@@ -81,6 +84,8 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("restore", Whole(Run::restore)),
     ("rebuild", Whole(|run, step| run.replace_servers(&step.hosts(), None))),
     ("peers", Whole(|run, step| run.write_peers(&step.hosts()))),
+    ("hiccup", Whole(Run::hiccup)),
+    ("outage", Whole(Run::outage)),
 ];
 
 fn milliseconds(step: &Step) -> Duration {
@@ -99,6 +104,8 @@ fn image(host: &str) -> PathBuf {
 pub(crate) struct Run {
     pub site: Site,
     pub programs: Programs,
+    /// The further programs of a `strict` run.
+    pub workload: Workload,
     /// The operator's steps and observations, with their times.
     pub transcript: Vec<String>,
     pub failure: Option<Failure>,
@@ -123,9 +130,11 @@ pub(crate) struct Run {
 
 /// Performs a sequence up to its first failure. It ends with an `await` in any case.
 pub(crate) fn perform(steps: &Steps) -> Run {
+    let programs = Programs::new();
     let mut run = Run {
         site: Site::new(steps.0[0].clone()),
-        programs: Programs::new(),
+        workload: Workload::new(programs.clone()),
+        programs,
         transcript: Vec::new(),
         failure: None,
         followed: BTreeSet::new(),
@@ -145,6 +154,9 @@ pub(crate) fn perform(steps: &Steps) -> Run {
             run.take(step);
         }
     }
+    if run.failure.is_none() && run.site.form.has("strict") {
+        run.failure = run.judge_strictly().err();
+    }
     run
 }
 
@@ -154,6 +166,7 @@ impl Run {
     }
 
     pub(crate) fn take(&mut self, step: &Step) {
+        let step = &self.resolve_roles(step);
         self.note(step);
         let (_, action) = VERBS.iter().find(|(verb, _)| *verb == step.verb).expect("a known verb");
         let hosts = step.hosts();
@@ -167,6 +180,21 @@ impl Run {
             (Whole(act), _) => act(self, step),
             _ => {}
         }
+    }
+
+    /// Replaces the words `leader` and `follower` by servers that have these roles now.
+    fn resolve_roles(&self, step: &Step) -> Step {
+        let mut step = step.clone();
+        for word in step.words.iter_mut().filter(|word| ["leader", "follower"].contains(&word.as_str())) {
+            let servers = self.site.servers(PRIMARY);
+            let ask = |server: &String| self.site.value(server, "GET /v1/status/leader", "").filter(|it| it != "");
+            let leader = servers.iter().find_map(ask).unwrap_or_default();
+            let has_role = |server: &String| (leader == format!("{}:8300", address(server))) == (word == "leader");
+            if let Some(server) = servers.into_iter().find(has_role) {
+                *word = server;
+            }
+        }
+        step
     }
 
     fn simulated(&mut self, host: &str) -> agent_simulator::Host {
@@ -189,6 +217,9 @@ impl Run {
         // A server counts as having data if it has a key, also in a datacenter without clients.
         for server in servers {
             self.site.value(server, &format!("PUT /v1/kv/{}", Key::default()), "");
+        }
+        if step.has("strict") {
+            self.workload.start(&self.site);
         }
         // The writers must have keys to lose.
         sleep(Duration::from_secs(2));
@@ -267,6 +298,14 @@ impl Run {
         for other in Vec::from_iter(self.site.machines.keys().filter(|other| *other != host).cloned()) {
             self.change_link(host, &other, &change);
             self.change_link(&other, host, &change);
+        }
+    }
+
+    fn reject(&mut self, host: &str, chain: Chain, step: &Step) {
+        let reject = Reject { chain, resets_tcp: step.has("tcp-reset") };
+        for other in Vec::from_iter(self.site.machines.keys().filter(|other| *other != host).cloned()) {
+            let (from, to) = if chain == Chain::Input { (other.as_str(), host) } else { (host, other.as_str()) };
+            self.change_link(from, to, |link| link.reject = Some(reject));
         }
     }
 

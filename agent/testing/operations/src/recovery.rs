@@ -5,18 +5,15 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::UdpSocket;
 use std::thread::sleep;
 use std::time::Duration;
 
-use hickory_proto::op::{Message, Query};
-use hickory_proto::rr::{Name, RData, RecordType};
 use rustix::process::Signal;
 
 use crate::judge::{self, Failure, Kind};
 use crate::perform::Run;
 use crate::programs::{KEY_PREFIX, Key, SERVICE};
-use crate::site::{Role, address, data_dir, keys_on_disk, remove_directory, request};
+use crate::site::{Role, address, data_dir, keys_on_disk, remove_directory, request, resolve};
 use crate::steps::{PRIMARY, SECONDARY, datacenter_of, is_server, other_than};
 
 /// The time in which everything must serve again. The longest wait on the way is anti-entropy's minute.
@@ -286,20 +283,8 @@ impl Run {
     }
 
     fn resolves_itself(&self, client: &str) -> bool {
-        let mut query = Message::query();
-        query.add_query(Query::query(
-            Name::from_ascii(format!("{SERVICE}.service.consul.")).expect("a valid name"),
-            RecordType::A,
-        ));
-        let mut response = [0; 512];
-        let received = self.site.machines[client].host.within(|| {
-            let socket = UdpSocket::bind("127.0.0.1:0")?;
-            socket.set_read_timeout(Some(POLL))?;
-            socket.send_to(&query.to_vec().expect("a valid query"), "127.0.0.1:8600")?;
-            socket.recv(&mut response)
-        });
-        let answers = received.map(|length| Message::from_vec(&response[..length]).expect("a DNS message").answers);
-        answers.iter().flatten().any(|record| matches!(&record.data, RData::A(ip) if ip.to_string() == address(client)))
+        let resolved = resolve(&self.site.machines[client].host, SERVICE, POLL);
+        resolved.is_ok_and(|(_, addresses)| addresses.contains(&address(client)))
     }
 
     /// From now on, the replaced servers are outsiders. Their writes are given up, unless the restored snapshot has

@@ -2,18 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{self, Read};
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
+use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
+use hickory_proto::op::{Edns, Message, Query, ResponseCode};
+use hickory_proto::rr::{Name, RData, RecordType};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::programs::{KEY_PREFIX, Key, SERVICE};
 use crate::steps::{PRIMARY, Step, datacenter_of, is_server, other_than};
-use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
+use crate::strict;
 
 /// The token of agents, programs and the operator.
 const TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000001";
@@ -26,6 +30,8 @@ const DEAD_ADDRESS: &str = "10.0.0.1";
 const STOP_LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(100);
 const REQUEST_LIMIT: Duration = Duration::from_secs(3);
+/// The size that DNS queries offer by EDNS. Without it, an answer has at most three addresses.
+const DNS_PAYLOAD_BYTES: u16 = 1_232;
 /// The unit in which the unused end of a log segment is recognised.
 const BLOCK_BYTES: usize = 64 << 10;
 
@@ -76,15 +82,41 @@ pub(crate) fn data_dir(name: &str) -> PathBuf {
 
 /// Sends a request to the agent on a host's loopback.
 pub(crate) fn request(host: &Host, line: &str, body: &str) -> Option<Answer> {
+    request_within(host, line, body, REQUEST_LIMIT).ok()
+}
+
+pub(crate) fn request_within(host: &Host, line: &str, body: &str, limit: Duration) -> io::Result<Answer> {
     let token = if line.contains("/v1/agent/") { RECOVERY_TOKEN } else { TOKEN };
     let header = format!("X-Consul-Token: {token}\r\n");
-    host.within(|| http_request_with("127.0.0.1:8500", line, &header, body, REQUEST_LIMIT)).ok()
+    host.within(|| http_request_with("127.0.0.1:8500", line, &header, body, limit))
 }
 
 /// Returns the body of a successful response.
 pub(crate) fn value(host: &Host, line: &str, body: &str) -> Option<Value> {
     let answer = request(host, line, body).filter(|answer| answer.status == 200)?;
     Some(serde_json::from_str(&answer.body).unwrap_or_default())
+}
+
+/// Asks the agent on a host's loopback for the addresses of a service, by DNS. Also returns the response code.
+pub(crate) fn resolve(host: &Host, service: &str, limit: Duration) -> io::Result<(ResponseCode, Vec<String>)> {
+    let name = Name::from_ascii(format!("{service}.service.consul.")).expect("a valid name");
+    let mut edns = Edns::new();
+    edns.set_max_payload(DNS_PAYLOAD_BYTES);
+    let mut query = Message::query();
+    query.add_query(Query::query(name, RecordType::A));
+    query.set_edns(edns);
+    let mut bytes = [0; DNS_PAYLOAD_BYTES as usize];
+    let socket = host.within(|| UdpSocket::bind("127.0.0.1:0"))?;
+    socket.set_read_timeout(Some(limit))?;
+    socket.connect("127.0.0.1:8600")?;
+    socket.send(&query.to_vec().expect("a valid query"))?;
+    let length = socket.recv(&mut bytes)?;
+    let response = Message::from_vec(&bytes[..length]).expect("a DNS message");
+    let addresses = response.answers.iter().filter_map(|record| match &record.data {
+        RData::A(ip) => Some(ip.to_string()),
+        _ => None,
+    });
+    Ok((response.metadata.response_code, addresses.collect()))
 }
 
 impl Site {
@@ -168,11 +200,14 @@ impl Site {
         let file = format!("{name}.json");
         fs::write(&file, self.config(name).to_string()).expect("a file");
         let log_start = self.whole_log(name).len();
+        // With a terminal, SIGINT is Ctrl-C. The agents of a strict run are services.
+        let terminal = (!self.form.has("strict")).then_some(("TERM", "dumb"));
         let machine = self.machine(name);
         let mut arguments = vec![format!("-config-file={file}")];
         arguments.extend(machine.is_dev.then(|| "-dev".to_owned()));
         machine.host.machine().power_on();
-        machine.process = Some(machine.host.within(|| Process::start(&arguments, &[], format!("{name}.log").as_ref())));
+        let log = format!("{name}.log");
+        machine.process = Some(machine.host.within(|| Process::start(&arguments, terminal.as_slice(), log.as_ref())));
         machine.is_stopping = false;
         machine.log_start = log_start;
     }
@@ -232,7 +267,8 @@ impl Site {
                 self.servers(other_than(datacenter)).iter().map(|server| address(server)).collect();
         }
         let security = self.form.has("secured").then(|| security(datacenter, machine.settings["server"] == true));
-        for part in security.iter().chain([&machine.settings]) {
+        let strict = self.form.has("strict").then(strict::settings);
+        for part in security.iter().chain(&strict).chain([&machine.settings]) {
             config.as_object_mut().expect("an object").extend(part.as_object().expect("an object").clone());
         }
         config.as_object_mut().expect("an object").retain(|_, value| !value.is_null());

@@ -32,6 +32,24 @@ pub struct Link {
     pub jitter: Duration,
     /// TCP connections are reset, and new ones are refused.
     pub resets: bool,
+    pub reject: Option<Reject>,
+}
+
+/// A `reject` rule of nftables. It refuses new TCP connections, and answers UDP with ICMP's "port unreachable".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reject {
+    pub chain: Chain,
+    /// The rule says `with tcp reset`, which ends an established connection at the sender of a segment. Without that,
+    /// the connection only stalls, since TCP takes ICMP for a soft error.
+    pub resets_tcp: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Chain {
+    /// The receiver has the rule.
+    Input,
+    /// The sender has the rule, so that sending a UDP packet fails with `EPERM`.
+    Output,
 }
 
 #[derive(Default)]

@@ -279,6 +279,13 @@ impl Kernel {
         if back.is_cut || self.loses(there) {
             return Ok(Delivery::Stalled);
         }
+        if let Some(reject) = there.reject {
+            let is_reset = reject.resets_tcp || matches!(segment, Segment::Syn);
+            return Ok(if is_reset { Delivery::Reset } else { Delivery::Stalled });
+        }
+        if back.reject.is_some() {
+            return Ok(Delivery::Stalled);
+        }
         let Some(remote) = self.connection(id)?.remote else {
             return if there.resets { Ok(Delivery::Reset) } else { self.handshake(id, destination) };
         };

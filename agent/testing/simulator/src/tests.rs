@@ -11,7 +11,7 @@ use std::sync::mpsc;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::{Exit, Host, Process, Simulator, Stdio, enable_chaos, simulate};
+use crate::{Chain, Exit, Host, Process, Reject, Simulator, Stdio, enable_chaos, simulate};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SERVER: &str = "10.0.0.1:80";
@@ -157,6 +157,40 @@ fn a_cut_link_or_a_frozen_process_delays_a_stream() {
         assert_eq!(round_trip(&mut stream), Err(ErrorKind::WouldBlock));
         fault(false);
         assert_eq!(stream.read(&mut [0]).unwrap(), 1);
+    }
+}
+
+#[test]
+fn a_rejecting_firewall_refuses_connections_and_stalls_or_resets_established_ones() {
+    simulate!();
+    let (server, client, _, mut stream) = echo();
+    let listener = server.within(|| TcpListener::bind("10.0.0.1:81")).unwrap();
+    let connect = || client.within(|| TcpStream::connect_timeout(&listener.local_addr().unwrap(), SECOND));
+    let reject = Reject { chain: Chain::Input, resets_tcp: false };
+    for (from, to, expected) in [(client, server, ErrorKind::ConnectionRefused), (server, client, ErrorKind::TimedOut)]
+    {
+        from.change_link(to, |link| link.reject = Some(reject));
+        assert_eq!(connect().unwrap_err().kind(), expected);
+        assert_eq!(round_trip(&mut stream), Err(ErrorKind::WouldBlock));
+        from.change_link(to, |link| link.reject = None);
+        assert_eq!(stream.read(&mut [0]).unwrap(), 1);
+    }
+    client.change_link(server, |link| link.reject = Some(Reject { resets_tcp: true, ..reject }));
+    assert_eq!(round_trip(&mut stream), Err(ErrorKind::ConnectionReset));
+}
+
+#[test]
+fn a_rejected_udp_packet_is_refused_and_its_send_fails_only_in_the_output_chain() {
+    simulate!();
+    let server = host(1);
+    let client = host(2);
+    let _receiver = server.within(|| UdpSocket::bind(SERVER)).unwrap();
+    let socket = client.within(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+    socket.connect(SERVER).unwrap();
+    for (chain, expected) in [(Chain::Input, Ok(1)), (Chain::Output, Err(ErrorKind::PermissionDenied))] {
+        client.change_link(server, |link| link.reject = Some(Reject { chain, resets_tcp: false }));
+        assert_eq!(socket.send(b"x").map_err(|error| error.kind()), expected);
+        assert_eq!(socket.recv(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use libc::{EAGAIN, ECONNREFUSED, EDESTADDRREQ, EMSGSIZE, ENOTCONN};
+use libc::{EAGAIN, ECONNREFUSED, EDESTADDRREQ, EMSGSIZE, ENOTCONN, EPERM};
 use rand::Rng;
 
 use crate::descriptors::ObjectId;
 use crate::host::Host;
 use crate::kernel::{Kernel, Result};
-use crate::network::{Protocol, Socket, State};
+use crate::network::{Chain, Protocol, Socket, State};
 use crate::scheduler::Event;
 
 const PAYLOAD_BYTES_MAX: usize = 65_507;
@@ -21,6 +21,7 @@ pub(crate) struct Datagram {
     from: SocketAddr,
     to: SocketAddr,
     destination: Host,
+    is_rejected: bool,
     payload: Vec<u8>,
 }
 
@@ -35,26 +36,24 @@ impl Kernel {
         self.record((from, to, payload));
         let Some(destination) = self.destination(host, to.ip()) else { return Ok(payload.len()) };
         let link = self.link(host, destination);
+        if link.reject.is_some_and(|reject| reject.chain == Chain::Output) {
+            self.report_port_unreachable(id, to);
+            return Err(EPERM);
+        }
+        let is_rejected = link.reject.is_some();
         let copies = if self.loses(link) { 0 } else { 1 + usize::from(self.rng.random_bool(link.duplication)) };
         for _ in 0..copies {
             let arrival = self.now + self.delay(link);
-            let datagram = Datagram { sender: id, from, to, destination, payload: payload.to_vec() };
+            let datagram = Datagram { sender: id, from, to, destination, is_rejected, payload: payload.to_vec() };
             self.scheduler.schedule(arrival, Event::Datagram(datagram));
         }
         Ok(payload.len())
     }
 
     pub(crate) fn deliver_datagram(&mut self, datagram: Datagram) {
-        let Datagram { sender, from, to, destination, payload } = datagram;
-        let Some(receiver) = self.bound_socket(destination, Protocol::Udp, to) else {
-            // Only a connected socket learns of ICMP's "port unreachable".
-            if let Ok(socket) = self.socket(sender)
-                && socket.peer == Some(to)
-            {
-                socket.error = Some(ECONNREFUSED);
-                self.notify(sender);
-            }
-            return;
+        let Datagram { sender, from, to, destination, is_rejected, payload } = datagram;
+        let Some(receiver) = self.bound_socket(destination, Protocol::Udp, to).filter(|_| !is_rejected) else {
+            return self.report_port_unreachable(sender, to);
         };
         if let Ok(Socket { state: State::Datagrams(received), peer, .. }) = self.socket(receiver)
             && peer.is_none_or(|peer| peer == from)
@@ -62,6 +61,16 @@ impl Kernel {
         {
             received.push_back((from, payload));
             self.notify(receiver);
+        }
+    }
+
+    /// Only a connected socket learns of ICMP's "port unreachable".
+    fn report_port_unreachable(&mut self, sender: ObjectId, to: SocketAddr) {
+        if let Ok(socket) = self.socket(sender)
+            && socket.peer == Some(to)
+        {
+            socket.error = Some(ECONNREFUSED);
+            self.notify(sender);
         }
     }
 
