@@ -58,12 +58,12 @@ impl Deadlines {
     }
 
     /// Called after a failed attempt. The server that held a blocking query is gone, so the time for finding a leader
-    /// starts again, within the caller's wait.
+    /// starts again, at the latest at the end of the caller's wait, as in Consul.
     pub(super) fn fail(&mut self, now: Moment, options: &Options, wait: Option<&mut Duration>) {
         let Some(wait) = wait else { return };
         *wait = PROBE_WAIT;
         self.is_probe = !self.is_remote;
-        self.hold_until = self.hold_until.max(self.wait_until.min(now + options.rpc_hold_timeout));
+        self.hold_until = self.hold_until.max(self.wait_until.min(now) + options.rpc_hold_timeout);
     }
 
     /// The start of a request that does not block.
@@ -144,9 +144,10 @@ mod tests {
         check(AfterLoss, 0, &[Unchanged(1_000)], Some((299_000, 7_000)));
         check(Here, 60_000, &[Failed(20_000)], Some((1, 27_000)));
         check(Here, 60_000, &[Failed(20_000), Unchanged(21_000)], Some((39_000, 27_000)));
-        check(Here, 60_000, &[Failed(58_000)], Some((1, 60_000)));
+        check(Here, 60_000, &[Failed(58_000)], Some((1, 65_000)));
+        check(Here, 60_000, &[Failed(61_000), Failed(66_000)], Some((1, 67_000)));
         check(Here, 60_000, &[Failed(58_000), Unchanged(60_000)], None);
-        check(Here, 2_000, &[Failed(1_000)], Some((1, 7_000)));
+        check(Here, 2_000, &[Failed(1_000)], Some((1, 8_000)));
         check(Here, 60_000, &[Interrupted(58_000)], Some((1, 65_000)));
         check(Here, 60_000, &[Interrupted(20_000), Unchanged(20_100)], Some((39_900, 27_000)));
         check(Remotely, 60_000, &[], Some((60_000, 7_000)));

@@ -141,8 +141,8 @@ impl ServerPool {
     /// The time limit of any request to another server.
     pub(crate) fn response_time_max(&self, exchange: &mut dyn Exchange, options: &Options) -> Duration {
         let hold = hold_time_max(options);
-        if let Some(wait) = exchange.wait().map(|wait| options.wait(*wait)) {
-            return hold + wait + wait / crate::requests::JITTER_FRACTION;
+        if let Some(wait) = wait_max(exchange, options) {
+            return hold + wait;
         }
         // `limits.rpc_client_timeout` applies only to ordinary reads and writes. Operations such as a restore keep
         // their own time limits.
@@ -286,12 +286,12 @@ impl ServerPool {
         let kind = exchange.kind();
         let request = if server.is_quorate { exchange.request(server.format) } else { None };
         let is_repeatable = exchange.is_repeatable();
-        let is_probed = server.reports_age() && exchange.wait().is_none();
+        let wait = wait_max(exchange, options).unwrap_or_default();
         let sending = self.send(server.address, Origin::Client, request, exchange, credentials, options);
         let lost = async {
             tokio::select! {
                 () = self.removed(&server) => {}
-                () = async { self.0.probes.until_left(self, server.address).boxed().await }, if is_probed => {}
+                () = self.0.probes.until_left(self, server.address, wait), if server.reports_age() => {}
             }
         };
         let response = response_unless_lost(sending, lost, kind, is_repeatable).await;
@@ -538,6 +538,12 @@ pub(crate) async fn response_unless_lost<T>(
 /// together.
 fn rebalance_after() -> Duration {
     REBALANCE_EVERY + REBALANCE_STAGGER.mul_f64(SmallRng::from_os_rng().random())
+}
+
+/// The longest that a server holds this request, if it is a blocking query.
+fn wait_max(exchange: &mut dyn Exchange, options: &Options) -> Option<Duration> {
+    let wait = options.wait(*exchange.wait()?);
+    Some(wait + wait / crate::requests::JITTER_FRACTION)
 }
 
 /// The time limit of a quick request to another server, which may wait for a leader.

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -37,15 +37,22 @@ impl Probes {
         Self { latest: Mutex::default(), tasks: tasks.clone() }
     }
 
-    /// Probes `own` for as long as a request waits for it. Returns once the client has left that server.
-    pub(super) async fn until_left(&self, servers: &ServerPool, own: SocketAddr) {
+    /// Probes `own` for as long as its response is overdue, after the `wait` of a blocking query. Returns once the
+    /// client has left that server.
+    pub(super) async fn until_left(&self, servers: &ServerPool, own: SocketAddr, wait: Duration) {
+        let mut pause = wait + PATIENCE;
         loop {
-            sleep(PATIENCE).await;
-            let mut verdict = self.join_or_begin(servers, own);
-            if verdict.wait_for(Option::is_some).await.is_ok_and(|has_left| *has_left == Some(true)) {
+            sleep(pause).await;
+            if self.has_left(servers, own).boxed().await {
                 return;
             }
+            pause = PATIENCE;
         }
+    }
+
+    async fn has_left(&self, servers: &ServerPool, own: SocketAddr) -> bool {
+        let mut verdict = self.join_or_begin(servers, own);
+        verdict.wait_for(Option::is_some).await.is_ok_and(|has_left| *has_left == Some(true))
     }
 
     fn join_or_begin(&self, servers: &ServerPool, own: SocketAddr) -> Verdict {
