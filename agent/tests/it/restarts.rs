@@ -151,7 +151,7 @@ fn a_client_keeps_its_session_while_all_servers_are_down() {
 }
 
 #[test]
-fn a_killed_client_is_back_soon_at_a_new_address() {
+fn a_killed_client_is_back_soon_at_a_new_address_and_30_seconds_later_without_its_data() {
     simulate!();
     let lan = Lan::new(SERVERS + 2);
     let dirs: Vec<_> = (0..=SERVERS).map(|_| scratch()).collect();
@@ -167,14 +167,48 @@ fn a_killed_client_is_back_soon_at_a_new_address() {
     };
     let servers: Vec<_> = (0..SERVERS).map(|node| start(node, node)).collect();
     let mut client = start(SERVERS, SERVERS);
-    client.put("/v1/agent/service/register", r#"{"Name": "web"}"#);
-    for (old, new) in [(SERVERS, SERVERS + 1), (SERVERS + 1, SERVERS)] {
+    let moves = [(SERVERS, SERVERS + 1), (SERVERS + 1, SERVERS)];
+    for ((old, new), is_wiped) in [false, true].into_iter().flat_map(|is_wiped| moves.map(|it| (it, is_wiped))) {
         sleep(10 * SECOND);
         client.stop(Signal::KILL);
+        if is_wiped {
+            std::fs::remove_dir_all(dirs[SERVERS].path().join("data")).unwrap();
+        }
         lan.heal();
         lan.part(&[old], &[0, 1, 2, new]);
         client = start(SERVERS, new);
+        client.put("/v1/agent/service/register", r#"{"Name": "web"}"#);
         let moved = Some(vec![json!(client.address)]);
-        within(15 * SECOND, "the new address", || instances(&servers[0]), |all| *all == moved);
+        let is_alive = |member: &Value| member["Addr"] == client.address && member["Status"] == 1;
+        let is_back = || rows(&servers[0], "/v1/agent/members").unwrap().iter().any(is_alive);
+        let limit = if is_wiped { 45 * SECOND } else { 15 * SECOND };
+        within(limit, "the new address", || (is_back(), instances(&servers[0])), |seen| *seen == (true, moved.clone()));
     }
+}
+
+#[test]
+fn a_renamed_server_whose_token_covers_only_its_new_name_registers_its_services_soon() {
+    simulate!();
+    let dir = scratch();
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let secret = "0b6f1d2a-0000-4000-8000-000000000001";
+    let start = |name: &str, agent_token: &str| {
+        let tokens = format!(r#"initial_management = "root" agent = "{agent_token}" default = "root""#);
+        let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {tokens} }} }}"#);
+        let web = format!(r#"-hcl=service {{ name = "web" token = "{secret}" }}"#);
+        Agent::start(dir.path(), &["-server", "-bootstrap", &data, &format!("-node={name}"), &acl, &web])
+    };
+    let mut server = start("old", "root");
+    let token = json!({
+        "SecretID": secret,
+        "NodeIdentities": [{"NodeName": "new", "Datacenter": "dc1"}],
+        "ServiceIdentities": [{"ServiceName": "web"}],
+    });
+    eventually("a token", || server.put("/v1/acl/token", &token.to_string()), |answer| answer.status == 200);
+    server.stop(Signal::KILL);
+
+    let server = start("new", secret);
+    let nodes = || rows(&server, "/v1/catalog/service/web").map(|rows| json!(rows.first().map(|row| &row["Node"])));
+    within(12 * SECOND, "the service", nodes, |node| *node == Some(json!("new")));
+    assert!(server.log().contains("Node info update blocked by ACLs"), "{}", server.log());
 }

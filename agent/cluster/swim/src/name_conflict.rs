@@ -207,7 +207,7 @@ impl Swim {
 
     /// We may have moved, or replaced a lost node, while the other members still list the old address. They accept the
     /// new address some time after they have declared the old one dead, so the next push/pull is brought forward.
-    fn hasten_push_pull(&mut self, now: Moment) {
+    pub(super) fn hasten_push_pull(&mut self, now: Moment) {
         let soon = now + self.config.timing.push_pull_interval_for(self.live_count()) / MOVED_PUSH_PULL_SPEEDUP;
         if self.deadlines.at(&Timer::PushPull).is_none_or(|at| soon < at) {
             self.deadlines.arm(Timer::PushPull, soon);

@@ -333,6 +333,9 @@ impl Swim {
             let node = member.node;
             let is_running_here =
                 self.members.get(node).is_some_and(|it| (it.state, it.status) == (State::Alive, MemberStatus::Alive));
+            if node == &*me && member.address != self.config.address {
+                self.hasten_push_pull(now);
+            }
             match state {
                 State::Alive => self.on_alive(now, member, out),
                 State::Left if !is_running_here => {

@@ -84,6 +84,8 @@ pub(super) struct Syncer {
     has_written: bool,
     /// The catalog had this node at another address in the last full sync.
     has_other_address: bool,
+    /// The catalog lacked this node in the last full sync.
+    is_node_missing: bool,
     /// A full sync has read the catalog before.
     has_compared: bool,
     /// Whether there was no leader recently. A new leader may still be creating the tokens of the configuration, so the
@@ -125,6 +127,7 @@ impl Syncer {
             failure_log: LogThrottle::new(),
             has_written: false,
             has_other_address: false,
+            is_node_missing: false,
             has_compared: false,
             expects_tokens: true,
             blocked: BTreeMap::new(),
@@ -149,8 +152,7 @@ impl Syncer {
                     self.failure = None;
                     self.failing_since = None;
                     self.served_full_requests = requests.full;
-                    let len = self.members.borrow().len();
-                    self.next_full_sync = clock::now() + self.stagger(SYNC_INTERVAL * scale(len));
+                    self.next_full_sync = clock::now() + self.full_sync_interval();
                 }
                 Ok(()) => {}
                 // After any failure it is uncertain what the catalog holds, so the retry is a full sync.
@@ -169,6 +171,15 @@ impl Syncer {
                 self.shared.notify_changed();
             }
         }
+    }
+
+    fn full_sync_interval(&mut self) -> Duration {
+        let len = self.members.borrow().len();
+        let interval = self.stagger(SYNC_INTERVAL * scale(len));
+        // The token of a renamed node may not write the former name, so its writes are denied until the leader has
+        // renamed the node. The pauses double meanwhile.
+        let awaits_leader = self.is_node_missing && self.blocked.contains_key(&EntryId::Node);
+        if awaits_leader { interval.min(clock::now().since(self.started_at)) } else { interval }
     }
 
     /// The time at which there is work without a request.
@@ -242,6 +253,7 @@ impl Syncer {
                 report_undone(undone.iter());
             }
             self.has_compared = true;
+            self.is_node_missing = reply.answer.is_none() && !reply.is_filtered;
             self.has_other_address =
                 reply.answer.as_ref().is_some_and(|it| it.node.fields.address != state.node().address);
             log_in_sync(&state);
