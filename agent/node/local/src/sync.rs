@@ -177,9 +177,9 @@ impl Syncer {
         let len = self.members.borrow().len();
         let interval = self.stagger(SYNC_INTERVAL * scale(len));
         // The token of a renamed node may not write the former name, so its writes are denied until the leader has
-        // renamed the node. The pauses double meanwhile.
+        // renamed the node. The pauses grow meanwhile.
         let awaits_leader = self.is_node_missing && self.blocked.contains_key(&EntryId::Node);
-        if awaits_leader { interval.min(clock::now().since(self.started_at)) } else { interval }
+        if awaits_leader { interval.min(clock::now().since(self.started_at) / 2) } else { interval }
     }
 
     /// The time at which there is work without a request.
