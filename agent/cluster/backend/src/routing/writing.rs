@@ -27,11 +27,11 @@ impl Router {
         command: EncodedCommand,
     ) -> Result<Written, Error> {
         let gives_id = sent_id.is_none() && origin == Origin::Client && self.servers_take_id(&command);
-        if !gives_id {
-            return self.write_with(origin, sent_id, command).boxed().await;
-        }
-        let writer = self.write_ids().next();
-        match self.write_with(origin, Some(writer.id), command.clone()).await {
+        let writer = gives_id.then(|| self.write_ids().next());
+        let id = writer.as_ref().map_or(sent_id, |writer| Some(writer.id));
+        let result = self.write_with(origin, id, command.clone()).await;
+        let Some(writer) = writer else { return result };
+        match result {
             Err(error) if matches!(error.origin(), Error::WriteIdRefused) => {
                 writer.retire();
                 self.write_with(origin, None, command).boxed().await
