@@ -123,8 +123,7 @@ fn a_write_whose_answer_is_lost_has_the_result_of_its_first_execution() {
     assert_eq!((lock.body.trim(), &server.get("/v1/kv/lock").json()[0]["Session"]), ("true", &Value::Null));
 
     let refused = site.put_with_lost_answer("/v1/session/create", r#"{"Node": "missing"}"#, || ());
-    assert!(refused.status == 500 && refused.body.contains("Missing node registration"), "{refused:?}");
-    assert!(!refused.body.contains("unknown"), "{refused:?}");
+    assert!(refused.body.ends_with("rpc error making call: Missing node registration"), "{refused:?}");
 
     assert_eq!(site.repetitions(), 6);
 }

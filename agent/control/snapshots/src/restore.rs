@@ -149,6 +149,7 @@ async fn write_step(backend: &Backend, step: RestoreCommand) -> Result<(), Error
             | Error::Throttled(_)
             | Error::Unreachable(_) => !is_first,
             Error::Refused(_)
+            | Error::RefusedForGood(_)
             | Error::WriteIdRefused
             | Error::NoPath
             | Error::TooManyWaiting(_)

@@ -36,6 +36,10 @@ pub enum Error {
     /// write without one.
     #[error("the servers do not take the ID of the write")]
     WriteIdRefused,
+    /// The state has refused a write with an ID, which holds for all its attempts. The agent that chose the ID reports
+    /// it as [`Self::Refused`].
+    #[error("{0}")]
+    RefusedForGood(String),
     /// The state refused the write. Nothing changed.
     #[error("{0}")]
     Refused(String),

@@ -72,6 +72,7 @@ pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
         Error::NoLeader | Error::NoServers | Error::NotLeader => AttemptError::NotApplied(error),
         Error::OutcomeUnknown(_) | Error::Unreachable(_) => AttemptError::MaybeApplied(error),
         Error::Refused(_)
+        | Error::RefusedForGood(_)
         | Error::WriteIdRefused
         | Error::NoPath
         | Error::TooManyWaiting(_)

@@ -3,7 +3,7 @@
 //! The first of our agents that sees a write gives it an ID, with which every agent on its way may repeat it. No server
 //! executes it without that ID: one that cannot keep the ID refuses it, and the first agent then sends the write without.
 
-use agent_store::command::{AclCommand, Command, EncodedCommand, Outcome, WRITE_ID_FORMAT, WriteId};
+use agent_store::command::{AclCommand, Command, EncodedCommand, WRITE_ID_FORMAT, WriteId};
 use futures_util::FutureExt;
 use shared_time::Moment;
 
@@ -36,8 +36,7 @@ impl Router {
                 writer.retire();
                 self.write_with(origin, None, command).boxed().await
             }
-            Ok((_, Outcome::Refused(reason))) => Err(Error::Refused(reason)),
-            result => result,
+            result => result.map_err(as_plain_refusal),
         }
     }
 
@@ -60,6 +59,15 @@ impl Router {
     }
 }
 
+/// Keeps the hops of the error, which Consul's text shows.
+fn as_plain_refusal(error: Error) -> Error {
+    match error {
+        Error::RefusedForGood(reason) => Error::Refused(reason),
+        Error::Remote(inner) => Error::Remote(Box::new(as_plain_refusal(*inner))),
+        other => other,
+    }
+}
+
 /// Returns the reply to a write that an earlier attempt, which failed with `cause`, may have applied. Only an outcome
 /// from the log speaks for all attempts; the index of any other is 0.
 fn after_unknown_outcome(cause: Error, last: Result<Written, Error>) -> Result<Written, Error> {
@@ -68,6 +76,7 @@ fn after_unknown_outcome(cause: Error, last: Result<Written, Error>) -> Result<W
         Ok((1.., _)) => return last,
         Ok((0, _)) => "denied".to_owned(),
         Err(error) => match error.origin() {
+            Error::RefusedForGood(_) => return Err(error),
             denial if denial.is_denied() => "denied".to_owned(),
             Error::Refused(text) => format!("refused: {text}"),
             // Other errors are not quoted: Consul's agents take a text with `No cluster leader` as safe to retry.
@@ -157,6 +166,8 @@ impl Exchange for Writing {
 
 #[cfg(test)]
 mod tests {
+    use agent_store::command::Outcome;
+
     use super::*;
 
     #[test]
@@ -167,6 +178,7 @@ mod tests {
         };
         let unknown = |rest: &str| format!("the outcome of the write is unknown: closed{rest}");
         check(Ok((7, Outcome::Cas(false))), "7");
+        check(Err(Error::RefusedForGood("no node".to_owned())), "no node");
         check(Ok((0, Outcome::Txn(Box::new(Err(Vec::new()))))), &unknown(", and its repetition was denied"));
         check(Err(Error::UNKNOWN_TOKEN.passed(0)), &unknown(", and its repetition was denied"));
         check(Err(Error::Refused("full".to_owned()).passed(1)), &unknown(", and its repetition was refused: full"));

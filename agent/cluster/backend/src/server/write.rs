@@ -139,8 +139,8 @@ impl LocalServer {
         let command = EncodedCommand::from(command);
         command.check_depth().map_err(AttemptError::refused)?;
         match timeout(WRITE_TIME_MAX, self.raft.write_encoded(command)).await {
-            // A refusal of a write with an ID stays an outcome, since it also holds for the earlier attempts.
             Ok(Ok((_, Outcome::Refused(reason)))) if id.is_none() => Err(AttemptError::refused(reason)),
+            Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::RefusedForGood(reason))),
             Ok(Ok((_, Outcome::Forgotten))) => Err(AttemptError::refused("its first result is no longer kept")),
             Ok(Ok((_, Outcome::Superseded))) => Err(AttemptError::Permanent(Error::WriteIdRefused)),
             Ok(Ok((index, outcome))) => {

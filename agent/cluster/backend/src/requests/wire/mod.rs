@@ -202,8 +202,9 @@ pub(crate) enum WireError {
     Unreachable(String),
     PermissionDenied,
     AclNotFound,
-    /// Only in the response to [`Request::WriteOnce`].
+    // These are only in the response to `Request::WriteOnce`.
     WriteIdRefused,
+    RefusedForGood(String),
 }
 
 // The codecs are large. In functions of their own they are compiled once, not in each package that awaits a request.
@@ -332,6 +333,7 @@ impl From<Error> for Response {
             Error::OutcomeUnknown(text) => WireError::OutcomeUnknown(text),
             Error::WriteIdRefused => WireError::WriteIdRefused,
             Error::Refused(text) => WireError::Refused(text),
+            Error::RefusedForGood(text) => WireError::RefusedForGood(text),
             Error::NoPath | Error::Throttled(_) => WireError::Refused(error.to_string()),
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied(_) => WireError::PermissionDenied,
@@ -353,6 +355,7 @@ fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
         WireError::OutcomeUnknown(text) => Error::OutcomeUnknown(text),
         WireError::WriteIdRefused => Error::WriteIdRefused,
         WireError::Refused(text) => Error::Refused(text),
+        WireError::RefusedForGood(text) => Error::RefusedForGood(text),
         WireError::TooManyWaiting(limit) => Error::TooManyWaiting(usize::try_from(limit).unwrap_or(usize::MAX)),
         WireError::Unreachable(text) => Error::Unreachable(text),
         WireError::PermissionDenied => Denial::with_cause(cause).into(),
