@@ -74,9 +74,11 @@ impl GuideCluster {
 
     /// The position of the server that leads.
     pub(super) fn leader(&self) -> usize {
-        let answers = self.servers.iter().filter_map(|server| server.try_get("/v1/status/leader").ok());
-        let leader = answers.map(|answer| answer.body).next().expect("a server that runs");
-        self.addresses.iter().position(|address| leader.contains(&format!("{address}:"))).expect("a leader")
+        let position = || {
+            let answer = self.servers.iter().find_map(|server| server.try_get("/v1/status/leader").ok())?;
+            self.addresses.iter().position(|address| answer.body.contains(&format!("{address}:")))
+        };
+        eventually("a leader", position, Option::is_some).expect("a leader")
     }
 }
 
