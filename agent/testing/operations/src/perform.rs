@@ -48,7 +48,7 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("interrupt", Each(|run, host, _| run.halt(host, Signal::INT))),
     ("kill", Each(|run, host, _| run.halt(host, Signal::KILL))),
     ("power-cut", Each(|run, host, _| run.cut_power(host))),
-    ("freeze", Each(|run, host, _| run.site.signal(host, Signal::STOP))),
+    ("freeze", Each(|run, host, _| run.freeze(host))),
     ("silence", Each(|run, host, _| run.split(&[host]))),
     ("split", Whole(|run, step| run.split(&step.hosts()))),
     ("cut", Pair(|run, from, to| run.change_link(from, to, |link| link.is_cut = true))),
@@ -120,6 +120,10 @@ pub(crate) struct Run {
     pub disks_lost: usize,
     /// A step since the last recovery may have disturbed the cluster.
     pub is_disturbed: bool,
+    /// The hosts that were frozen or had a faulty link since the last recovery.
+    pub out_of_reach: BTreeSet<String>,
+    /// Since the last recovery, a server has started while no other one of its datacenter ran.
+    pub has_started_cold: bool,
     /// A `restore` had no snapshot.
     pub has_skipped_restore: bool,
     /// The keys in the saved snapshot.
@@ -143,6 +147,8 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         may_need_advice: false,
         disks_lost: 0,
         is_disturbed: false,
+        out_of_reach: BTreeSet::new(),
+        has_started_cold: false,
         has_skipped_restore: false,
         saved: None,
         restored: BTreeSet::new(),
@@ -241,6 +247,9 @@ impl Run {
         if machine.is_copy && machine.process.is_none() {
             return self.start_copy(host);
         }
+        let servers = self.site.servers(datacenter_of(host));
+        let runs = |server: &String| self.site.is_running(server) && !self.site.machine(server).is_stopping;
+        self.has_started_cold |= is_server(host) && !servers.iter().any(runs);
         self.site.start(host);
         if is_server(host) {
             self.after_starting(host);
@@ -268,6 +277,11 @@ impl Run {
         self.site.signal(host, signal);
     }
 
+    fn freeze(&mut self, host: &str) {
+        self.out_of_reach.insert(host.to_owned());
+        self.site.signal(host, Signal::STOP);
+    }
+
     fn cut_power(&mut self, host: &str) {
         self.programs.history().is_listed.remove(host);
         self.site.machine(host).is_stopping = true;
@@ -290,7 +304,12 @@ impl Run {
     }
 
     fn change_link(&mut self, from: &str, to: &str, change: impl FnOnce(&mut Link)) {
-        self.simulated(from).change_link(self.simulated(to), change);
+        self.simulated(from).change_link(self.simulated(to), |link| {
+            change(link);
+            if *link != Link::default() {
+                self.out_of_reach.extend([from, to].map(str::to_owned));
+            }
+        });
     }
 
     /// Changes both directions of all links of a host.

@@ -168,6 +168,8 @@ impl Run {
         self.finish_replacements();
         self.judge_writes()?;
         self.judge_responses()?;
+        self.out_of_reach.clear();
+        self.has_started_cold = false;
         Ok(())
     }
 
@@ -320,7 +322,9 @@ impl Run {
                 return Err(Failure { kind: Kind::Diverged, text: format!("{host}: {line}") });
             }
         }
-        let history = self.programs.history();
+        let mut history = self.programs.history();
+        // As in Consul, a new leader removes the nodes that none of the servers has reached since their start.
+        history.unlisted.retain(|seen| !(self.has_started_cold && self.out_of_reach.contains(&seen.client)));
         self.forfeits.iter().try_for_each(|(datacenter, forfeits)| judge::responses(&history, datacenter, forfeits))
     }
 
