@@ -120,8 +120,8 @@ class Site(Testbed):
 
     def acquire_lock(self, host: str, key: str) -> str:
         """Returns the holder, a new session that depends on the health of the host's node."""
-        token = secret("application")
-        session = self.call("PUT", "session/create", {}, host=host, token=token).json()["ID"]
+        # A connection that the previous event has broken fails the first request of Consul's agent.
+        session = until(f"{host} has a session", lambda: self.ask("session/create", host, "{}"))["ID"]
         until(f"{host} holds a lock", lambda: self.ask(f"kv/{key}?acquire={session}", host, ""))
         return str(session)
 
