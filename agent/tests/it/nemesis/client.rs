@@ -213,7 +213,7 @@ impl<'a> Client<'a> {
     /// Sends requests without a pause, until one fails. Returns whether all have succeeded.
     ///
     /// Most read a key that only this client writes, at another agent, so that no concurrent write can explain a stale
-    /// value.
+    /// value. The writes have `?cas`, so that a repetition which is executed again has another result.
     pub(super) fn burst(&mut self, agent: usize) -> bool {
         let key = format!("{}c{}", self.workload.prefix(), self.number);
         (0..BURST_TURNS).all(|_| match self.rng.random_range(0..4) {
@@ -222,7 +222,9 @@ impl<'a> Client<'a> {
             _ => {
                 let count = self.workload.agents.len();
                 let writer = (agent + self.rng.random_range(1..count)) % count;
-                self.perform(&key, writer, Action::Write(self.workload.next_value()), 0) && self.read(&key, agent)
+                let (expects, index) = self.known.get(&key).copied().unwrap_or_default();
+                let write = Action::Cas { expects, value: self.workload.next_value() };
+                self.perform(&key, writer, write, index) && self.read(&key, agent)
             }
         })
     }
