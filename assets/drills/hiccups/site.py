@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from lab.cluster import until
-from lab.credentials import TOKEN, secret
+from lab.credentials import TOKEN
 from lab.hosts import address
 from lab.launcher import Settings, merged
 
