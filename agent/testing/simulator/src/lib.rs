@@ -28,6 +28,7 @@ pub use self::chaos::enable_chaos;
 pub use self::disk::Disk;
 pub use self::host::Host;
 pub use self::kernel::is_simulated;
+pub use self::libc_calls::addresses::set_name;
 pub use self::network::{Chain, Link, Reject, packets_lost};
 pub use self::process::{Exit, Process, Stdio};
 pub use self::simulator::{Outcome, Simulation, Simulator, seeds};

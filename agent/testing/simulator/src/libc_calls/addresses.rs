@@ -1,11 +1,13 @@
 //! Socket addresses in C's form, and the resolver.
 
-use std::ffi::CStr;
+use std::collections::BTreeMap;
+use std::ffi::{CStr, CString};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{Mutex, PoisonError};
 
 use libc::{
-    AF_INET, AF_INET6, AI_NUMERICHOST, addrinfo, c_char, c_int, in_addr, in6_addr, sa_family_t, sockaddr, sockaddr_in,
-    sockaddr_in6, socklen_t,
+    AF_INET, AF_INET6, AI_NUMERICHOST, EAI_NONAME, addrinfo, c_char, c_int, in_addr, in6_addr, sa_family_t, sockaddr,
+    sockaddr_in, sockaddr_in6, socklen_t,
 };
 
 /// Returns the canonical form of an address, or none for a null pointer.
@@ -58,18 +60,39 @@ pub(super) unsafe fn write_value<T>(value: T, into: *mut T, length: *mut socklen
     }
 }
 
+static NAMES: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
+
+/// Gives a name these IP addresses on all hosts.
+pub fn set_name(name: &str, addresses: Vec<String>) {
+    NAMES.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), addresses);
+}
+
+fn addresses_of(name: &str) -> Vec<String> {
+    let known = NAMES.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
+    known.unwrap_or_else(|| vec![if name == "localhost" { "127.0.0.1" } else { name }.to_owned()])
+}
+
 replace! {
-    // The only known name is `localhost`, and no name server is asked.
+    // No name server is asked.
     fn getaddrinfo(
         name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo
-    ) -> c_int {
-        let is_localhost = !name.is_null() && CStr::from_ptr(name) == c"localhost";
-        let name = if is_localhost { c"127.0.0.1".as_ptr() } else { name };
+    ) -> c_int where (!name.is_null()) {
         let mut numeric = hints.as_ref().copied().unwrap_or(std::mem::zeroed());
         numeric.ai_flags |= AI_NUMERICHOST;
         let hints = &raw const numeric;
-        Ok(real!(getaddrinfo(
-            name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo
-        ) -> c_int))
+        let mut found = found;
+        let mut status = EAI_NONAME;
+        for address in addresses_of(&CStr::from_ptr(name).to_string_lossy()) {
+            let address = CString::new(address).unwrap_or_default();
+            let name = address.as_ptr();
+            status = real!(getaddrinfo(
+                name: *const c_char, service: *const c_char, hints: *const addrinfo, found: *mut *mut addrinfo
+            ) -> c_int);
+            // The next address continues the list, whose entries `freeaddrinfo` frees one by one.
+            while status == 0 && !found.read().is_null() {
+                found = &raw mut (*found.read()).ai_next;
+            }
+        }
+        Ok(status)
     }
 }

@@ -37,7 +37,7 @@ macro_rules! replace {
     )*};
 }
 
-mod addresses;
+pub(crate) mod addresses;
 mod environment;
 pub(crate) mod files;
 mod polling;
