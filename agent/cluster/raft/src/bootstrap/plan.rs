@@ -1,11 +1,10 @@
 //! PURE: which servers form a cluster with `bootstrap_expect`, and which of them proposes it. `coordinator` carries it
 //! out.
 //!
-//! Only the server with the lowest ID of exactly `bootstrap_expect` servers proposes, and forms the cluster once all
+//! Only the server with the lowest ID of at least `bootstrap_expect` servers proposes, and forms the cluster once all
 //! have agreed durably. An agreement binds a server until the proposer of that cluster, the only one that could have
 //! formed it, has agreed to another.
 //!
-//! With `bootstrap_snapshot` there may be more servers: they replace a cluster that has grown since its bootstrap.
 //! Consul: servers without `bootstrap_expect` count too, so one server with it is enough.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,11 +84,7 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
     let count = founders.len();
     let missing = (expect as usize).saturating_sub(count);
     let mut text = format!("{count} of {expect} servers: {names}");
-    let expecting = alive.iter().filter(is_founder).filter(|s| s.expect == expect).count();
-    let are_too_many = expecting > expect as usize && own.snapshot.is_none();
-    if are_too_many {
-        text.push_str("; more than were expected, set bootstrap_expect to the same number of servers everywhere");
-    } else if missing > 0 {
+    if missing > 0 {
         let what = if missing == 1 { "one more server".to_owned() } else { format!("{missing} more servers") };
         text.push_str(&format!("; missing {what}"));
     }
@@ -98,7 +93,7 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
     }
     let names: BTreeSet<&str> = founders.values().map(|founder| founder.name.as_str()).collect();
     match founders.first_key_value().map(|(id, founder)| (*id, founder.name.clone())) {
-        Some(_) if missing > 0 || are_too_many => Step::Wait(text),
+        Some(_) if missing > 0 => Step::Wait(text),
         Some(_) if names.len() != count => Step::Wait(format!("{text}; two of them have the same name")),
         Some((lowest, _)) if lowest == own.id => Step::Propose(founders),
         Some((_, proposer)) => Step::AwaitProposal { founders, proposer },
@@ -216,11 +211,11 @@ mod tests {
     }
 
     #[test]
-    fn too_few_and_too_many_servers_wait_and_say_why() {
+    fn too_few_servers_wait_and_say_why_and_more_than_expected_all_take_part() {
         check_waits(&own(1), &[alive(1)], &["1 of 3 servers: n1", "missing 2 more servers"]);
         check_waits(&own(1), &[alive(1), alive(2)], &["2 of 3 servers: n1, n2", "missing one more server"]);
         let four = [alive(1), alive(2), alive(3), alive(4)];
-        check_waits(&own(1), &four, &["4 of 3", "more than were expected"]);
+        assert_eq!(next_step(&own(1), &four), Step::Propose(founders(&[1, 2, 3, 4])));
     }
 
     #[test]
