@@ -78,7 +78,7 @@ pub(super) struct Running {
     /// The node ID, which is also the Raft ID of a server.
     pub server_id: String,
     pub requests: mpsc::Receiver<Request>,
-    pub merge_requests: watch::Receiver<Option<SocketAddr>>,
+    pub start_overs: watch::Receiver<Option<SocketAddr>>,
     pub agent_events: mpsc::Sender<AgentEvent>,
     pub addresses: edges::Addresses,
     /// The handles through which a reload reconfigures the DNS servers.
@@ -122,7 +122,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
-    let (control, requests) = Control::new();
+    let (control, requests) = Control::new(start.started_over.clone());
     let edges = tasks.child();
     if config.auto_reload {
         auto_reload::start(start, control.clone(), &edges);
@@ -146,7 +146,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         api,
         watchers,
         rpc_connections,
-        merge_requests: lan.merge_requests(),
+        start_overs: lan.start_overs(),
         edges,
         workers,
         engines,
@@ -313,6 +313,8 @@ async fn open_pool(
     }
     let options = agent_gossip::Options {
         membership,
+        has_join_addresses: !config.join_lan.retry.is_empty(),
+        raft: raft.map(Raft::state),
         admission: Some(admission),
         pool,
         name,

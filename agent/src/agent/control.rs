@@ -1,9 +1,8 @@
-//! Lets the HTTP API ask the agent to leave, to reload, or to merge two `-dev` clusters. The API holds a [`Control`];
+//! Lets the HTTP API ask the agent to leave or to reload. The API holds a [`Control`];
 //! the agent's main loop receives each [`Request`] and answers after it was carried out.
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
-use super::cluster_merge::ClusterMerge;
 use super::error::ReloadError;
 use super::quorum::LeaveImpact;
 
@@ -13,15 +12,9 @@ const QUEUE_LENGTH: usize = 8;
 /// A request with the channel for its answer.
 pub(super) enum Request {
     /// Leave the cluster and stop. `lose_quorum` permits it even if the other servers lose their quorum.
-    Leave {
-        lose_quorum: bool,
-        answer: oneshot::Sender<Result<(), Refused>>,
-    },
+    Leave { lose_quorum: bool, answer: oneshot::Sender<Result<(), Refused>> },
     /// Reload the configuration, as SIGHUP does.
-    Reload {
-        answer: oneshot::Sender<Result<(), Refused>>,
-    },
-    MergeClusters(ClusterMerge),
+    Reload { answer: oneshot::Sender<Result<(), Refused>> },
 }
 
 /// Why a request was not carried out.
@@ -36,25 +29,19 @@ pub(super) enum Refused {
     LosesQuorum(LeaveImpact),
     #[error(transparent)]
     Reload(#[from] ReloadError),
-    #[error(
-        "this -dev agent keeps its cluster, since it has keys, sessions, queries, ACLs or other nodes, and the other one \
-         has not started over to join it; start one of them again with -join, and without its data"
-    )]
-    PeerKeepsCluster,
-    #[error("this -dev server has started over, but could not join the other; its log has the reason")]
-    NotJoined,
 }
 
 /// The handle for sending requests.
 #[derive(Clone)]
 pub(super) struct Control {
     requests: mpsc::Sender<Request>,
+    pub(super) started_over: watch::Sender<()>,
 }
 
 impl Control {
-    pub(super) fn new() -> (Self, mpsc::Receiver<Request>) {
+    pub(super) fn new(started_over: watch::Sender<()>) -> (Self, mpsc::Receiver<Request>) {
         let (requests, rx) = mpsc::channel(QUEUE_LENGTH);
-        (Self { requests }, rx)
+        (Self { requests, started_over }, rx)
     }
 
     /// Asks the agent to leave. Returns after it has left the cluster; it stops right after that.
@@ -65,11 +52,6 @@ impl Control {
     /// Returns after the new configuration was applied.
     pub(super) async fn reload(&self) -> Result<(), Refused> {
         self.send(|answer| Request::Reload { answer }).await
-    }
-
-    /// Returns after this `-dev` server and that at `address` have become one cluster.
-    pub(super) async fn merge_dev_clusters(&self, address: String) -> Result<(), Refused> {
-        self.send(|answer| Request::MergeClusters(ClusterMerge { address, answer: Some(answer) })).await
     }
 
     async fn send(&self, make: impl FnOnce(oneshot::Sender<Result<(), Refused>>) -> Request) -> Result<(), Refused> {

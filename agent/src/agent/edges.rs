@@ -125,12 +125,7 @@ pub(super) fn start(
         user_events,
         control: Box::new(control),
         memory: agent_http::MemoryBudget::default(),
-        node: Node {
-            name: config.node_name.clone(),
-            datacenter: config.datacenter.clone(),
-            is_server: config.server,
-            is_dev_server: config.is_dev_server(),
-        },
+        node: Node { name: config.node_name.clone(), datacenter: config.datacenter.clone(), is_server: config.server },
         requests: request_options(config),
         kv: kv_options(config),
         discovery: Discovery {
@@ -270,8 +265,8 @@ impl agent_http::context::Control for Control {
         Box::pin(async move { Self::reload(self).await.map_err(ControlError::from) })
     }
 
-    fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>> {
-        Box::pin(async move { Self::merge_dev_clusters(self, address).await.map_err(ControlError::from) })
+    fn start_overs(&self) -> tokio::sync::watch::Receiver<()> {
+        self.started_over.subscribe()
     }
 }
 

@@ -62,7 +62,7 @@ async fn flood(lan: Gossip, wan: Gossip) {
         // Do not join the same missing servers again at each change of the LAN pool. A server that cannot be joined is
         // retried when `FLOOD_INTERVAL` has passed.
         if missing != tried && !missing.is_empty() {
-            wan.join(missing.clone()).await;
+            wan.join_unasked(missing.clone()).await;
         }
         tried = missing;
         sleep(FLOOD_PAUSE).await;

@@ -1,17 +1,18 @@
-//! Connects the state machine of `agent_swim::identity` to the rest of the agent: Raft's cluster ID goes in, and the
-//! founding of a cluster, the ID of a client's requests, the files for the next start and the advice come out.
+//! Connects `agent_swim::identity` to the rest of the agent: Raft's cluster ID goes in, and the founding of a cluster,
+//! the ID of a client's requests, the files for the next start and the advice come out.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_config::Config;
+use agent_datadir::{CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE};
 use agent_gossip::Gossip;
 use agent_raft::Raft;
 use agent_raft::bootstrap::BootstrapCoordinator;
 use agent_runtime::atomic_file;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
-use agent_swim::identity::{Identity, Membership, State};
+use agent_swim::identity::{Decision, Identity, Membership};
 use futures_util::FutureExt;
 use shared_api::conditions::Kind;
 use tokio::sync::watch;
@@ -19,12 +20,9 @@ use tokio::time::timeout;
 
 use super::build::Running;
 
-const ID_FILE: &str = "cluster-id";
-/// Has a line `ADDRESS NAME` for each of [`Membership::servers`].
-const SERVERS_FILE: &str = "cluster-servers";
 /// How long to wait for the cluster's ID: enough for an election and a write on a slow disk.
 const ASSIGNMENT_TIME_MAX: Duration = Duration::from_secs(10);
-/// A state in which the agent waits is reported after this time, since ordinary starts pass through such states.
+/// Advice is given after this time, since ordinary starts pass through the same situations.
 const REPORTED_AFTER: Duration = Duration::from_secs(10);
 const CONDITION_SUBJECT: &str = "cluster";
 
@@ -39,10 +37,11 @@ pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Membershi
     };
     let id = match raft {
         Some(raft) => raft.store().cluster_id()?,
-        None => read(ID_FILE)?.trim().parse().ok()?,
+        None => read(CLUSTER_ID_FILE)?.trim().parse().ok()?,
     };
-    let server = |line: &str| line.split_once(' ').and_then(|(at, name)| Some((name.to_owned(), at.parse().ok()?)));
-    let servers = read(SERVERS_FILE).unwrap_or_default().lines().filter_map(server).collect();
+    // 0.6.0 wrote a name after each address.
+    let server = |line: &str| line.split(' ').next()?.parse().ok();
+    let servers = read(CLUSTER_SERVERS_FILE).unwrap_or_default().lines().filter_map(server).collect();
     Some(Membership { cluster_id: id.to_string(), servers })
 }
 
@@ -55,7 +54,10 @@ pub(super) fn follow(
     tasks: &Tasks,
 ) {
     tasks.spawn_until_end("identity files", record(lan.identity(), config.data_dir.clone()));
-    tasks.spawn_until_end("identity advice", advise(lan.identity(), config.elects_itself()));
+    let (is_server, elects_itself) = (config.server, config.elects_itself());
+    let waiting = move |identity: &Identity| advice_for_waiting(identity, is_server, elects_itself);
+    tasks.spawn_until_end("identity advice", advise(lan.identity(), Kind::JoinFailed, waiting));
+    tasks.spawn_until_end("identity advice", advise(lan.identity(), Kind::TwoClusters, advice_for_two_clusters));
     let Some(raft) = raft else {
         return tasks.spawn_until_end("cluster ID", name_in_requests(lan.identity(), connections.clone()));
     };
@@ -79,9 +81,6 @@ pub(super) async fn begin(config: &Config, running: &Running) {
         // After a timeout the server joins anyway: another cluster shuts it out as soon as it announces its ID.
         let _ = timeout(ASSIGNMENT_TIME_MAX, running.lan.identity().wait_for(|it| it.membership.is_some())).await;
     }
-    if !raft.has_log() && config.bootstrap_snapshot.is_none() && !raft.starts_alone() {
-        running.lan.search().await;
-    }
     let identity = running.lan.identity();
     if !config.elects_itself() {
         running.workers.spawn_until_end("raft-bootstrap", found_together(bootstrap, identity));
@@ -91,7 +90,7 @@ pub(super) async fn begin(config: &Config, running: &Running) {
 }
 
 async fn found_alone(bootstrap: BootstrapCoordinator, mut identity: watch::Receiver<Identity>, is_dev: bool) {
-    if identity.wait_for(|it| it.state == State::Founding).await.is_err() {
+    if identity.wait_for(|it| it.decision == Decision::Found && it.conflict.is_none()).await.is_err() {
         return;
     }
     if is_dev {
@@ -106,12 +105,13 @@ async fn found_alone(bootstrap: BootstrapCoordinator, mut identity: watch::Recei
     bootstrap.form_alone().await;
 }
 
-/// Follows `bootstrap_expect`, except while the servers of a cluster that this server has seen may return.
+/// Follows `bootstrap_expect`, except while a cluster runs that this server joins.
 async fn found_together(bootstrap: BootstrapCoordinator, mut identity: watch::Receiver<Identity>) {
-    while identity.wait_for(|it| it.state != State::Joining).await.is_ok() {
+    let sees_cluster = |identity: &Identity| matches!(identity.decision, Decision::Wait | Decision::Join);
+    while identity.wait_for(|it| !sees_cluster(it)).await.is_ok() {
         tokio::select! {
             biased;
-            _ = identity.wait_for(|it| it.state == State::Joining) => {}
+            _ = identity.wait_for(sees_cluster) => {}
             () = bootstrap.clone().run() => return,
         }
     }
@@ -119,7 +119,7 @@ async fn found_together(bootstrap: BootstrapCoordinator, mut identity: watch::Re
 
 pub(super) fn is_passive(lan: &Gossip) -> agent_local::IsPassive {
     let identity = lan.identity();
-    Box::new(move || identity.borrow().state == State::Passive)
+    Box::new(move || identity.borrow().is_passive())
 }
 
 async fn announce(raft: Raft, pools: Vec<Gossip>) {
@@ -175,31 +175,65 @@ async fn record(mut identity: watch::Receiver<Identity>, data_dir: Option<PathBu
 
 fn write(data_dir: &Path, membership: Option<Membership>) -> std::io::Result<()> {
     let Some(Membership { cluster_id, servers }) = membership else {
-        return [ID_FILE, SERVERS_FILE].iter().try_for_each(|name| atomic_file::remove(&data_dir.join(name)));
+        return [CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE]
+            .iter()
+            .try_for_each(|name| atomic_file::remove(&data_dir.join(name)));
     };
-    let lines: String = servers.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
-    atomic_file::replace(&data_dir.join(SERVERS_FILE), lines.as_bytes())?;
-    atomic_file::replace(&data_dir.join(ID_FILE), format!("{cluster_id}\n").as_bytes())
+    let lines: String = servers.iter().map(|address| format!("{address}\n")).collect();
+    atomic_file::replace(&data_dir.join(CLUSTER_SERVERS_FILE), lines.as_bytes())?;
+    atomic_file::replace(&data_dir.join(CLUSTER_ID_FILE), format!("{cluster_id}\n").as_bytes())
 }
 
-/// Logs each state in which the agent waits or refuses for long, with its way out, and keeps a condition meanwhile.
-async fn advise(mut identity: watch::Receiver<Identity>, elects_itself: bool) {
+/// Logs advice that has applied for some time, and keeps a condition meanwhile.
+async fn advise(mut identity: watch::Receiver<Identity>, kind: Kind, advice_for: impl Fn(&Identity) -> Option<String>) {
     loop {
-        let Identity { state, cause, .. } = identity.borrow_and_update().clone();
-        // Any other server is meant to wait for a leader, and logs its own advice if there is none.
-        let is_unusual = elects_itself || state != State::Joining;
-        let has_ended = |identity: &Identity| identity.state != state;
-        if timeout(REPORTED_AFTER, identity.wait_for(has_ended)).await.is_err()
-            && let Some(advice) = state.way_out(&cause).filter(|_| is_unusual)
+        let advice = advice_for(&identity.borrow_and_update());
+        let has_ended = |identity: &Identity| advice_for(identity) != advice;
+        if let Some(advice) = &advice
+            && timeout(REPORTED_AFTER, identity.wait_for(has_ended)).await.is_err()
         {
             tracing::warn!(name: EXPLAINED, target: "agent", "{advice}");
-            conditions::set(Kind::JoinFailed, CONDITION_SUBJECT, || advice.clone());
+            conditions::set(kind, CONDITION_SUBJECT, || advice.clone());
         }
         if identity.wait_for(has_ended).await.is_err() {
             return;
         }
-        conditions::clear(Kind::JoinFailed, CONDITION_SUBJECT);
+        conditions::clear(kind, CONDITION_SUBJECT);
     }
+}
+
+/// No step needs a token at an agent without a leader, which could not resolve it.
+fn advice_for_waiting(identity: &Identity, is_server: bool, elects_itself: bool) -> Option<String> {
+    let Identity { decision, other, conflict, membership, .. } = identity;
+    let is_empty_server = is_server && membership.is_none();
+    let step = format!("if that cluster is meant, run the command join on {other}, with the address of this agent");
+    Some(match (conflict, decision) {
+        (Some(conflict), _) => conflict.to_string(),
+        (_, Decision::Refuse) => format!(
+            "no server of this client answers, and its join addresses lead to no other; {step}, or put those servers \
+             into its retry_join and restart it"
+        ),
+        (_, Decision::Wait) if !is_server || (is_empty_server && !other.is_empty()) => {
+            format!("this agent waits a minute for its own servers, before it follows another cluster; {step}")
+        }
+        // Any other server is meant to wait for a leader, and logs its own advice if there is none.
+        (_, Decision::Join) if is_empty_server && elects_itself => format!(
+            "this server founds no cluster, since {other} runs with one, and waits for its leader; to replace that \
+             cluster, stop all servers of the old one"
+        ),
+        _ => return None,
+    })
+}
+
+fn advice_for_two_clusters(Identity { clusters, .. }: &Identity) -> Option<String> {
+    (clusters.len() > 1).then(|| {
+        format!(
+            "the join addresses lead to different clusters, which never merge: {}; if one is a mistake, stop each of \
+             its servers, move its data directory aside, and start it without bootstrap; to keep both, correct \
+             retry_join",
+            clusters.join(", and ")
+        )
+    })
 }
 
 /// Stops a server whose data directory is a copy of another voter's, for good: once the original is down, the copy

@@ -7,7 +7,6 @@ mod auto_reload;
 mod bootstrap_snapshot;
 mod build;
 mod certificates;
-mod cluster_merge;
 mod control;
 mod coordinate_updates;
 mod descriptors;
@@ -28,6 +27,7 @@ mod servers;
 mod shutdown;
 pub mod signals;
 mod start_context;
+mod start_over;
 mod systemd;
 mod tags;
 mod trial;
@@ -35,6 +35,7 @@ mod watch_api;
 mod web_ui;
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -59,7 +60,6 @@ use shared_events::{AgentEvent, Pool};
 use shared_files::{Access, IfExists};
 
 use self::build::{Running, build};
-use self::cluster_merge::ClusterMerge;
 use self::control::{Refused, Request};
 use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
@@ -150,6 +150,7 @@ fn open_and_run(
         tokens: tokens(&config),
         session_timers: SessionTimers::default(),
         replies: Arc::default(),
+        started_over: Default::default(),
         logs,
         telemetry,
         systemd: Systemd::from_environment(),
@@ -321,12 +322,11 @@ async fn try_serve(
                 start.logs.print_line(agent_http::metrics_text(&running.api.context).await.trim_end());
                 continue;
             }
-            Next::MergeClusters(merge) => {
-                if !cluster_merge::close_if_unused(&start.config, &running).await {
-                    merge.ask_peer(&running);
+            Next::StartOver(peer) => {
+                if !start_over::close_if_unused(&start.config, &mut running).await {
                     continue;
                 }
-                running = merge.start_over(&mut start, running, &tasks).await?;
+                running = start_over::restart(&mut start, running, peer, &tasks).await?;
                 config = start.config.clone();
                 if was_reloaded && let Err(error) = reload(&mut config, &start, arguments, &mut running).await {
                     error.report(&running.api);
@@ -380,7 +380,7 @@ fn start_retry_join(config: &Config, running: &Running) {
 enum Next {
     PrintMetrics,
     End(Cause),
-    MergeClusters(ClusterMerge),
+    StartOver(SocketAddr),
     Reload(Option<tokio::sync::oneshot::Sender<Result<(), Refused>>>),
 }
 
@@ -401,9 +401,8 @@ async fn wait(running: &mut Running, signals: &mut Signals, tasks: &Tasks) -> Ne
         Some(request) = running.requests.recv() => match request {
             Request::Leave { lose_quorum, answer } => Next::End(Cause::Leave { lose_quorum, answer }),
             Request::Reload { answer } => Next::Reload(Some(answer)),
-            Request::MergeClusters(merge) => Next::MergeClusters(merge),
         },
-        Some(merge) = ClusterMerge::requested_by_gossip(&mut running.merge_requests) => Next::MergeClusters(merge),
+        Some(peer) = start_over::requested(&mut running.start_overs) => Next::StartOver(peer),
     }
 }
 

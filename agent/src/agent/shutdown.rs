@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use agent_config::Config;
 use agent_raft::{ChangeError, Operation};
-use agent_swim::identity::State;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{AgentEvent, MemberStatus, RaftState, Role};
 use tokio::sync::oneshot;
@@ -127,7 +126,7 @@ impl Running {
         }
         self.local.stop_sync().await;
         // The node ID of a passive agent may be that of another server.
-        if self.lan.identity().borrow().state != State::Passive {
+        if !self.lan.identity().borrow().is_passive() {
             self.promote_heir().await;
             self.leave_raft().await;
         }

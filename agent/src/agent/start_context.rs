@@ -47,6 +47,8 @@ pub(super) struct StartContext {
     pub logs: Logs,
     pub telemetry: Telemetry,
     pub systemd: Systemd,
+    /// Tells an operator's `join`, which outlasts the restart, that this server has started over and met its peer.
+    pub started_over: tokio::sync::watch::Sender<()>,
 }
 
 impl StartContext {

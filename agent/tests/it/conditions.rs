@@ -287,6 +287,8 @@ fn a_new_cluster_with_a_restart_port_checks_and_a_weak_console_has_none() {
     let data = format!("-data-dir={}", dirs[3].path().join("data").display());
     let join = format!("-retry-join={}", servers[follower].address);
     let client = Agent::start(dirs[3].path(), &["-node=client", &data, &join, ACL, AGENT_TOKEN]);
+    // Until then its requests have no mark of the console.
+    eventually("the client's cluster", || dirs[3].path().join("data/cluster-id").exists(), |exists| *exists);
     let ask_as_console = |target: &str| {
         let headers = format!("User-Agent: {CONSOLE_USER_AGENT}\r\n");
         let answer = http_request_with(&client.http(), &format!("GET {target}"), &headers, "", Duration::from_secs(60));

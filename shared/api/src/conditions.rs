@@ -133,6 +133,8 @@ kinds! {
     NodeNameConflict = "node-name-conflict", Warning;
     /// The subject is a server of another cluster, which the agent keeps out.
     Stranger = "stranger", Warning;
+    /// Two running clusters are at the agent's join addresses, or one that is not its own.
+    TwoClusters = "two-clusters", Critical;
     /// The name servers of the agent's host are silent, or fail.
     NameServer = "name-server", Warning;
     /// `retry_join` has not succeeded yet. The subject is the pool: `LAN` or `WAN`.

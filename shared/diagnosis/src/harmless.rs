@@ -40,6 +40,7 @@ const HARMLESS: &[(&str, &str)] = &[
     // Another rule reports the flag `bootstrap`.
     ("BootstrapExpect is set to 1", ""),
     ("bootstrap = true", ""),
+    ("bootstrap is set, and retry_join", ""),
 ];
 
 /// The starts of the lines about agents that come and go. They repeat with each restart, which other rules report.

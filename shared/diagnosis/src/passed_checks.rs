@@ -52,7 +52,15 @@ pub fn passed_checks(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
     let checks = facts.survey.checks.filter(|count| *count > 0 && facts.checks.is_empty() && facts.is_view_current());
     let lines = [
         unless(
-            &[TwoLeaders, StateDiffers, ServerUnreachable, FollowerLagging, FrequentElections, ServerOfAnotherCluster],
+            &[
+                TwoLeaders,
+                StateDiffers,
+                ServerUnreachable,
+                FollowerLagging,
+                FrequentElections,
+                TwoClusters,
+                ServerOfAnotherCluster,
+            ],
             raft(facts),
         ),
         unless(&[GossipUdpBlocked, WrongSuspicions, MembershipMismatch, PathFailed], gossip(facts)),

@@ -178,15 +178,15 @@ pub(super) fn bootstrap_flag(facts: &Facts<'_>) -> Vec<Finding> {
     let servers = facts.servers.iter().filter_map(|row| ConsulServer::from_member(facts.member(&row.node)?));
     let flagged = servers.filter(|server| server.is_alive() && server.tags.is_bootstrap);
     let flagged: Vec<&str> = flagged.map(|server| server.member.name.as_str()).collect();
-    let (severity, evidence) = match flagged.len() {
+    let evidence = match flagged.len() {
         1 if facts.servers.len() > 1 => {
-            (Advice, t!("it runs with `bootstrap`: with an empty data directory it would form a second cluster"))
+            t!("it runs with `bootstrap`: with an empty data directory it would form a second cluster")
         }
-        2.. => (Warning, t!("each runs with `bootstrap`, and so forms a cluster of its own")),
+        2.. => t!("each runs with `bootstrap`, and so forms a cluster of its own"),
         _ => return Vec::new(),
     };
     let fix = t!("replace `bootstrap` by `bootstrap_expect` with the number of servers");
-    vec![Finding::new(severity, &names(flagged), evidence, fix).listed("config")]
+    vec![Finding::new(Warning, &names(flagged), evidence, fix).listed("config")]
 }
 
 pub(super) fn frequent_elections(facts: &Facts<'_>) -> Vec<Finding> {

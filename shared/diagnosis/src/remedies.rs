@@ -19,6 +19,7 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         Kind::NodeIdConflict => t!("two agents have one node ID"),
         Kind::NodeNameConflict => t!("two agents have this name"),
         Kind::Stranger => t!("it is a server of another cluster, and is shut out"),
+        Kind::TwoClusters => t!("its join addresses lead to two clusters"),
         Kind::NameServer => t!("the name servers of its host fail, so checks, joins and watches by host name do too"),
         Kind::JoinFailed => t!("it cannot join"),
         Kind::UdpBlocked => t!("gossip with it works over TCP and not over UDP"),
@@ -76,6 +77,9 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         Kind::NodeNameConflict => t!("give one of them another `node_name`"),
         Kind::Stranger => t!(
             "stop it, or correct its `retry_join`; to make it a server of this cluster, move its data directory aside and start this version without `-dev` and `bootstrap`"
+        ),
+        Kind::TwoClusters => t!(
+            "stop the servers of the wrong cluster, move their data directories aside, and start them without `bootstrap`; to keep both, correct `retry_join`"
         ),
         Kind::NameServer => t!("check the name servers in its /etc/resolv.conf, and the path to them"),
         Kind::JoinFailed => {

@@ -66,6 +66,7 @@ rules! {
     NoLeader = "no-leader", quorum::no_leader;
     TwoLeaders = "two-leaders", quorum::two_leaders;
     StateDiffers = "state-differs", replicas::state_differs;
+    TwoClusters = "two-clusters" => TwoClusters;
     ServerOfAnotherCluster = "server-of-another-cluster" => Stranger;
     DnsRecursorFailing = "dns-recursor-failing" => NameServer | Recursor;
     JoinFailed = "join-failed" => JoinFailed;

@@ -104,9 +104,9 @@ impl<'a> ServerTags<'a> {
     }
 }
 
-/// Tags that Quorate adds to Consul's. Consul's API does not show them.
+/// Tags that Quorate adds to Consul's. Consul's API does not show them. Only earlier releases send the last three.
 pub const ADDED_TAGS: [&str; 9] =
-    ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, MOVED_TO_TAG, AWAITS_TAG, PROVISIONAL_TAG];
+    ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, "moved_to", "awaits", "provisional"];
 
 /// The tag with the ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
 pub const CLUSTER_TAG: &str = "cluster";
@@ -114,18 +114,14 @@ pub const CLUSTER_TAG: &str = "cluster";
 /// The value of [`CLUSTER_TAG`] on a server that has started with state, but without an ID.
 pub const UNASSIGNED_CLUSTER: &str = "unassigned";
 
-/// The tag in which a server without Raft state announces the ID of the cluster at its join addresses. No other cluster
+/// The tag in which a server without Raft state announces the ID of the cluster that it has chosen. No other cluster
 /// adds that server.
 pub const JOINS_TAG: &str = "joins";
 
-/// The tag with the cluster that an operator's join has moved a client to.
-pub const MOVED_TO_TAG: &str = "moved_to";
-
-/// The tag with the name of a wiped server that must not found a cluster, since other servers have the data of its own.
-pub const AWAITS_TAG: &str = "awaits";
-
-/// A tag of the servers of 0.5.0.
-const PROVISIONAL_TAG: &str = "provisional";
+/// The value of [`JOINS_TAG`] while a server has found no cluster at its join addresses.
+pub const JOINS_NONE: &str = "none";
+/// Its value after the cluster that had answered there has stopped.
+pub const JOINS_LOST: &str = "lost";
 
 /// Marks a `-dev` server. Before 0.5.0, only a `-dev` server without a data directory had this tag.
 pub const DEV_TAG: &str = "in_memory";

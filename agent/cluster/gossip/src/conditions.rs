@@ -1,5 +1,6 @@
 //! Sets the agent's conditions from a pool's notices, and clears those about a member when that member joins.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -60,6 +61,12 @@ fn note_event(event: &LogEvent) {
         }
         _ => {}
     }
+}
+
+/// Updates the conditions of this pool's strangers, which are given by name with their evidence.
+pub(super) fn note_strangers(before: &BTreeMap<String, String>, now: &BTreeMap<String, String>) {
+    before.keys().filter(|name| !now.contains_key(*name)).for_each(|name| conditions::clear(Kind::Stranger, name));
+    now.iter().for_each(|(name, evidence)| conditions::set(Kind::Stranger, name, || evidence.clone()));
 }
 
 pub(super) fn kind_of(rejection: &Rejection) -> Option<Kind> {

@@ -23,7 +23,7 @@ impl Gossip {
             members: watch::channel(Arc::default()).1,
             stats: watch::channel(Stats::default()).1,
             name: name.to_owned(),
-            merge_requests: watch::channel(None).1,
+            start_overs: watch::channel(None).1,
             direct: broadcast::Sender::new(1),
             has_state: Arc::default(),
             snapshot_writer: None,

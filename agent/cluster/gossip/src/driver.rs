@@ -18,9 +18,9 @@ use agent_swim::identity::Identity;
 use agent_swim::key_query::KeyAction;
 use agent_swim::name::Name;
 use agent_swim::query::ReplyTo;
-use agent_swim::{Input, LogEvent, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
+use agent_swim::{Input, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
 use shared_api::coordinate::Coordinate;
-use shared_events::{MemberEvent, MemberState};
+use shared_events::{MemberEvent, MemberState, RaftState};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::sleep;
@@ -31,7 +31,6 @@ use super::keys::KeyOperations;
 use super::log_lines::{self, Scope};
 use super::request::{PendingReplies, PoolCoordinates, Request};
 use super::serf_events::{SerfEvent, SerfEventSender};
-use super::stranger_watch::Stranger;
 use super::streams::{StreamContext, StreamEvent, listen, run_dial};
 use super::tcp::{INVALID_MESSAGE, LABELLED_MESSAGE};
 use super::traffic::{LABELLED, Traffic};
@@ -59,9 +58,9 @@ pub(super) struct DriverParts {
     pub(super) identity: watch::Sender<Identity>,
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
-    pub(super) merges: watch::Sender<Option<SocketAddr>>,
+    pub(super) start_over: watch::Sender<Option<SocketAddr>>,
     pub(super) direct: broadcast::Sender<Vec<u8>>,
-    pub(super) strangers: mpsc::Sender<Stranger>,
+    pub(super) raft: Option<watch::Receiver<RaftState>>,
     pub(super) requests: mpsc::Receiver<Request>,
 }
 
@@ -77,9 +76,9 @@ pub(super) struct Driver {
     stats: watch::Sender<Stats>,
     member_events: mpsc::Sender<MemberEvent>,
     member_events_dropped: u64,
-    merges: watch::Sender<Option<SocketAddr>>,
+    start_over: watch::Sender<Option<SocketAddr>>,
     direct: broadcast::Sender<Vec<u8>>,
-    strangers: mpsc::Sender<Stranger>,
+    raft: Option<watch::Receiver<RaftState>>,
     tasks: Tasks,
     pending_replies: PendingReplies,
     /// Replies to streams that peers opened.
@@ -122,8 +121,8 @@ impl Driver {
             stats: parts.stats,
             member_events: parts.member_events,
             member_events_dropped: 0,
-            merges: parts.merges,
-            strangers: parts.strangers,
+            start_over: parts.start_over,
+            raft: parts.raft,
             direct: parts.direct,
             tasks: tasks.clone(),
             pending_replies: PendingReplies::default(),
@@ -162,6 +161,7 @@ impl Driver {
             }
             self.perform(&mut out).await;
         }
+        super::conditions::note_strangers(&self.identity.borrow().strangers, &BTreeMap::new());
         if !self.has_left {
             log_lines::stopped_without_leave(self.scope);
         }
@@ -198,6 +198,7 @@ impl Driver {
         match event {
             StreamEvent::Request { stream, from, received, reply } => {
                 self.stream_replies.insert(stream, reply);
+                self.swim.has_leader = self.raft.as_ref().is_some_and(|state| state.borrow().confirmed);
                 self.swim.handle(now, Input::StreamRequest { stream, from, bytes: &received.bytes }, out);
             }
             StreamEvent::DialAnswered { dial, received } => {
@@ -251,9 +252,7 @@ impl Driver {
             log_lines::notice(self.scope, notice);
             super::conditions::note(notice);
         }
-        if std::mem::take(&mut out.identity_changed) {
-            self.identity.send_replace(self.swim.identity());
-        }
+        self.publish(self.swim.identity());
         if std::mem::take(&mut out.members_changed) {
             self.members.send_replace(Arc::new(self.swim.member_states()));
         }
@@ -261,6 +260,13 @@ impl Driver {
         self.stats.send_if_modified(|known| std::mem::replace(known, stats) != stats);
         for notice in out.notices.drain(..) {
             self.dispatch(notice);
+        }
+    }
+
+    fn publish(&self, identity: Identity) {
+        if *self.identity.borrow() != identity {
+            super::conditions::note_strangers(&self.identity.borrow().strangers, &identity.strangers);
+            self.identity.send_replace(identity);
         }
     }
 
@@ -277,16 +283,7 @@ impl Driver {
             // An error is ignored: it means that nobody reads direct messages, as in the WAN pool.
             Notice::Direct(payload) => drop(self.direct.send(payload)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
-            Notice::Log(LogEvent::Stranger { name, address, reason }) => {
-                let name = name.to_string();
-                let stranger = Stranger { name, address, reason, refused_at: clock::now(), unanswered_pings: 0 };
-                // If the queue is full, this refusal is dropped: the queue already holds as many servers of other
-                // clusters as can be watched.
-                let _ = self.strangers.try_send(stranger);
-            }
-            Notice::MergeRequested { peer } => {
-                self.merges.send_replace(Some(peer));
-            }
+            Notice::StartOver { peer } => drop(self.start_over.send_replace(Some(peer))),
             // A server with Raft state keeps running after a lost vote on its name: Raft knows servers by their IDs,
             // and may need this one for its quorum.
             Notice::NameConflictLost { .. } if self.has_state.load(Ordering::Relaxed) => tracing::error!(

@@ -2,24 +2,32 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use agent_runtime::conditions::EXPLAINED;
 use agent_swim::admission::Rejection;
-use agent_swim::{JoinCause, PushPullError};
+use agent_swim::cluster::Server;
+use agent_swim::{JoinCause, Operation, PushPullError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use shared_api::conditions::Kind;
-use shared_events::Pool;
+use shared_events::{MemberState, MemberStatus, Pool};
 use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
 
 use super::keyring::DecryptError;
 use super::request::Request;
 use super::{Gossip, conditions, log_lines, resolve};
 
+/// Time for a server to start over and join.
+pub const START_OVER_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// Result of a join with several addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JoinOutcome {
     pub contacted: usize,
+    /// The addresses that were tried.
+    pub addresses: Vec<SocketAddr>,
     /// One error for each failed address, with Consul's text.
     pub errors: Vec<String>,
     /// Set when a HashiCorp server of the same datacenter was found. This server has no state, and must stop.
@@ -28,8 +36,8 @@ pub struct JoinOutcome {
     pub has_unreachable: bool,
     /// Some address belongs to another cluster, which is no reason for this server to stop.
     pub has_met_stranger: bool,
-    /// The other cluster that was met is one of `-dev` agents.
-    pub has_met_dev_cluster: bool,
+    /// A server of that cluster, if one is known.
+    pub stranger: Option<Box<Server>>,
     /// The cause for which an agent has refused this one, and its error.
     pub refusal: Option<(Kind, String)>,
 }
@@ -61,30 +69,49 @@ pub(super) enum JoinError {
     ForeignServer(Rejection),
     /// The pool is that of another cluster.
     #[error("{text}")]
-    Stranger { text: String, is_dev: bool },
+    Stranger { text: String, server: Option<Box<Server>> },
 }
 
 impl Gossip {
-    /// Joins `host`, `host:port` or `[v6]:port`; without a port, the pool's own is used.
+    /// Makes a round of `retry_join`. An address is `host`, `host:port` or `[v6]:port`; without a port, the pool's own
+    /// is used.
     pub fn join(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
-        self.join_hosts(addresses, JoinCause::Routine).boxed()
+        Box::pin(async move {
+            let joined = self.join_hosts(addresses, JoinCause::Configured).await;
+            let addresses = joined.addresses.clone();
+            self.perform(Operation::EndJoinRound { addresses, have_all_answered: !joined.has_unreachable }).await;
+            joined
+        })
     }
 
-    /// Like [`Self::join`], for an operator's request. Such a join can also move a client to another cluster while it
-    /// still waits for the servers of its own.
+    /// Joins addresses that neither the configuration nor an operator has named.
+    pub fn join_unasked(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
+        self.join_hosts(addresses, JoinCause::Rejoin).boxed()
+    }
+
+    /// Joins an address for an operator. That moves a client whose servers do not answer, and lets a server at either
+    /// end start over if its cluster is unused. The join succeeds if the one at that address returns.
     pub fn join_by_operator(&self, address: String) -> BoxFuture<'_, JoinOutcome> {
-        self.join_hosts(vec![address], JoinCause::Operator).boxed()
+        Box::pin(async move {
+            let mut joined = self.join_hosts(vec![address], JoinCause::Operator).await;
+            let founder = joined.stranger.as_ref().filter(|it| it.is_founder && self.pool == Pool::Lan);
+            if let Some(founder) = founder.filter(|_| self.has_state.load(Ordering::Relaxed)) {
+                let is_back = |it: &MemberState| {
+                    it.status == MemberStatus::Alive
+                        && it.address.parse() == Ok(founder.address.ip())
+                        && it.port == founder.address.port()
+                };
+                let mut members = self.members();
+                let returned = timeout(START_OVER_TIME_MAX, members.wait_for(|all| all.iter().any(is_back))).await;
+                joined.contacted += usize::from(returned.is_ok_and(|members| members.is_ok()));
+            }
+            joined
+        })
     }
 
-    /// Like [`Self::join`], for a client all of whose join addresses have led to another cluster.
-    pub fn join_sole_addresses(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
-        self.join_hosts(addresses, JoinCause::SoleAddresses).boxed()
-    }
-
-    /// Watches the gossip address of the latest member of another cluster for which this server should give up its own
-    /// cluster and start over.
-    pub fn merge_requests(&self) -> watch::Receiver<Option<SocketAddr>> {
-        self.merge_requests.clone()
+    /// Watches the gossip address of the latest server for whose cluster this server should start over.
+    pub fn start_overs(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.start_overs.clone()
     }
 
     async fn join_hosts(&self, hosts: Vec<String>, cause: JoinCause) -> JoinOutcome {
@@ -102,7 +129,8 @@ impl Gossip {
             joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
             joined.has_unreachable |= outcome.has_unreachable;
             joined.has_met_stranger |= outcome.has_met_stranger;
-            joined.has_met_dev_cluster |= outcome.has_met_dev_cluster;
+            joined.stranger = joined.stranger.or(outcome.stranger);
+            joined.addresses.extend(outcome.addresses);
             joined.refusal = joined.refusal.or(outcome.refusal);
         }
         let number_of_nodes = joined.contacted;
@@ -131,8 +159,10 @@ impl Gossip {
                 return joined;
             }
         };
-        for to in resolved {
-            let Err(error) = self.join_address(to, cause).await else {
+        joined.addresses.clone_from(&resolved);
+        let outcomes = join_all(resolved.iter().map(|to| self.join_address(*to, cause))).await;
+        for (to, outcome) in resolved.into_iter().zip(outcomes) {
+            let Err(error) = outcome else {
                 joined.contacted += 1;
                 continue;
             };
@@ -143,9 +173,9 @@ impl Gossip {
                     joined.refusal = Some((*kind, format!("Failed to join {}: {text}", to.ip())));
                 }
                 JoinError::ForeignServer(rejection) => joined.foreign_server = Some(rejection.to_string()),
-                JoinError::Stranger { is_dev, .. } => {
+                JoinError::Stranger { server, .. } => {
                     joined.has_met_stranger = true;
-                    joined.has_met_dev_cluster |= is_dev;
+                    joined.stranger.clone_from(server);
                 }
             }
             let error = format!("Failed to join {}: {error}", to.ip());
@@ -171,10 +201,10 @@ impl Gossip {
                     JoinError::ForeignServer(rejection)
                 }
                 PushPullError::Rejected(Rejection::OtherCluster(server)) => {
-                    JoinError::Stranger { text, is_dev: server.is_dev }
+                    JoinError::Stranger { text, server: Some(server) }
                 }
                 PushPullError::Rejected(Rejection::ForeignServer { .. } | Rejection::Original { .. })
-                | PushPullError::Preflight(_) => JoinError::Stranger { text, is_dev: false },
+                | PushPullError::Preflight(_) => JoinError::Stranger { text, server: None },
                 _ => JoinError::Unreachable(text),
             }
         })

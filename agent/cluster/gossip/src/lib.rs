@@ -26,7 +26,6 @@ mod resolve;
 mod serf_events;
 pub mod snapshot;
 pub mod snapshot_format;
-mod stranger_watch;
 mod streams;
 mod tcp;
 #[cfg(test)]
@@ -52,7 +51,7 @@ pub use coordinates::Distances;
 pub use direct::DIRECT_BYTES_MAX;
 use driver::{Driver, DriverParts};
 use futures_util::future::BoxFuture;
-pub use join::JoinOutcome;
+pub use join::{JoinOutcome, START_OVER_TIME_MAX};
 use keyring::Keyring;
 use keys::KeyOperations;
 use log_lines::Scope;
@@ -62,7 +61,7 @@ pub use rejoin::{ForeignServerError, Rejoined};
 use request::Request;
 use serf_events::SerfEventSender;
 pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
-use shared_events::{MemberEvent, MemberState, Pool};
+use shared_events::{MemberEvent, MemberState, Pool, RaftState};
 use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -100,6 +99,9 @@ pub struct Options {
     pub admission: Option<AdmissionPolicy>,
     /// The cluster that this agent belonged to before its start.
     pub membership: Option<Membership>,
+    pub has_join_addresses: bool,
+    /// The state of Raft, on a server.
+    pub raft: Option<watch::Receiver<RaftState>>,
     /// Stores the members for the next start.
     pub snapshot: Option<snapshot::Options>,
 }
@@ -139,7 +141,7 @@ pub struct Gossip {
     identity: watch::Receiver<Identity>,
     stats: watch::Receiver<Stats>,
     name: String,
-    merge_requests: watch::Receiver<Option<SocketAddr>>,
+    start_overs: watch::Receiver<Option<SocketAddr>>,
     direct: broadcast::Sender<Vec<u8>>,
     has_state: Arc<AtomicBool>,
     snapshot_writer: Option<snapshot::Handle>,
@@ -179,13 +181,12 @@ impl Gossip {
                 .snapshot
                 .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
             let has_state = Arc::<AtomicBool>::default();
-            let (merges, merge_requests) = watch::channel(None);
+            let (start_over, start_overs) = watch::channel(None);
             let direct = broadcast::Sender::new(direct::WAITING_MAX);
-            let (strangers, refusals) = mpsc::channel(stranger_watch::STRANGERS_MAX);
             let parts = DriverParts {
-                strangers,
+                raft: options.raft,
                 direct: direct.clone(),
-                merges,
+                start_over,
                 has_state: Arc::clone(&has_state),
                 swim,
                 initial_output,
@@ -203,7 +204,7 @@ impl Gossip {
                 requests,
             };
             Driver::start(parts, tasks).await;
-            let gossip = Self {
+            Ok(Self {
                 pool: options.pool,
                 scope,
                 local: bound,
@@ -213,14 +214,12 @@ impl Gossip {
                 identity,
                 stats,
                 name: options.name,
-                merge_requests,
+                start_overs,
                 direct,
                 has_state,
                 snapshot_writer,
                 previous_nodes,
-            };
-            tasks.spawn_until_end("gossip-strangers", stranger_watch::run(gossip.clone(), refusals));
-            Ok(gossip)
+            })
         })
     }
 
@@ -232,16 +231,6 @@ impl Gossip {
     /// Announces the cluster ID of this server, and keeps the servers of other clusters out from now on.
     pub async fn announce_cluster(&self, id: String) {
         self.perform(Operation::AnnounceCluster(id)).await;
-    }
-
-    /// Lets this server without state search for a cluster. [`Self::identity`] has the result.
-    pub async fn search(&self) {
-        self.perform(Operation::Search).await;
-    }
-
-    /// Lets a search end early, since an agent has answered at each join address.
-    pub async fn shorten_search(&self) {
-        self.perform(Operation::ShortenSearch).await;
     }
 
     async fn perform(&self, operation: Operation) {
@@ -328,9 +317,7 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
     if let Some(policy) = &options.admission {
         swim.set_admission_policy(policy.clone());
     }
-    if let Some(membership) = options.membership.clone() {
-        swim.restore_cluster(clock::now(), membership);
-    }
+    swim.start_identity(clock::now(), options.membership.clone(), options.has_join_addresses, &mut output);
     swim.restore_clocks(clocks.member, clocks.event, clocks.query);
     (swim, output)
 }

@@ -116,7 +116,7 @@ impl Gossip {
         // Cannot fail: the snapshot's parser has checked the address.
         let Ok(to) = node.address.parse() else { return Ok(Rejoined::Nobody) };
         log_lines::rejoining(self.scope, node);
-        let Err(error) = self.join_address(to, JoinCause::Routine).await else {
+        let Err(error) = self.join_address(to, JoinCause::Rejoin).await else {
             log_lines::rejoined(self.scope, node);
             return Ok(Rejoined::Pool);
         };

@@ -23,6 +23,8 @@ fn options(name: &str) -> Options {
         coordinates: true,
         admission: None,
         membership: None,
+        has_join_addresses: false,
+        raft: None,
         snapshot: None,
     }
 }
@@ -46,9 +48,10 @@ async fn pool_on_the_default_bind_address_supports_ipv6() {
         pool.push((Gossip::open(options, &tasks, sender).await.expect("free ports"), notices));
     }
     let port = pool[0].0.local.port();
+    let address = SocketAddr::new(ip, port);
     assert_eq!(
-        pool[1].0.join(vec![SocketAddr::new(ip, port).to_string()]).await,
-        JoinOutcome { contacted: 1, ..JoinOutcome::default() }
+        pool[1].0.join(vec![address.to_string()]).await,
+        JoinOutcome { contacted: 1, addresses: vec![address], ..JoinOutcome::default() }
     );
     for (gossip, _) in &pool {
         eventually("both see both", gossip, &[("one", MemberStatus::Alive), ("two", MemberStatus::Alive)]).await;
@@ -74,7 +77,7 @@ async fn pool_of_one_can_join_itself() {
     let (gossip, mut notices) = open("one", &tasks).await;
     assert!(matches!(notices.recv().await, Some(MemberEvent::Joined(report)) if report.state.name == "one"));
     let joined = gossip.join(vec!["127.0.0.1".to_owned()]).await;
-    assert_eq!(joined, JoinOutcome { contacted: 1, ..JoinOutcome::default() });
+    assert_eq!(joined, JoinOutcome { contacted: 1, addresses: vec![gossip.local], ..JoinOutcome::default() });
     gossip.leave().await;
     assert!(matches!(notices.recv().await, Some(MemberEvent::Leaving(_))));
     assert!(matches!(notices.recv().await, Some(MemberEvent::Left(_))));

@@ -13,12 +13,12 @@ use shared_events::{MemberEvent, MemberReport, Pool, Provenance};
 use shared_go::network::Network;
 use shared_time::Moment;
 
+use super::cluster::{Cluster, Server};
 use super::codec::{Alive, State};
-use super::identity;
+use super::identity::Conflict;
 use super::join::JoinCause;
 use super::liveness_check::Liveness;
 use super::member::{Member, to_tags};
-use super::strangers::{Cluster, Server};
 use super::{LogEvent, Notice, Output, Swim};
 
 /// Limit on remembered reports.
@@ -64,14 +64,14 @@ pub enum Rejection {
     ForeignServer { name: String, datacenter: String },
     #[error(
         "Member '{}' is a server of another cluster, and two clusters never merge: {}; to replace one cluster by the \
-         other, stop all servers of the old one and run the command join, for a -dev cluster on the client; to add a \
-         server to the other cluster, move its data directory aside, and start it without bootstrap",
+         other, stop all servers of the old one and run the command join on a new one with each client's address; to \
+         add a server to the other cluster, move its data directory aside, and start it without bootstrap",
         .0.name,
         .0.cluster
     )]
     OtherCluster(Box<Server>),
     /// This server's data directory is a copy of that of the pool's only server, which is still running.
-    #[error("{}", identity::State::Copy.way_out(.name).unwrap_or_default())]
+    #[error("{}", Conflict::Copy(.name.clone()))]
     Original { name: String },
     /// A server that may be of another cluster does not answer, and its pool does not suspect it yet. If it has ended,
     /// a later attempt finds it suspect.
@@ -95,17 +95,6 @@ pub(super) enum Exchange {
     OwnJoin,
     TheirJoin,
     AntiEntropy,
-}
-
-impl Exchange {
-    /// The address of the peer, if this is the preflight of a join that an operator has asked for at either agent.
-    pub(super) fn peer_of_operator(self, members: &[(Alive<'_>, State)]) -> Option<SocketAddr> {
-        match (self, members) {
-            (Self::OwnPreflight { to, cause: JoinCause::Operator }, _) => Some(to),
-            (Self::TheirPreflight { is_by_operator: true }, [(sender, _)]) => Some(sender.address),
-            _ => None,
-        }
-    }
 }
 
 impl AdmissionPolicy {
@@ -191,14 +180,11 @@ impl Swim {
         if self.members.get(alive.node).is_some_and(|member| *member.meta == *alive.meta) {
             return true;
         }
-        let tags = to_tags(alive.meta);
-        match policy.check(alive.node, &tags) {
-            Ok(()) => self.admits_cluster(now, alive, out),
-            Err(rejection) => {
-                self.reject(now, alive, &rejection, out);
-                false
-            }
+        let outcome = policy.check(alive.node, &to_tags(alive.meta));
+        if !self.admits_cluster(now, alive) {
+            return false;
         }
+        outcome.inspect_err(|rejection| self.reject(now, alive, rejection, out)).is_ok()
     }
 
     /// Whether alive messages from this sender are processed. Consul: other messages are processed from any network.
@@ -220,11 +206,7 @@ impl Swim {
         liveness: Option<&Liveness>,
         out: &mut Output,
     ) -> Result<(), Rejection> {
-        self.check_pool(now, members, exchange, liveness, out)?;
-        self.find_join_targets(members, exchange, out);
-        if let Some(peer) = exchange.peer_of_operator(members) {
-            self.release_wiped_server(peer, out);
-        }
+        self.check_pool(members, exchange, liveness)?;
         let claim = self.check_claims(now, members, exchange, liveness, out);
         // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
         let is_join = matches!(exchange, Exchange::OwnJoin | Exchange::TheirJoin);
@@ -248,7 +230,7 @@ impl Swim {
             Rejection::OtherCluster(server) => Some(server.cluster.to_string()),
             // A HashiCorp server is reported as belonging to another cluster only once this server has a cluster. Until
             // then, gossip may still list the servers that this one replaces.
-            Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul.to_string()),
+            Rejection::ForeignServer { .. } if self.choice.own.is_some() => Some(Cluster::Consul.to_string()),
             _ => None,
         };
         self.counters.strangers_refused += u64::from(stranger.is_some());
@@ -265,20 +247,22 @@ impl Swim {
         reported.insert(alive.node.to_owned(), now);
         let reason = rejection.to_string();
         let name = alive.node.into();
-        let is_namesake = self.members.get(alive.node).is_some_and(|member| member.address != alive.address);
         out.notices.push(Notice::Log(match (rejection, stranger) {
-            // The address is added, since the name alone would send an operator to our own server of that name.
-            (_, Some(reason)) if is_namesake => {
-                let name = format!("{}@{}", alive.node, alive.address.ip()).into();
-                LogEvent::Stranger { name, address: alive.address, reason }
+            (_, Some(reason)) => {
+                LogEvent::Stranger { name: self.distinct_name(alive).into(), address: alive.address, reason }
             }
-            (_, Some(reason)) => LogEvent::Stranger { name, address: alive.address, reason },
             (Rejection::ForbiddenAddress { address, .. }, _) => LogEvent::AddressRejected { name, address: *address },
             _ => LogEvent::Rejected { name, reason: rejection.clone() },
         }));
         let state = Member::new(alive, now).to_state(self.config.pool);
         let provenance = Provenance { reason: Some(reason), ..self.provenance(None) };
         out.notices.push(Notice::Member(MemberEvent::Rejected(MemberReport { state, provenance })));
+    }
+
+    /// The name of a refused node, with its address if the name alone would send an operator to a member.
+    pub(super) fn distinct_name(&self, alive: &Alive<'_>) -> String {
+        let is_namesake = self.members.get(alive.node).is_some_and(|member| member.address != alive.address);
+        if is_namesake { format!("{}@{}", alive.node, alive.address.ip()) } else { alive.node.to_owned() }
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) enum Timer {
     Reconnect,
     /// The search for a cluster ends.
     Search,
+    /// The strangers are asked again.
+    Review,
     /// Next step of our own leave.
     Leave,
     /// The query with this Lamport time, sent by us, has timed out.

@@ -6,15 +6,13 @@
 
 use std::net::SocketAddr;
 
-use shared_time::Moment;
-
 use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State};
-use super::identity::{self, Event};
+use super::identity::Conflict;
 use super::member::{to_meta, to_tags};
 use super::push_pull::DialPurpose;
 use super::stream::{self, PushPull};
-use super::{Notice, OperationId, Output, PushPullError, Swim, VERSIONS};
+use super::{OperationId, Output, PushPullError, Swim, VERSIONS};
 
 /// Marks the preflight of an operator's join. No member has this tag.
 const OPERATOR_TAG: &str = "by_operator";
@@ -28,10 +26,10 @@ pub(super) struct Join {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinCause {
-    /// `retry_join` or a rejoin, which may be repeated for days.
-    Routine,
-    /// `retry_join`, after another cluster has answered at each of its addresses.
-    SoleAddresses,
+    /// The address is that of a member of the last run.
+    Rejoin,
+    /// `retry_join`, which may be repeated for days.
+    Configured,
     Operator,
 }
 
@@ -47,15 +45,15 @@ pub(super) fn classify_request(theirs: &PushPull<'_>) -> Exchange {
 }
 
 impl Swim {
-    pub(super) fn start_join(&mut self, now: Moment, join: Join, out: &mut Output) {
-        if join.cause == JoinCause::Operator {
-            self.fire(now, Event::OperatorJoins, "", out);
-        } else {
-            self.add_join_target(join.to);
+    pub(super) fn start_join(&mut self, join: Join, out: &mut Output) {
+        if let Some(Conflict::Copy(name)) = self.choice.conflict.clone() {
+            if join.cause != JoinCause::Operator {
+                return self.finish_dial(DialPurpose::Preflight(join), Err(Rejection::Original { name }.into()), out);
+            }
+            self.choice.conflict = None;
         }
-        if self.cluster_choice.state == identity::State::Copy {
-            let rejection = Rejection::Original { name: self.cluster_choice.cause.clone() };
-            return self.finish_dial(DialPurpose::Preflight(join), Err(rejection.into()), out);
+        if join.cause == JoinCause::Configured {
+            self.join_addresses.configured.get_or_insert_default().entry(join.to).or_default();
         }
         if self.admission.policy.is_none() || join.to == self.config.address {
             return self.send_join(join, out);
@@ -75,22 +73,13 @@ impl Swim {
     }
 
     /// Returns the response to a peer's preflight, whose check had this `outcome`.
-    pub(super) fn answer_preflight(
-        &self,
-        outcome: Result<(), Rejection>,
-        is_by_operator: bool,
-        out: &mut Output,
-    ) -> Vec<u8> {
-        match &outcome {
+    pub(super) fn answer_preflight(&self, outcome: Result<(), Rejection>) -> Vec<u8> {
+        match outcome {
             // A client that rejects the peer answers with an error instead of its state. It may list no live server, so
             // the peer could not tell from that state that the clusters differ.
-            Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
-            Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.is_dev && self.is_in_dev_cluster() => {
-                out.notices.push(Notice::MergeRequested { peer: stranger.address });
-            }
-            _ => {}
+            Err(rejection) if !self.is_server() => stream::error(&rejection.to_string()),
+            _ => self.local_state(false),
         }
-        self.local_state(false)
     }
 
     pub(super) fn send_join(&mut self, join: Join, out: &mut Output) {

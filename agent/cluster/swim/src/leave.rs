@@ -5,7 +5,6 @@ use shared_time::Moment;
 use super::broadcast::BroadcastClass;
 use super::codec::Accusation;
 use super::deadlines::Timer;
-use super::identity;
 use super::member::Member;
 use super::name::Name;
 use super::serf_codec::Intent;
@@ -36,7 +35,7 @@ impl Swim {
             return;
         }
         // The pool would take the leave of a passive agent for that of the other one with its name.
-        if self.cluster_choice.state == identity::State::Passive {
+        if self.is_passive() {
             return self.finish_leave(out);
         }
         self.leave_phase = LeavePhase::BroadcastingIntent;

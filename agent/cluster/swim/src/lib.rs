@@ -8,6 +8,7 @@
 pub mod admission;
 mod awareness;
 mod broadcast;
+pub mod cluster;
 mod cluster_choice;
 pub mod codec;
 #[cfg(test)]
@@ -19,11 +20,12 @@ mod deadlines;
 mod dedup;
 mod dissemination;
 pub mod identity;
+mod identity_rules;
 mod indirect_probe;
 mod intent;
 mod internal_query;
 mod join;
-mod join_targets;
+mod join_addresses;
 pub mod key_query;
 mod lamport;
 mod leave;
@@ -46,7 +48,7 @@ mod reap;
 mod serf_codec;
 mod serf_event_codec;
 mod stranger_review;
-pub mod strangers;
+mod strangers;
 #[cfg(test)]
 mod strangers_tests;
 pub mod stream;
@@ -150,10 +152,8 @@ pub enum Operation {
     Ping { id: OperationId, name: String },
     /// Sets the cluster ID of this server. Has no reply.
     AnnounceCluster(String),
-    /// Lets this server without state search for a cluster. [`Swim::identity`] has the result.
-    Search,
-    /// An agent has answered at each join address, so the search may end early. Has no reply.
-    ShortenSearch,
+    /// A round of `retry_join` has tried these addresses. If all have answered, the search ends. Has no reply.
+    EndJoinRound { addresses: Vec<SocketAddr>, have_all_answered: bool },
     /// Ends in [`Notice::Left`] when the leave has spread, or at once in a pool of one.
     Leave,
     /// Sets the network coordinate of a node from an external measurement. Has no reply.
@@ -251,9 +251,8 @@ pub enum Notice {
         /// Whether the other node also has our node ID, so that one data directory is a copy of the other.
         is_copy: bool,
     },
-    /// This server should start over, and join the other cluster of `peer`. Either `peer` is a `-dev` server that an
-    /// operator has told to join this one, or this server has founded a cluster by mistake.
-    MergeRequested {
+    /// This server should start over and join the cluster of `peer`, unless somebody has stored anything in its own.
+    StartOver {
         peer: SocketAddr,
     },
     /// Our leave has spread; the driver may stop.
@@ -375,8 +374,6 @@ pub struct Output {
     pub notices: Vec<Notice>,
     /// The result of [`Swim::members`] changed.
     pub members_changed: bool,
-    /// The result of [`Swim::identity`] changed.
-    pub identity_changed: bool,
 }
 
 /// Totals since the start, mostly of dropped input.
@@ -434,10 +431,13 @@ pub struct Swim {
     config: Config,
     me: Name,
     admission: admission::AdmissionControl,
-    clusters: strangers::Clusters,
-    cluster_choice: cluster_choice::ClusterChoice,
-    join_targets: join_targets::JoinTargets,
-    last_review: stranger_review::LastReview,
+    /// The other listed servers of this datacenter, by name.
+    servers: BTreeMap<Name, cluster::Server>,
+    choice: cluster_choice::ClusterChoice,
+    join_addresses: join_addresses::JoinAddresses,
+    strangers: stranger_review::Strangers,
+    /// This server has a leader, which it tells those that ping it over TCP. The caller keeps it current.
+    pub has_leader: bool,
     liveness_checks: liveness_check::LivenessChecks,
     /// The origin of the current input.
     source: Source,
@@ -513,10 +513,11 @@ impl Swim {
         Self {
             me: Name::from(config.name.as_str()),
             admission: admission::AdmissionControl::default(),
-            clusters: strangers::Clusters::default(),
-            cluster_choice: cluster_choice::ClusterChoice::default(),
-            join_targets: join_targets::JoinTargets::default(),
-            last_review: stranger_review::LastReview::default(),
+            servers: BTreeMap::new(),
+            choice: cluster_choice::ClusterChoice::default(),
+            join_addresses: join_addresses::JoinAddresses::default(),
+            strangers: stranger_review::Strangers::default(),
+            has_leader: false,
             liveness_checks: liveness_check::LivenessChecks::default(),
             source: Source::Own,
             members: OrdMap::new(),
@@ -577,10 +578,14 @@ impl Swim {
             Input::StreamRequest { stream, from, bytes } => self.on_stream_request(now, stream, from, bytes, None, out),
             Input::DialAnswered { dial, bytes } => self.on_dial_response(now, dial, bytes, out),
             Input::DialFailed { dial, reason, refused } => self.on_dial_failure(now, dial, reason, refused, out),
-            Input::Operation(Operation::Join { id, to, cause }) => self.start_join(now, Join { id, to, cause }, out),
+            Input::Operation(Operation::Join { id, to, cause }) => self.start_join(Join { id, to, cause }, out),
             Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
-            Input::Operation(Operation::Search) => self.cluster_choice.searches = true,
-            Input::Operation(Operation::ShortenSearch) => self.shorten_search(now),
+            Input::Operation(Operation::EndJoinRound { addresses, have_all_answered }) => {
+                self.set_join_addresses(&addresses);
+                if have_all_answered {
+                    self.deadlines.disarm(&Timer::Search);
+                }
+            }
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::ForgetCoordinate { name }) => self.vivaldi.forget_non_member(&name),
             Input::Operation(Operation::Ping { id, name }) => self.send_test_ping(id, &name, out),
@@ -606,7 +611,6 @@ impl Swim {
                 self.respond(now, &reply, 0, &payload, out);
             }
         }
-        self.announce_target_cluster(out);
         self.review_servers(now, out);
         self.schedule_timers(now, out);
     }
@@ -674,7 +678,8 @@ impl Swim {
                 Timer::LivenessCheck(id) => self.finish_liveness_check(now, id, out),
                 Timer::Reap => self.reap(now, out),
                 Timer::Reconnect => self.reconnect(out),
-                Timer::Search => drop(self.fire(now, identity::Event::SearchEnds, "", out)),
+                // The review at the end of this input finds that the timer has expired.
+                Timer::Search | Timer::Review => {}
                 Timer::Leave => self.advance_leave(now, out),
                 Timer::Query(ltime) => self.finish_query(now, ltime, out),
             }

@@ -15,13 +15,13 @@ use std::time::Duration;
 use shared_events::Source;
 use shared_time::Moment;
 
+use super::cluster::Server;
 use super::codec::{Message, Ping, PingSource};
 use super::deadlines::Timer;
-use super::member::to_tags;
+use super::member::{to_meta, to_tags};
 use super::name::Name;
 use super::packet::pack;
 use super::push_pull::DialPurpose;
-use super::strangers::Server;
 use super::{Output, Packet, StreamId, Swim};
 
 /// How long a check waits for answers: more than two round trips of the slowest link that Raft supports.
@@ -33,6 +33,8 @@ const UDP_GRACE: Duration = Duration::from_millis(100);
 const CHECKS_MAX: usize = 16;
 /// The most agents in one check: far more than two clusters have servers.
 const AGENTS_MAX: usize = 64;
+/// Marks the ack of a server that has a leader. No member has this tag.
+const LEADER_TAG: &str = "has_leader";
 
 /// An agent that a check asks.
 #[derive(Debug)]
@@ -54,7 +56,7 @@ pub(super) enum Deferred {
         purpose: DialPurpose,
         bytes: Vec<u8>,
     },
-    /// No input is deferred: the check was started because the listed servers have changed.
+    /// No input is deferred.
     Review,
 }
 
@@ -65,6 +67,8 @@ pub(super) struct Liveness {
     pub(super) gone: Vec<Server>,
     /// The servers in `gone` that have given no sign at all. They may only be out of reach.
     pub(super) silent: Vec<Server>,
+    /// The running servers that have a leader.
+    pub(super) with_leader: Vec<SocketAddr>,
     pub(super) running_claimants: Vec<SocketAddr>,
 }
 
@@ -95,6 +99,7 @@ struct AgentPing {
     seq: u32,
     udp: UdpPing,
     tcp: TcpPing,
+    has_leader: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,12 +182,27 @@ impl Swim {
             out.packets.push(Packet { to, bytes: pack(std::slice::from_ref(&ping), false) });
         }
         let is_dialed = self.dial(to, ping, ANSWER_TIMEOUT, DialPurpose::LivenessCheck { seq }, out);
-        AgentPing { asked, seq, udp, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
+        AgentPing {
+            asked,
+            seq,
+            udp,
+            tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed },
+            has_leader: false,
+        }
+    }
+
+    /// The payload of this agent's ack to a ping over TCP.
+    pub(super) fn liveness_answer(&self) -> Vec<u8> {
+        let mut tags = self.config.tags.clone();
+        tags.extend(self.has_leader.then(|| (LEADER_TAG.to_owned(), String::new())));
+        to_meta(&tags)
     }
 
     pub(super) fn on_liveness_response(&mut self, now: Moment, seq: u32, response: PingResponse<'_>, out: &mut Output) {
-        let announced = if let PingResponse::Ack(meta) = response { self.cluster_of(&to_tags(meta)) } else { None };
+        let tags = if let PingResponse::Ack(meta) = response { to_tags(meta) } else { BTreeMap::new() };
+        let announced = self.cluster_of(&tags);
         let Some((id, ping)) = self.liveness_checks.ping(seq) else { return };
+        ping.has_leader = tags.contains_key(LEADER_TAG);
         let is_in_other_cluster = matches!(&ping.asked, Asked::Server(it) if announced.as_ref() != Some(&it.cluster));
         ping.tcp = match response {
             PingResponse::Ack([]) => TcpPing::Acked,
@@ -195,7 +215,7 @@ impl Swim {
         let has = |outcome| check.pings.iter().any(|ping| ping.tcp == outcome);
         // The check ends early only if no ping is pending. A client that lists none of its servers yet waits the whole
         // time, so that its other joins can find one.
-        if has(TcpPing::Pending) || self.clusters.awaits_own_servers {
+        if has(TcpPing::Pending) || self.choice.expects_servers {
             return;
         }
         if has(TcpPing::Failed) || has(TcpPing::Refused) {
@@ -213,7 +233,10 @@ impl Swim {
             let is_answered = ping.is_answered();
             match ping.asked {
                 Asked::Claimant(_, address) => liveness.running_claimants.extend(is_answered.then_some(address)),
-                Asked::Server(server) if is_answered => liveness.running.push(server),
+                Asked::Server(server) if is_answered => {
+                    liveness.with_leader.extend(ping.has_leader.then_some(server.address));
+                    liveness.running.push(server);
+                }
                 Asked::Server(server) => {
                     let is_silent = matches!(ping.tcp, TcpPing::Pending | TcpPing::Failed);
                     liveness.silent.extend(is_silent.then(|| server.clone()));
@@ -222,6 +245,9 @@ impl Swim {
             }
         }
         self.source = Source::PushPull;
+        if !liveness.running.is_empty() || !liveness.gone.is_empty() {
+            self.judge_strangers(now, &liveness, out);
+        }
         match deferred {
             Deferred::StreamRequest { stream, from, bytes } => {
                 self.on_stream_request(now, stream, from, &bytes, Some(&liveness), out);
@@ -229,7 +255,7 @@ impl Swim {
             Deferred::DialResponse { purpose, bytes } => {
                 self.on_push_pull_response(now, purpose, &bytes, Some(&liveness), out);
             }
-            Deferred::Review => self.finish_review(now, &liveness, out),
+            Deferred::Review => {}
         }
         self.source = Source::Own;
     }

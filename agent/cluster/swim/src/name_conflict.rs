@@ -13,7 +13,7 @@ use shared_time::Moment;
 use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State, ip_bytes, to_ip};
 use super::deadlines::Timer;
-use super::identity::{self, Event};
+use super::identity::Conflict;
 use super::liveness_check::{Asked, Liveness};
 use super::member::{Member, to_tags};
 use super::msgpack::{DecodeError, Reader, Writer};
@@ -132,7 +132,7 @@ impl Swim {
             self.report_used_node_id(now, sender, out);
             return Ok(());
         }
-        let is_passive = self.cluster_choice.state == identity::State::Passive;
+        let is_passive = self.is_passive();
         let is_newcomer = is_passive || !self.has_live_peers() || matches!(exchange, Exchange::OwnPreflight { .. });
         if !is_newcomer || self.admission.policy.is_none() {
             return Ok(());
@@ -155,14 +155,14 @@ impl Swim {
             // A peer without any record of the node may just have started.
             if !of_node.is_empty() {
                 self.name_conflicts.claimant = None;
-                self.fire(now, Event::NodeIsFree, "", out);
+                self.choice.conflict.take_if(|_| is_passive);
             }
             return Ok(());
         };
         // A claim counts only if a pool backs it. Otherwise a newcomer could make an only server passive.
         if others > 1 {
             self.name_conflicts.claimant = Some((Name::clone(&name), address));
-            self.fire(now, Event::NodeIsClaimed, &format!("{name}@{}", address.ip()), out);
+            self.choice.conflict.get_or_insert_with(|| Conflict::Passive(format!("{name}@{}", address.ip())));
             self.hasten_push_pull(now);
         }
         match (&self.admission.policy, exchange) {
@@ -173,6 +173,10 @@ impl Swim {
         }
     }
 
+    pub(super) fn is_passive(&self) -> bool {
+        matches!(self.choice.conflict, Some(Conflict::Passive(_)))
+    }
+
     fn claims_own_node(&self, alive: &Alive<'_>) -> bool {
         let has_own_id = || self.members.get(&self.me).is_some_and(|us| is_same_node(us, alive));
         (alive.node == &*self.me || has_own_id()) && to_tags(alive.meta).get("dc") == self.config.tags.get("dc")
@@ -180,7 +184,7 @@ impl Swim {
 
     /// The claimants that a client asks before it takes their node, since a peer lists them as failed or not at all.
     pub(super) fn doubtful_claimants(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
-        let is_passive = self.cluster_choice.state == identity::State::Passive;
+        let is_passive = self.is_passive();
         let is_newcomer = is_passive || matches!(exchange, Exchange::OwnPreflight { .. });
         let must_ask = is_newcomer && !self.is_server();
         let failed = members.iter().filter(|(_, state)| must_ask && *state == State::Dead).map(|(alive, _)| alive);

@@ -15,7 +15,6 @@ use super::codec::{Accusation, Alive, Message, State};
 use super::deadlines::Timer;
 use super::join::{self, Join};
 use super::liveness_check::{Asked, Deferred, Liveness, PingResponse};
-use super::member::to_meta;
 use super::name::Name;
 use super::serf_codec::{Intent, SerfState};
 use super::stream::{self, PushPull, StreamMessage};
@@ -68,8 +67,6 @@ pub enum PushPullError {
 impl Swim {
     pub(super) fn start_push_pull(&mut self, now: Moment, out: &mut Output) {
         self.deadlines.arm(Timer::PushPull, now + self.config.timing.push_pull_interval_for(self.live_count()));
-        // The review runs again although nothing has changed, since a ping may have been lost.
-        self.last_review.clear();
         let Some(name) = self.random_members(1, |member| member.state == State::Alive).pop() else { return };
         self.push_pull_with(&name, out);
     }
@@ -152,14 +149,14 @@ impl Swim {
         let reply = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let exchange = join::classify_request(&theirs);
-                let disputed = self.disputed_agents(&theirs.members, exchange);
-                if liveness.is_none() && self.may_check_liveness(&disputed) {
+                let disputed = self.disputed_agents(now, &theirs.members, exchange, liveness);
+                if self.may_check_liveness(&disputed) {
                     let deferred = Deferred::StreamRequest { stream, from, bytes: bytes.to_vec() };
                     return self.check_liveness(now, disputed, deferred, out);
                 }
                 let outcome = self.check_merge(now, &theirs.members, exchange, liveness, out);
                 match exchange {
-                    Exchange::TheirPreflight { is_by_operator } => self.answer_preflight(outcome, is_by_operator, out),
+                    Exchange::TheirPreflight { .. } => self.answer_preflight(outcome),
                     _ => self.answer_push_pull(now, from, &theirs, outcome, out),
                 }
             }
@@ -168,7 +165,7 @@ impl Swim {
                 let is_from_us = ping.source.is_some_and(|source| source.address == self.config.address);
                 if !is_from_us && (ping.node.is_empty() || ping.node == &*self.me) {
                     // memberlist ignores the payload of this ack. A liveness check reads it.
-                    Message::Ack { seq: ping.seq, payload: &to_meta(&self.config.tags) }.to_bytes()
+                    Message::Ack { seq: ping.seq, payload: &self.liveness_answer() }.to_bytes()
                 } else {
                     // A ping for another node gets an error. memberlist just closes the stream, which a liveness check
                     // could not tell from a broken one.
@@ -247,8 +244,8 @@ impl Swim {
         let is_preflight = matches!(purpose, DialPurpose::Preflight(_));
         let outcome = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
-                let disputed = self.disputed_agents(&theirs.members, exchange);
-                if liveness.is_some() || disputed.is_empty() {
+                let disputed = self.disputed_agents(now, &theirs.members, exchange, liveness);
+                if disputed.is_empty() {
                     match self.check_merge(now, &theirs.members, exchange, liveness, out) {
                         Ok(()) if !is_preflight => self.merge(now, &theirs, exchange == Exchange::OwnJoin, out),
                         checked => checked.map_err(PushPullError::from),
@@ -275,10 +272,20 @@ impl Swim {
         }
     }
 
-    /// The agents whose liveness decides about this state of a peer.
-    fn disputed_agents(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Asked> {
-        let servers = self.disputed_servers(members, exchange).into_iter().map(Asked::Server);
-        servers.chain(self.doubtful_claimants(members, exchange)).collect()
+    /// The agents whose liveness decides about this state of a peer, unless a check has just found it out.
+    fn disputed_agents(
+        &mut self,
+        now: Moment,
+        members: &[(Alive<'_>, State)],
+        exchange: Exchange,
+        liveness: Option<&Liveness>,
+    ) -> Vec<Asked> {
+        if liveness.is_some() {
+            return Vec::new();
+        }
+        let mut agents = self.meet_pool(now, members, exchange);
+        agents.extend(self.doubtful_claimants(members, exchange));
+        agents
     }
 
     pub(super) fn on_dial_failure(

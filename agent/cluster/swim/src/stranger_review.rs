@@ -1,117 +1,200 @@
-//! Hides the listed members that have turned out to be strangers from the rest of the agent. They stay in the protocol,
-//! so that their next change is noticed.
+//! Keeps track of the strangers that this agent has met, with a liveness check every few seconds: the *review*.
 //!
-//! While there are strangers, each change of a server starts a liveness check, the *review*. It lets a client move to
-//! the strangers that answer, or else reports them.
+//! A listed member that turns out to be a stranger is hidden from the rest of the agent. It stays in the protocol, so
+//! that its next change is noticed.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use shared_events::{MemberEvent, Provenance};
 use shared_time::Moment;
 
-use super::admission::Rejection;
-use super::codec::State;
-use super::join::JoinCause;
+use super::cluster::{Cluster, Server};
+use super::codec::{Alive, State};
+use super::deadlines::Timer;
+use super::identity_rules::Decision;
 use super::liveness_check::{Asked, Deferred, Liveness};
 use super::member::Member;
-use super::name::Name;
-use super::strangers::{Cluster, Server};
 use super::{Output, Swim};
 
-/// The servers of the last review, with their states at that time.
-pub(super) type LastReview = Vec<(Server, State)>;
+/// The most strangers that an agent keeps track of. It refuses further ones too.
+const STRANGERS_MAX: usize = 32;
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Replaces [`INTERVAL`] while the agent waits to change its cluster.
+const WAITING_INTERVAL: Duration = Duration::from_secs(1);
+/// Both intervals grow by their length with this many members, all of which may ping the same stranger.
+const MEMBERS_PER_INTERVAL: usize = 1_000;
+/// A stranger counts as stopped after this many unanswered pings in a row, or after a refused one.
+const UNANSWERED_MAX: u32 = 3;
+/// A cluster of several servers forgets a stranger after this time without contact, since its `retry_join` may have
+/// been corrected. A single server never forgets, because it may be one part of a cluster that has never formed.
+const MEMORY: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Debug, Default)]
+pub(super) struct Strangers(BTreeMap<SocketAddr, Stranger>);
+
+#[derive(Debug)]
+struct Stranger {
+    server: Server,
+    record: Member,
+    met_at: Moment,
+    /// A check has asked this server.
+    is_known: bool,
+    unanswered: u32,
+    reported_at: Option<Moment>,
+}
+
+impl Strangers {
+    fn get(&self, server: &Server) -> Option<&Stranger> {
+        self.0.get(&server.address).filter(|known| known.server == *server)
+    }
+
+    pub(super) fn first_met_at(&self, server: &Server) -> Option<Moment> {
+        self.get(server).map(|stranger| stranger.record.state_changed)
+    }
+}
 
 impl Swim {
-    /// Runs after each input: lets a client choose its cluster, hides the listed strangers, and checks their liveness
-    /// whenever a server has changed.
+    pub(super) fn meet_stranger(&mut self, now: Moment, alive: &Alive<'_>, server: Server) {
+        let strangers = &mut self.strangers.0;
+        let has_room = strangers.len() < STRANGERS_MAX || strangers.contains_key(&server.address);
+        match strangers.get_mut(&server.address) {
+            Some(known) if known.server == server => known.met_at = now,
+            _ if !has_room => self.counters.refused += 1,
+            _ => {
+                let record = Member::new(alive, now);
+                let stranger =
+                    Stranger { server, record, met_at: now, is_known: false, unanswered: 0, reported_at: None };
+                strangers.insert(alive.address, stranger);
+            }
+        }
+    }
+
+    /// Runs after each input.
     pub(super) fn review_servers(&mut self, now: Moment, out: &mut Output) {
-        // A server that was reaped or pruned is not expected to return.
-        for (name, _) in self.clusters.servers.extract_if(.., |name, _| !self.members.contains_key(name)) {
-            out.identity_changed |= self.cluster_choice.holders.remove(&name).is_some();
+        self.servers.retain(|name, _| self.members.contains_key(name));
+        if self.choice.own.is_none() {
+            let has_stopped =
+                |it: &Server| self.strangers.get(it).is_some_and(|known| known.unanswered >= UNANSWERED_MAX);
+            let running = self.living_servers().filter(|server| !has_stopped(server)).cloned().collect();
+            self.choose_cluster(now, &Liveness { running, ..Liveness::default() }, out);
+        } else if self.strangers.0.is_empty() {
+            self.choice.decision = Decision::Stay;
         }
-        if self.own_servers().next().is_some() {
-            self.clusters.awaits_own_servers = false;
-        }
-        self.adopt_listed_cluster(now, out);
-        self.hide_strangers(out);
-        self.review_identity(now, out);
-        let listed = self.living_servers().filter(|(member, server)| self.is_kept_out(member, server));
-        let listed = listed.map(|(_, server)| server);
-        let candidates = self.cluster_choice.candidates.values().map(|candidate| &candidate.server);
-        let disputed = self.with_own_servers(listed.chain(candidates).cloned().collect());
-        let state_of = |server: &Server| self.members.get(&server.name).map_or(State::Alive, |member| member.state);
-        let current: LastReview = disputed.iter().map(|server| (server.clone(), state_of(server))).collect();
-        if current == self.last_review || self.liveness_checks.has_review() {
+        self.remember_addresses(now);
+        self.hide_strangers(now, out);
+        let has_newcomer = self.strangers.0.values().any(|stranger| !stranger.is_known);
+        let is_due = has_newcomer || self.deadlines.at(&Timer::Review).is_none();
+        if self.strangers.0.is_empty() || !is_due || self.liveness_checks.has_review() {
             return;
         }
-        self.last_review = current;
-        let disputed: Vec<_> = disputed.into_iter().map(Asked::Server).collect();
-        if self.may_check_liveness(&disputed) {
-            self.check_liveness(now, disputed, Deferred::Review, out);
+        let interval = if self.choice.decision == Decision::Wait || self.choice.own.is_none() {
+            WAITING_INTERVAL
+        } else {
+            INTERVAL
+        };
+        self.deadlines.arm(Timer::Review, now + interval * (1 + self.live_count() / MEMBERS_PER_INTERVAL) as u32);
+        // Thousands of clients may see the same stranger, so they do not ping servers about which gossip has no doubt.
+        let is_served = self.servers_where(|member| member.state == State::Alive).any(|server| self.is_own(server));
+        let asked =
+            self.servers_to_ask(Vec::new(), has_newcomer || !is_served || self.choice.decision != Decision::Stay);
+        if self.may_check_liveness(&asked) {
+            self.check_liveness(now, asked, Deferred::Review, out);
         }
     }
 
-    /// Reports the strangers that have answered, unless this client moves to them.
-    pub(super) fn finish_review(&mut self, now: Moment, liveness: &Liveness, out: &mut Output) {
-        let mut records: BTreeMap<Name, Member> = BTreeMap::new();
-        for server in &liveness.running {
-            let candidate = self.cluster_choice.candidates.get(&server.name).map(|candidate| &candidate.record);
-            let record = candidate.or(self.members.get(&server.name)).filter(|it| it.address == server.address);
-            records.extend(record.map(|record| (Name::clone(&server.name), record.clone())));
+    /// Returns these servers, all other strangers, and at a client its own servers if they are wanted.
+    pub(super) fn servers_to_ask(&self, mut servers: Vec<Server>, wants_own: bool) -> Vec<Asked> {
+        let own = self.own_servers().filter(|_| wants_own && !self.is_server());
+        for server in self.strangers.0.values().map(|stranger| &stranger.server).chain(own) {
+            servers.extend((!servers.contains(server)).then(|| server.clone()));
         }
-        self.choose_cluster(now, liveness, JoinCause::Routine, out);
-        for server in &liveness.running {
-            let Some(record) = records.get(&server.name) else { continue };
-            if self.is_stranger(server) && self.server_of(&record.to_alive()).as_ref() == Some(server) {
-                let rejection = self.rejection(server.clone());
-                self.hide(server, &rejection, out);
-                self.reject(now, &record.to_alive(), &rejection, out);
+        servers.into_iter().map(Asked::Server).collect()
+    }
+
+    /// Acts on a check of strangers: chooses the cluster, reports those that run, and forgets those that do not.
+    pub(super) fn judge_strangers(&mut self, now: Moment, liveness: &Liveness, out: &mut Output) {
+        if self.choice.own.is_some() {
+            self.choose_cluster(now, liveness, out);
+        }
+        // A client without a server gives other advice, and often follows the strangers a moment later.
+        let reports = self.is_server() || self.choice.decision == Decision::Stay;
+        let has_several_servers = self.choice.addresses.len() + usize::from(self.is_server()) > 1;
+        for (address, mut stranger) in std::mem::take(&mut self.strangers.0) {
+            let server = &stranger.server;
+            let runs = liveness.running.contains(server);
+            let is_gone = liveness.gone.contains(server);
+            stranger.is_known |= runs || is_gone;
+            if runs {
+                stranger.unanswered = 0;
+            } else if is_gone {
+                let weight = if liveness.silent.contains(server) { 1 } else { UNANSWERED_MAX };
+                stranger.unanswered = stranger.unanswered.saturating_add(weight);
             }
-        }
-        self.cluster_choice.candidates.retain(|_, candidate| !liveness.gone.contains(&candidate.server));
-    }
-
-    pub(super) fn hide_strangers(&mut self, out: &mut Output) {
-        let mut changed = Vec::new();
-        for (name, server) in &self.clusters.servers {
-            let Some(member) = self.members.get(name).filter(|member| !member.is_dead_or_left()) else { continue };
-            let stranger = Some(server).filter(|server| self.is_kept_out(member, server));
-            if stranger.is_some() != member.is_hidden {
-                changed.push((Name::clone(name), stranger.cloned()));
+            let has_stopped = stranger.unanswered >= UNANSWERED_MAX;
+            let is_forgotten =
+                has_several_servers && now.since(stranger.met_at) > MEMORY && !self.is_at_join_address(server);
+            let is_in_pool = self.living_servers().any(|listed| listed == server);
+            if self.is_own(server) || (!is_in_pool && (has_stopped || is_forgotten)) {
+                continue;
             }
-        }
-        for (name, stranger) in changed {
-            match stranger {
-                None => self.show(&name, out),
-                // A server of an earlier version is not hidden at once: the cluster ID may arrive before the news of
-                // that server's upgrade, so the review asks it first.
-                Some(server) if server.cluster == Cluster::EarlierVersion => {}
-                Some(server) => self.hide(&server, &self.rejection(server.clone()), out),
+            if runs
+                && reports
+                && (self.choice.own.is_some() || !is_in_pool)
+                && stranger.reported_at.is_none_or(|at| at < stranger.met_at)
+            {
+                self.reject(now, &stranger.record.to_alive(), &self.rejection(server.clone()), out);
+                stranger.reported_at = Some(now);
             }
+            self.strangers.0.insert(address, stranger);
         }
     }
 
-    fn hide(&mut self, server: &Server, rejection: &Rejection, out: &mut Output) {
-        if !self.is_listed(server) {
-            return;
-        }
-        let provenance = Provenance { reason: Some(rejection.to_string()), ..self.provenance(None) };
-        self.notify_member(&server.name, provenance, MemberEvent::Reaped, out);
-        if let Some(member) = self.members.get_mut(&server.name) {
-            out.members_changed |= !std::mem::replace(&mut member.is_hidden, true);
-        }
-    }
-
-    fn show(&mut self, name: &Name, out: &mut Output) {
-        if self.members.get_mut(name).is_some_and(|member| std::mem::take(&mut member.is_hidden)) {
+    pub(super) fn hide_strangers(&mut self, now: Moment, out: &mut Output) {
+        for server in Vec::from_iter(self.living_servers().cloned()) {
+            let Some(member) = self.members.get(&server.name).cloned() else { continue };
+            let is_stranger = self.is_stranger(&server);
+            let known = self.strangers.get(&server);
+            // The cluster ID may arrive before the news of a server's upgrade, so the review asks that server first.
+            let is_certain =
+                server.cluster != Cluster::EarlierVersion || known.is_some_and(|it| it.reported_at.is_some());
+            // A server without data does not wait until gossip has failed the dead servers of a former cluster.
+            let is_candidate = self.is_server() && !self.has_data() && matches!(server.cluster, Cluster::Id(_));
+            if (is_stranger || is_candidate) && known.is_none() {
+                self.meet_stranger(now, &member.to_alive(), server.clone());
+            }
+            let hides = is_stranger && (is_certain || member.is_hidden);
+            if hides == member.is_hidden {
+                continue;
+            }
+            // A hidden member causes no event, so only one of these two has an effect.
+            let reason = Some(self.rejection(server.clone()).to_string());
+            self.notify_member(&server.name, Provenance { reason, ..self.provenance(None) }, MemberEvent::Reaped, out);
+            self.members.insert(server.name.clone(), Member { is_hidden: hides, ..member });
+            self.notify_member(&server.name, self.provenance(None), MemberEvent::Joined, out);
             out.members_changed = true;
-            self.notify_member(name, self.provenance(None), MemberEvent::Joined, out);
         }
     }
 
-    /// Whether a server is kept out of the published members. A hidden server of another cluster stays hidden until a
-    /// liveness check has found it running, since it may be a predecessor that gossip has not failed yet.
-    pub(super) fn is_kept_out(&self, member: &Member, server: &Server) -> bool {
-        self.is_stranger(server) || (member.is_hidden && self.is_other(server))
+    fn running_strangers(&self) -> impl Iterator<Item = &Stranger> {
+        self.strangers.0.values().filter(|stranger| stranger.is_known && stranger.unanswered < UNANSWERED_MAX)
+    }
+
+    pub(super) fn reported_strangers(&self) -> BTreeMap<String, String> {
+        let describe = |Stranger { server, record, .. }: &Stranger| {
+            (self.distinct_name(&record.to_alive()), format!("at {}: {}", server.address, server.cluster))
+        };
+        self.running_strangers().filter(|stranger| stranger.reported_at.is_some()).map(describe).collect()
+    }
+
+    pub(super) fn clusters_at_join_addresses(&self) -> Vec<String> {
+        let others = self.running_strangers().map(|stranger| &stranger.server);
+        let others = others.filter(|server| server.cluster != Cluster::New && self.is_at_join_address(server));
+        let own = self.living_servers().filter(|server| self.is_own(server) && self.choice.decision == Decision::Stay);
+        let mut names: BTreeMap<&Cluster, String> =
+            others.chain(own).map(|it| (&it.cluster, format!("{} at {}", it.name, it.address))).collect();
+        names.extend(self.choice.own.iter().filter(|_| self.is_server()).map(|own| (own, "this server".to_owned())));
+        names.into_iter().map(|(cluster, name)| format!("{name} ({cluster})")).collect()
     }
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shared_events::Pool;
-use shared_events::consul_server::JOINS_TAG;
+use shared_events::consul_server::{JOINS_NONE, JOINS_TAG};
 use shared_time::Moment;
 
 use crate::admission::{AdmissionPolicy, Rejection};
 use crate::codec::{Alive, Message, State};
-use crate::identity::Membership;
+use crate::identity::{Decision, Membership};
 use crate::member::to_meta;
 use crate::stream::{self, StreamMessage};
 use crate::timing::Timing;
@@ -50,6 +50,10 @@ const NOW: Moment = Moment::from_micros(0);
 
 impl Agent {
     fn new(tags: &str) -> Self {
+        Self::start(tags, false)
+    }
+
+    fn start(tags: &str, has_join_addresses: bool) -> Self {
         let mut swim = Swim::new(config(0, tags), NOW, 7, &mut Output::default());
         swim.set_admission_policy(AdmissionPolicy {
             pool: Pool::Lan,
@@ -59,9 +63,8 @@ impl Agent {
             server: tags != CLIENT,
             allowed: Vec::new(),
         });
-        if tags == OURS {
-            swim.restore_cluster(NOW, Membership { cluster_id: "ours".to_owned(), ..Membership::default() });
-        }
+        let last = (tags == OURS).then(|| Membership { cluster_id: "ours".to_owned(), ..Membership::default() });
+        swim.start_identity(NOW, last, has_join_addresses, &mut Output::default());
         Self { swim, incarnation: 0, running: BTreeMap::new() }
     }
 
@@ -110,7 +113,7 @@ impl Agent {
     }
 
     fn begin_join(&mut self, host: u8, is_by_operator: bool) -> Dial {
-        let cause = if is_by_operator { JoinCause::Operator } else { JoinCause::Routine };
+        let cause = if is_by_operator { JoinCause::Operator } else { JoinCause::Configured };
         let join = Operation::Join { id: 1, to: config(host, "").address, cause };
         self.handle(Input::Operation(join)).dials.remove(0)
     }
@@ -157,7 +160,7 @@ fn another_pool_is_refused_and_a_stranger_in_ours_is_left_out() {
             assert!(!agent.accepts(&[(8, CLIENT), (9, stranger)]), "{own}: {stranger}");
             assert!(agent.accepts(&[(1, OURS), (3, CLIENT), (9, stranger)]));
             assert_eq!(agent.hosts(), "0123");
-            assert_eq!(agent.swim.stats().counters.strangers_refused, 2);
+            assert_eq!(agent.swim.stats().counters.strangers_refused, 1);
         }
     }
 }
@@ -195,18 +198,18 @@ fn late_news_of_an_upgrade_makes_no_stranger() {
 }
 
 #[test]
-fn a_client_turns_to_the_successors_of_its_servers_when_the_last_one_is_gone() {
+fn a_client_turns_to_as_many_other_servers_when_the_last_one_is_gone() {
     for (old, new) in [(OURS, OTHER), (OURS, CONSUL), (CONSUL, OURS)] {
         let mut client = Agent::new(CLIENT);
         client.accepts(&[(1, old), (2, old), (3, old)]);
         client.running.remove(&3);
         client.accepts(&[(1, new)]);
-        assert!(!client.accepts(&[(4, new)]));
+        assert!(!client.accepts(&[(4, new), (5, new)]));
         assert_eq!(client.hosts(), "023");
         client.running.remove(&2);
-        assert!(client.accepts(&[(4, new)]));
+        assert!(client.accepts(&[(4, new), (5, new)]));
         client.accepts(&[(2, old)]);
-        assert_eq!(client.hosts(), "014");
+        assert_eq!(client.hosts(), "0145");
     }
 }
 
@@ -274,41 +277,33 @@ fn a_server_with_state_and_without_an_id_may_join_but_is_not_joined() {
 }
 
 #[test]
-fn a_new_server_announces_the_cluster_at_its_join_address_before_it_joins() {
-    let mut server = Agent::new(NEW);
-    let preflight = server.begin_join(1, false);
-    let state = server.state(&[(1, OURS)]);
-    server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
-    assert_eq!(server.target_cluster(), Some("ours"));
+fn a_new_server_lets_only_the_cluster_at_its_join_address_add_it() {
+    let mut server = Agent::start(NEW, true);
+    server.begin_join(1, false);
     server.accepts(&[(7, OTHER), (8, OTHER), (9, OTHER)]);
+    assert_eq!(server.target_cluster(), Some(JOINS_NONE));
+    server.accepts(&[(1, OURS)]);
     assert_eq!(server.target_cluster(), Some("ours"));
     server.handle(Input::Operation(Operation::AnnounceCluster("ours".to_owned())));
     assert_eq!(server.target_cluster(), None);
 }
 
 #[test]
-fn a_failed_server_at_a_join_address_counts_until_another_is_found_or_an_operator_joins() {
-    let waiting = || {
-        let mut server = Agent::new(NEW);
-        server.begin_join(1, false);
-        server.begin_join(2, false);
-        server.accepts_list(&[(5, CLIENT), (1, &format!("{OURS} failed"))]);
-        server.accepts(&[(9, OTHER)]);
-        assert_eq!(server.target_cluster(), Some("ours"));
-        server
-    };
-    let mut server = waiting();
-    server.accepts(&[(2, OTHER)]);
-    assert_eq!(server.target_cluster(), Some("other"));
-    let mut server = waiting();
-    server.accepts(&[(5, CLIENT), (9, OTHER), (1, &format!("{OURS} failed"))]);
-    assert_eq!(server.target_cluster(), Some(""), "the client has moved on");
-    let mut server = waiting();
-    let preflight = server.begin_join(5, true);
-    assert_eq!(server.target_cluster(), Some("ours"), "the address may be mistyped");
-    let state = server.state(&[(5, CLIENT)]);
-    server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
-    server.begin_join(1, false);
-    server.accepts_list(&[(5, CLIENT), (1, &format!("{OURS} failed"))]);
-    assert_eq!(server.target_cluster(), Some(""));
+fn a_new_server_takes_the_cluster_of_a_client_at_its_join_address_unless_an_operator_names_another() {
+    let mut server = Agent::start(NEW, true);
+    for (host, cluster, is_by_operator, expected) in [(5, (1, OURS), false, "ours"), (6, (2, OTHER), true, "other")] {
+        let preflight = server.begin_join(host, is_by_operator);
+        let state = server.state(&[(host, CLIENT), cluster]);
+        server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
+        server.accepts(&[(host, CLIENT), cluster]);
+        assert_eq!(server.target_cluster(), Some(expected));
+    }
+}
+
+#[test]
+fn the_tags_of_earlier_clients_have_no_effect() {
+    let mut server = Agent::start(&format!("{NEW} bootstrap=1"), true);
+    server.accepts_list(&[(5, &format!("{CLIENT} awaits=0 moved_to=other")), (1, &format!("{OURS} failed"))]);
+    server.handle(Input::Operation(Operation::EndJoinRound { addresses: Vec::new(), have_all_answered: true }));
+    assert_eq!(server.swim.identity().decision, Decision::Found);
 }

@@ -457,7 +457,7 @@ fn member_that_is_dead_to_a_peer_becomes_suspect() {
 fn check_merge_of_running_member(reported: State) {
     let mut subject = Subject::among(&["a", "b"]);
     let dial = subject
-        .handle(Input::Operation(Operation::Join { id: 1, to: address(3), cause: crate::JoinCause::Routine }))
+        .handle(Input::Operation(Operation::Join { id: 1, to: address(3), cause: crate::JoinCause::Configured }))
         .dials
         .remove(0);
     let entry = |node, last, incarnation, state| {

@@ -18,7 +18,7 @@ impl Autopilot {
             let now = reached.borrow_and_update().clone();
             let addresses = reconnected(&self.lan.members().borrow(), &before, &now);
             if !addresses.is_empty() {
-                self.lan.join(addresses).await;
+                self.lan.join_unasked(addresses).await;
             }
             before = now;
             if reached.changed().await.is_err() {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG, JOINS_TAG};
+use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG, JOINS_LOST, JOINS_NONE, JOINS_TAG};
 use shared_events::{MemberState, MemberStatus, RaftPeer};
 use shared_time::Moment;
 
@@ -212,7 +212,8 @@ impl VoterPlanner {
                     return Some(Change::Promote { id, name });
                 }
                 Some(_) => {}
-                None if self.removed_by_others.contains_key(server.id) => {}
+                None if self.removed_by_others.contains_key(server.id)
+                    || matches!(server.joins, Some(JOINS_NONE | JOINS_LOST)) => {}
                 None if self.postponed.get(server.id).is_some_and(|at| now.since(*at) < RETRY_INTERVAL) => {}
                 None => match refusal(leader, servers, server) {
                     Some(why) => self.warn(&id, why, warnings),

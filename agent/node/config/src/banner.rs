@@ -3,7 +3,7 @@
 //! Both have the lines of Consul 1.8.7, and a few later ones. The agent prints them; `validate` prints the warnings
 //! too.
 
-use super::{Config, Loaded};
+use super::{Config, JoinTarget, Loaded};
 
 /// A line of level WARN.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +22,10 @@ const EXPECTS_ONE: &str = "BootstrapExpect is set to 1; this is the same as Boot
 const BOOTSTRAP: &str = "bootstrap = true: do not enable unless necessary";
 const EXPECTS: &str = "bootstrap_expect > 0";
 const DEPLOYMENT_TABLE: &str = "https://www.consul.io/docs/internals/consensus.html#deployment-table";
+
+const BOOTSTRAP_AMONG_SERVERS: &str = "bootstrap is set, and retry_join names other hosts: if they are servers, set \
+                                       bootstrap_expect to their number instead, or this server forms a second \
+                                       cluster when it loses its data while they are down";
 
 /// The banner, with the empty line that separates it from the log.
 pub fn banner(config: &Config, node_id: &str, version: &str) -> String {
@@ -108,6 +112,14 @@ pub fn messages(loaded: &Loaded) -> Vec<String> {
     if config.bootstrap {
         all.push(BOOTSTRAP.to_owned());
     }
+    let own = config.listen.serf_lan_advertise;
+    let is_other_host = |target: &JoinTarget| match target {
+        JoinTarget::Address(text) => ![own.ip().to_string(), own.to_string(), name.clone()].contains(text),
+        JoinTarget::Provider(_) => true,
+    };
+    if config.bootstrap && config.join_lan.retry.iter().any(is_other_host) {
+        all.push(BOOTSTRAP_AMONG_SERVERS.to_owned());
+    }
     if expect > 0 {
         all.push(format!("{EXPECTS}: expecting {expect} servers"));
     }
@@ -120,7 +132,9 @@ pub fn messages(loaded: &Loaded) -> Vec<String> {
 /// The warnings with their loggers. Consul loads the configuration twice and logs each warning from both places.
 pub fn warnings(loaded: &Loaded) -> Vec<Warning> {
     let messages = messages(loaded);
-    let is_routine = |message: &str| [EXPECTS_ONE, BOOTSTRAP, EXPECTS].iter().any(|start| message.starts_with(start));
+    let is_routine = |message: &str| {
+        [EXPECTS_ONE, BOOTSTRAP, BOOTSTRAP_AMONG_SERVERS, EXPECTS].iter().any(|start| message.starts_with(start))
+    };
     let first = messages.iter().map(|it| Warning { logger: "agent", message: it.clone(), is_routine: is_routine(it) });
     let again =
         messages.iter().map(|it| Warning { logger: "agent.auto_config", message: it.clone(), is_routine: true });

@@ -259,8 +259,4 @@ impl Config {
     pub fn looks_for_cluster(&self) -> bool {
         self.elects_itself() && self.bootstrap_snapshot.is_none() && !self.join_lan.retry.is_empty()
     }
-
-    pub fn is_dev_server(&self) -> bool {
-        self.server && self.dev
-    }
 }

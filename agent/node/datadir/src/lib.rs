@@ -43,6 +43,9 @@ const SMALL_FILE_BYTES_MAX: u64 = 256;
 /// servers.
 const WAN_SNAPSHOT_BYTES_MAX: u64 = 4 << 20;
 const DATACENTER: &str = "datacenter";
+pub const CLUSTER_ID_FILE: &str = "cluster-id";
+/// Has a line with the gossip address of each server of that cluster.
+pub const CLUSTER_SERVERS_FILE: &str = "cluster-servers";
 const NODE_ID: &str = "node-id";
 /// The file that marks a server's directory as a copy of another server's. It is needed because the original may be
 /// down at the next start.
@@ -99,6 +102,10 @@ impl DataDir {
         let previous_datacenter = found.filter(|found| *found != config.datacenter);
         if owns_raft_data && let Some(found) = previous_datacenter {
             return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
+        }
+        if previous_datacenter.is_some() {
+            atomic_file::remove(&path.join(CLUSTER_ID_FILE))
+                .map_err(|source| unusable(&path, "forget the cluster of the other datacenter", source))?;
         }
         let restored = origin.snapshot().and_then(|snapshot| snapshot.node_id);
         let node_id = node_id(&path, config, restored, &mut warnings)?;
@@ -228,7 +235,7 @@ fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut 
     };
     let given = config.node_id.or(stored);
     if config.server {
-        check_raft_owner(path, stored, given)?;
+        warnings.extend(check_raft_owner(path, stored, given)?);
     } else if has_raft_log(path) && !path.join(server_id::NAME).exists() {
         // Do not invent an ID here: a later server would take a new `node-id` file for the owner of the existing Raft
         // log.
@@ -248,19 +255,24 @@ fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut 
     Ok(id)
 }
 
-/// Refuses a node ID other than that of the server that wrote the Raft data. With another ID the server could vote
-/// twice in one term, or not at all.
-fn check_raft_owner(path: &Path, stored: Option<Uuid>, given: Option<Uuid>) -> Result<(), Error> {
+/// Checks a node ID other than that of the server that wrote the Raft data. It has no vote until a leader adds it, so
+/// it gets a warning if the other voters can be a quorum, and is refused otherwise.
+fn check_raft_owner(path: &Path, stored: Option<Uuid>, given: Option<Uuid>) -> Result<Option<String>, Error> {
     let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
     let has_log = has_raft_log(path);
     // Early releases wrote no `server-id`, so the stored node ID stands for the owner of their log.
     let owner = if has_log { server.or(stored) } else { server };
     let path = path.to_path_buf();
+    let is_dispensable = has_log && agent_raft::recorded_voters(&path.join("raft")) > 2;
     match (owner, given) {
+        (Some(found), _) if given != Some(found) && is_dispensable => Ok(Some(format!(
+            "the data directory belongs to node {found}, so this server has no vote until a leader adds it under its \
+             new ID; if the other servers lack a quorum, give it -node-id={found}, and restart it"
+        ))),
         (Some(found), Some(configured)) if found != configured => Err(Error::OtherNode { path, found, configured }),
         (Some(found), None) => Err(Error::LostId { path, found }),
         (None, None) if has_log => Err(Error::UnknownId { path }),
-        _ => Ok(()),
+        _ => Ok(None),
     }
 }
 

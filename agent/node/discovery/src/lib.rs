@@ -1,5 +1,5 @@
-//! Joins a gossip pool: `retry_join` at the start and whenever all servers are lost, and the members from before a
-//! restart. The agent starts this for each pool.
+//! Joins a gossip pool: `retry_join` at the start and whenever the agent's cluster is in doubt, and the members from
+//! before a restart. The agent starts this for each pool.
 //!
 //! The command `login` shares the credentials and signatures of the provider for AWS, through [`AwsLogin`].
 
@@ -14,6 +14,7 @@ use agent_config::JoinTarget;
 use agent_gossip::{Gossip, JoinOutcome};
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::tasks::Tasks;
+use agent_swim::identity::Decision;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, Pool};
 use tokio::time::timeout;
@@ -27,6 +28,8 @@ pub use self::rejoin::rejoin;
 /// The shortest pause between searches for lost servers. It is not shorter because all clients lose their servers at
 /// the same time.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
+
+type Doubt = Option<Decision>;
 
 /// Why this agent did not join its pool, in Consul's words. Each of these errors stops the agent.
 #[derive(Debug, thiserror::Error)]
@@ -59,46 +62,53 @@ impl RetryJoin {
             if let Some(Err(error)) = token.run_until_cancelled(self.run(&gossip)).await {
                 tracing::error!(target: "agent", error = %error, "Retry join failed");
                 failing.fail(error.to_string());
-            } else if self.is_client {
-                token.run_until_cancelled(self.replace_lost_servers(&gossip)).await;
+            } else if self.pool == Pool::Lan {
+                token.run_until_cancelled(self.search_again(&gossip)).await;
             }
         });
     }
 
-    /// Joins again whenever all servers are lost. Gossip itself reconnects only to failed members at their old
-    /// addresses, and would never find servers that left or were replaced.
-    async fn replace_lost_servers(&self, gossip: &Gossip) {
+    /// Joins again while a client has no server, or the rules of identity depend on who is at the join addresses now.
+    /// Gossip itself reconnects only to failed members at their old addresses.
+    async fn search_again(&self, gossip: &Gossip) -> Option<()> {
         let cluster = cluster(self.pool);
-        let mut members = gossip.members();
         let mut finder = Finder::new(self.entries.clone());
-        while members.wait_for(|all| !has_server(all)).await.is_ok() {
-            tracing::info!(
-                target: "agent", cluster,
-                "no server is alive: retry_join starts again; if it lacks the new servers, run the command join on this client"
-            );
+        loop {
+            let doubt = self.until_doubt(gossip, |doubt| doubt.is_some()).await?;
+            if doubt == Some(Decision::Stay) {
+                tracing::info!(target: "agent", cluster, "no server is alive: retry_join starts again; if it lacks the new servers, correct it and restart this client");
+            }
             let mut backoff = Backoff::new(self.interval_max, 0);
-            while let NextAttempt::Pause(pause) = backoff.next()
-                && timeout(pause.max(SEARCH_PAUSE_MIN), members.wait_for(|all| has_server(all))).await.is_err()
-            {
+            // A cluster that a client refuses may be at a join address that it has not resolved yet.
+            let mut pause = if doubt == Some(Decision::Refuse) { Duration::ZERO } else { SEARCH_PAUSE_MIN };
+            while timeout(pause, self.until_doubt(gossip, |current| current != doubt)).await.is_err() {
                 let addresses = finder.addresses(cluster).await;
                 if !addresses.is_empty() {
-                    self.attempt(gossip, addresses).await;
+                    gossip.join(addresses).await;
                 }
+                let NextAttempt::Pause(next) = backoff.next() else { break };
+                pause = next.max(SEARCH_PAUSE_MIN);
             }
         }
     }
 
-    /// Joins the addresses once. If each of them answers, that is evidence of the cluster that this agent is meant for.
-    async fn attempt(&self, gossip: &Gossip, addresses: Vec<String>) -> JoinOutcome {
-        let joined = gossip.join(addresses.clone()).await;
-        if joined.has_unreachable {
-            return joined;
+    /// Waits for a wanted doubt, which is the decision of an agent that has to search. Returns `None` if gossip ends.
+    async fn until_doubt(&self, gossip: &Gossip, is_wanted: impl Fn(Doubt) -> bool) -> Option<Doubt> {
+        let mut members = gossip.members();
+        let mut identity = gossip.identity();
+        loop {
+            let decision = identity.borrow_and_update().decision;
+            let is_undecided = matches!(decision, Decision::Found | Decision::Wait | Decision::Refuse);
+            let is_lost = self.is_client && !has_server(&members.borrow_and_update());
+            let doubt = (is_undecided || is_lost).then_some(decision);
+            if is_wanted(doubt) {
+                return Some(doubt);
+            }
+            tokio::select! {
+                changed = members.changed(), if self.is_client => changed.ok()?,
+                changed = identity.changed() => changed.ok()?,
+            }
         }
-        if self.is_client && joined.contacted == 0 {
-            return gossip.join_sole_addresses(addresses).await;
-        }
-        gossip.shorten_search().await;
-        joined
     }
 
     /// Retries until an address has answered and another live member is known. An answer alone is not enough, because
@@ -119,7 +129,7 @@ impl RetryJoin {
         loop {
             let addresses = finder.addresses(cluster).await;
             let has_no_addresses = addresses.is_empty();
-            let joined = if has_no_addresses { JoinOutcome::default() } else { self.attempt(gossip, addresses).await };
+            let joined = if has_no_addresses { JoinOutcome::default() } else { gossip.join(addresses).await };
             if joined.foreign_server.is_some() {
                 return Err(JoinError::ForeignServer(joined));
             }

@@ -113,6 +113,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
     // indent every response.
     let config = Config { dev: false, bootstrap: true, ..loaded.config };
     Ok(StartContext {
+        started_over: Default::default(),
         settings: loaded.settings,
         config_notices: Vec::new(),
         config_paths: loaded.paths,
@@ -154,6 +155,6 @@ async fn start_api(start: &StartContext, tasks: &Tasks) -> Result<Arc<agent_http
     let user_events = UserEvents::start(settings, lan.clone(), mpsc::channel(1).1, mpsc::channel(1).0, tasks);
     let no_sockets = edges::Sockets::default();
     let bus = Bus::new(name, "");
-    let (control, _) = Control::new();
+    let (control, _) = Control::new(start.started_over.clone());
     Ok(edges::start(start, tasks, no_sockets, &lan, None, &backend, &local, checks, &bus, user_events, control)?.api)
 }

@@ -18,7 +18,8 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 s2 s3 c1; image s2; wait 2; kill s2; roll-back s2"),
     ("passed", "form s1 s2 s3 c1; add s4; image s4; wait 15; kill s4; roll-back s4"),
     ("passed after advice: peers.json", "form s1 s2 s3 c1 short-log; wait 20; power-cut s1 s2 s3; wipe s1 s2"),
-    ("passed after advice: old node ID", "form s1 s2 s3 c1; stop s1; new-id s1"),
+    ("passed", "form s1 s2 s3 c1; stop s1; new-id s1"),
+    ("passed after advice: old node ID", "form s1 c1; stop s1; new-id s1"),
     ("passed", "form s1 c1 dead-join; stop s1; stop c1; wipe s1; start s1; wait 5; start c1"),
     ("passed", "form s1 s2 s3 c1 bootstrap; kill s1 s2 s3; wipe s1; start s1; wait 8; start s2 s3"),
     ("passed", "form s1 s2 s3 c1 bootstrap no-join; power-cut s1 s2 s3 c1; wipe s1; start s1 c1; wait 8"),
@@ -30,10 +31,8 @@ pub(crate) const CASES: &[(&str, &str)] = &[
          stop s2; wipe s2; start s2; catch-up s2; wait 2; stop s3; wipe s3; start s3",
     ),
     ("passed after advice: peers.json", "form s1 s2 c1 bootstrap; retire s1"),
-    (
-        "passed after advice: join at the client",
-        "form s1 s2 s3 c1 bootstrap; kill s1 s2 s3; retire s2 s3; wipe s1; start s1; wait 20",
-    ),
+    ("passed", "form s1 s2 s3 c1 bootstrap; kill s1 s2 s3; retire s2 s3; wipe s1; start s1; wait 20"),
+    ("passed", "form s1 s2 s3 c1 c2 bootstrap; kill s1 s2 s3; wipe s1; start s1; wait 50; start s2 s3"),
     (
         "passed",
         "form s1 s2 s3 c1; kill s2 s3; wipe s3; start s3; add s4 s5; wait 5; stop s1; peers s1; retire s2; wait 20",
@@ -41,6 +40,19 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     // Only s3 has the last writes, and s4 and s5 are a quorum without it.
     ("passed", "form s1 s2 s3 s4 s5 c1; kill s4 s5; wait 3; kill s1 s2 s3; retire s1 s2; peers s3 s4 s5"),
     // Replacements
+    ("passed", "form s1 s2 s3 c1; kill s1 s2 s3; move s1 s4; move s2 s5; retire s3; peers s4 s5; start s4 s5; wait 70"),
+    ("passed", "form s1 s2 s3 s4 s5 c1 spare-servers"),
+    ("passed", "form s1 s2 c1 c2 no-join join-clients"),
+    ("passed", "form s1 s2 s3 c1; stop s1 s2; wipe s1 s2; start s1 s2; wait 5; stop s3; wipe s3; start s3"),
+    ("passed", "form s1 c1 join-name join-clients dead-join; kill s1; rebuild s2"),
+    ("passed", "form s1 c1 join-clients; silence s1; rebuild s2"),
+    ("passed", "form s1 s2 s3 c1 c2 join-clients secured no-recovery; stop s1 s2 s3; rebuild s1"),
+    ("passed", "form s1 s2 s3 c1 join-clients; kill s1 s2 s3; rebuild s4 s5 s6"),
+    (
+        "passed",
+        "form s1 s2 s3 c1; save s1; kill s1 s2 s3; restore s4 s5 s6; await; power-cut s4 s5 s6 c1; start s1 s2 s3 c1; \
+         wait 90",
+    ),
     ("passed", "form s1 s2 s3 c1 secured; save s1; silence s1 s2 s3; restore s4 s5 s6"),
     ("passed", "form s1 s2 s3 c1; stop s2 s3; save s1; restore s4 s5 s6; wait 3; join s4 c1; wait 15; stop s1"),
     (

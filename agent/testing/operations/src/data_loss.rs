@@ -11,6 +11,8 @@ use crate::programs::Key;
 use crate::site::{Role, data_dir, keys_on_disk};
 use crate::steps::{datacenter_of, is_server};
 
+const CLIENTS_PATIENCE: Duration = Duration::from_secs(60);
+
 /// Returns the size of a quorum in the Raft configuration that a server last had, or is about to get.
 pub(crate) fn quorum_at(server: &str) -> usize {
     let read = |name| fs::read_to_string(data_dir(server).join("raft").join(name));
@@ -29,16 +31,37 @@ impl Run {
         self.may_need_advice = true;
     }
 
-    /// Notes that as many empty servers run as `bootstrap_expect` asks for, and none with data. They may form a cluster,
-    /// as in Consul. No key is given up by that.
-    pub(crate) fn after_starting(&mut self, host: &str) {
-        let mut servers = self.site.servers(datacenter_of(host));
+    /// Notes from when the clients may follow empty servers, while all that have data are down or out of reach: at once
+    /// if they are as many as `bootstrap_expect` asks for, and otherwise after a minute. Consul's would do so at once.
+    pub(crate) fn note_empty_servers(&mut self, datacenter: &'static str) {
+        let now = self.programs.now();
+        if self.followed_from.get(datacenter).is_some_and(|from| *from <= now) {
+            return;
+        }
+        let mut up = self.site.servers(datacenter);
+        let down = Vec::from_iter(up.extract_if(.., |server| {
+            !self.site.is_running(server) || self.site.machine(server).is_stopping || self.out_of_reach.contains(server)
+        }));
         let has_data = |server: &String| !keys_on_disk(&data_dir(server)).is_empty();
-        let expected = self.site.machine(host).settings["bootstrap_expect"].as_u64().filter(|count| *count > 1);
-        let stopped = Vec::from_iter(servers.extract_if(.., |server| !self.site.is_running(server)));
-        let are_enough = expected.is_some_and(|count| servers.len() as u64 >= count);
-        if are_enough && !stopped.is_empty() && !servers.iter().any(has_data) && stopped.iter().any(has_data) {
-            self.forfeit(datacenter_of(host), []);
+        if up.is_empty() || down.is_empty() || up.iter().any(has_data) || !down.iter().any(has_data) {
+            self.followed_from.remove(datacenter);
+            return;
+        }
+        let expected = self.site.machine(&up[0]).settings["bootstrap_expect"].as_u64().filter(|count| *count > 1);
+        let are_enough = expected.is_some_and(|count| up.len() as u64 >= count);
+        let from = if are_enough { now } else { now + CLIENTS_PATIENCE };
+        self.followed_from.entry(datacenter).and_modify(|known| *known = from.min(*known)).or_insert(from);
+    }
+
+    /// Gives up the writes since the clients were free to follow empty servers.
+    pub(crate) fn forfeit_followed(&mut self) {
+        let now = self.programs.now();
+        for (datacenter, from) in self.followed_from.iter().filter(|(_, from)| **from <= now) {
+            let history = self.programs.history();
+            let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
+            forfeits.keys.extend(history.acknowledged.iter().filter(|(_, seen)| seen.at >= *from).map(|(key, _)| *key));
+            forfeits.periods.push(*from..Duration::MAX);
+            self.may_need_advice = true;
         }
     }
 

@@ -10,12 +10,16 @@ use crate::steps::Steps;
 
 const SERVER_COUNTS: [(usize, u32); 5] = [(1, 5), (2, 2), (3, 10), (4, 1), (5, 2)];
 /// The probability of each option of `form`.
-const OPTIONS: [(&str, f64); 7] = [
+const OPTIONS: [(&str, f64); 11] = [
     ("fixed-ids", 0.5),
     ("bootstrap", 0.25),
     ("dead-join", 0.2),
     ("no-join", 0.15),
+    ("join-name", 0.3),
+    ("join-clients", 0.25),
+    ("spare-servers", 0.5),
     ("secured", 0.2),
+    ("no-recovery", 0.5),
     ("short-log", 0.3),
     ("firewall", 0.05),
 ];
@@ -29,7 +33,7 @@ const LOSSES: [&str; 4] = ["silence", "power-cut", "kill", "stop"];
 type Procedure = Vec<String>;
 type Draw = fn(&mut Operator) -> Procedure;
 
-const PROCEDURES: [(Draw, u32); 14] = [
+const PROCEDURES: [(Draw, u32); 15] = [
     (single_steps, 8),
     (faults, 6),
     (outage, 6),
@@ -38,6 +42,7 @@ const PROCEDURES: [(Draw, u32); 14] = [
     (shut_down_in_turn, 1),
     (replace_a_server, 3),
     (restore_on_new_servers, 3),
+    (reinstall, 3),
     (recover_quorum, 2),
     (rebuild_secondary, 2),
     (staging_from_images, 1),
@@ -267,6 +272,17 @@ fn restore_on_new_servers(operator: &mut Operator) -> Procedure {
         steps.extend(["await".to_owned(), format!("start {old}"), "wait 15".to_owned()]);
     }
     steps
+}
+
+/// Empty servers take the place of the lost ones, in any number, on some of their hosts or on new ones.
+fn reinstall(operator: &mut Operator) -> Procedure {
+    let loss = format!("{} {}", operator.one_of(&LOSSES), operator.servers.join(" "));
+    let count = operator.weighted(&SERVER_COUNTS);
+    let reuses_hosts = !loss.starts_with("silence") && operator.rng.random_bool(0.4);
+    operator.servers.truncate(if reuses_hosts { count } else { 0 });
+    let new = operator.new_hosts("s", count - operator.servers.len());
+    operator.servers.extend(new);
+    vec![loss, format!("rebuild {}", operator.servers.join(" "))]
 }
 
 fn recover_quorum(operator: &mut Operator) -> Procedure {

@@ -82,7 +82,7 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("join", Pair(|run, host, to| run.join(host, to, ""))),
     ("save", Each(|run, host, _| run.save(host))),
     ("restore", Whole(Run::restore)),
-    ("rebuild", Whole(|run, step| run.replace_servers(&step.hosts(), None))),
+    ("rebuild", Whole(Run::rebuild)),
     ("peers", Whole(|run, step| run.write_peers(&step.hosts()))),
     ("hiccup", Whole(Run::hiccup)),
     ("outage", Whole(Run::outage)),
@@ -124,6 +124,8 @@ pub(crate) struct Run {
     pub out_of_reach: BTreeSet<String>,
     /// Since the last recovery, a server has started while no other one of its datacenter ran.
     pub has_started_cold: bool,
+    /// The time from which the clients of a datacenter may follow empty servers, since the last recovery.
+    pub followed_from: BTreeMap<&'static str, Duration>,
     /// A `restore` had no snapshot.
     pub has_skipped_restore: bool,
     /// The keys in the saved snapshot.
@@ -149,6 +151,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         is_disturbed: false,
         out_of_reach: BTreeSet::new(),
         has_started_cold: false,
+        followed_from: BTreeMap::new(),
         has_skipped_restore: false,
         saved: None,
         restored: BTreeSet::new(),
@@ -185,6 +188,10 @@ impl Run {
             (Onto(act), [first, second]) if known == [*first] => act(self, first, second, step),
             (Whole(act), _) => act(self, step),
             _ => {}
+        }
+        self.site.publish_names();
+        if self.may_need_advice && step.verb != "wait" {
+            [PRIMARY, SECONDARY].into_iter().for_each(|datacenter| self.note_empty_servers(datacenter));
         }
     }
 
@@ -232,12 +239,13 @@ impl Run {
     }
 
     fn install_founders(&mut self, hosts: &[&str], has_bootstrap: bool) {
+        let has_spares = self.site.form.has("spare-servers") && hosts.len() > 3;
         for (at, host) in hosts.iter().enumerate() {
             let settings = &mut self.site.install(host, Role::Member).settings;
             if has_bootstrap {
                 settings["bootstrap"] = (at == 0).into();
             } else {
-                settings["bootstrap_expect"] = hosts.len().into();
+                settings["bootstrap_expect"] = if has_spares { 3 } else { hosts.len() }.into();
             }
         }
     }
@@ -252,7 +260,7 @@ impl Run {
         self.has_started_cold |= is_server(host) && !servers.iter().any(runs);
         self.site.start(host);
         if is_server(host) {
-            self.after_starting(host);
+            self.note_empty_servers(datacenter_of(host));
         } else {
             self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);
         }
@@ -351,9 +359,12 @@ impl Run {
 
     /// Ends all faults, except that a server which is being replaced stays as unreachable as it is.
     pub(crate) fn heal(&mut self) {
+        self.heal_all_but(&self.site.with_role(Role::Replaced));
+    }
+
+    pub(crate) fn heal_all_but(&mut self, faulty: &[String]) {
         let ignores_syncs = self.site.form.has("lying-disks");
-        let replaced = self.site.with_role(Role::Replaced);
-        let hosts = Vec::from_iter(self.site.machines.keys().filter(|host| !replaced.contains(host)).cloned());
+        let hosts = Vec::from_iter(self.site.machines.keys().filter(|host| !faulty.contains(host)).cloned());
         for host in &hosts {
             hosts.iter().for_each(|other| self.change_link(host, other, |link| *link = Link::default()));
             self.change_disk(host, |disk| *disk = Disk { ignores_syncs, ..Disk::default() });
@@ -499,6 +510,13 @@ impl Run {
         self.replace_servers(&step.hosts(), Some(SNAPSHOT));
     }
 
+    fn rebuild(&mut self, step: &Step) {
+        if step.hosts().iter().any(|host| datacenter_of(host) == PRIMARY) {
+            self.restored.clear();
+        }
+        self.replace_servers(&step.hosts(), None);
+    }
+
     /// Starts a new cluster on these hosts in place of the current servers.
     pub(crate) fn replace_servers(&mut self, hosts: &[&str], snapshot: Option<&str>) {
         let Some(datacenter) = hosts.first().map(|host| datacenter_of(host)) else { return };
@@ -518,7 +536,8 @@ impl Run {
             self.site.machine(host).settings["bootstrap_snapshot"] = json!(snapshot);
             self.start(host);
         }
-        self.needs_joins = true;
+        let form = &self.site.form;
+        self.needs_joins |= form.has("no-join") || !(form.has("join-name") || form.has("join-clients"));
     }
 
     /// Writes a `peers.json` of those of these servers that are stopped and have data. If they are members, it replaces

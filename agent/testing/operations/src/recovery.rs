@@ -9,10 +9,11 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use serde_json::Value;
 
 use crate::judge::{self, Failure, Kind};
 use crate::perform::Run;
-use crate::programs::{KEY_PREFIX, Key, SERVICE};
+use crate::programs::{KEY_PREFIX, Key, SERVICE, Seen};
 use crate::site::{Role, address, data_dir, keys_on_disk, remove_directory, request, resolve};
 use crate::steps::{PRIMARY, SECONDARY, datacenter_of, is_server, other_than};
 
@@ -51,22 +52,22 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 10] = [
+const ADVICE: [Advice; 9] = [
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
     Advice { name: "correct peers.json", text: "Correct that file", follow: recover_with_peers },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
-    Advice { name: "join at the client", text: "run the command join on this client", follow: join_at_client },
+    Advice { name: "correct retry_join", text: "and restart this client", follow: restart_client },
     Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
     Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
     Advice { name: "empty this server", text: "with an empty data directory", follow: empty_server },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
-    Advice { name: "join at the server", text: "between this server and a client", follow: join_at_server },
     Advice { name: "bootstrap again", text: "start the new ones again with bootstrap_expect", follow: bootstrap_again },
 ];
 
 fn restore_node_id(run: &mut Run, host: &str, line: &str) {
     let id = line.split("give it -node-id=").nth(1).and_then(|rest| rest.split(',').next());
     run.site.machine(host).settings["node_id"] = id.into();
+    run.halt(host, Signal::TERM);
     run.start(host);
 }
 
@@ -86,15 +87,8 @@ fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
     servers
 }
 
-fn join_at_client(run: &mut Run, client: &str, _: &str) {
-    servers_with_data(run, datacenter_of(client)).iter().for_each(|server| run.join(client, server, ""));
-}
-
-fn join_at_server(run: &mut Run, server: &str, line: &str) {
-    let is_client = |host: &String| !is_server(host) && datacenter_of(host) == datacenter_of(server);
-    if let Some(client) = run.site.with_role(Role::Member).into_iter().find(is_client) {
-        join_at_client(run, &client, line);
-    }
+fn restart_client(run: &mut Run, _: &str, _: &str) {
+    run.correct_join_addresses();
 }
 
 fn replace_cluster(run: &mut Run, _: &str, _: &str) {
@@ -152,8 +146,18 @@ impl Run {
             self.start_if_stopped_for_a_reason(&host);
         }
         let mut followed = Vec::new();
+        let mut uses_replaced = false;
         while let Err(obstacle) = self.await_service() {
             self.note(format_args!("  {obstacle}"));
+            self.forfeit_followed();
+            // A client stays with a replaced server that answers, and only a `join` tells the operator so. That server
+            // may also have added the new ones, and then its faults count.
+            if !uses_replaced && self.is_replaced_server_in_use() {
+                uses_replaced = true;
+                self.needs_joins = true;
+                self.heal_all_but(&[]);
+                continue;
+            }
             let may_follow = self.may_need_advice && followed.len() < ADVICE_ROUNDS_MAX;
             let Some((advice, host, line)) = self.find_advice(&followed).filter(|_| may_follow) else {
                 self.judge_responses()?;
@@ -165,12 +169,39 @@ impl Run {
             followed.push((advice.name, host));
         }
         self.note("  everything serves");
+        // The manual's last step of a replacement, without which a client returns to the former servers in an outage.
+        if !self.site.with_role(Role::Replaced).is_empty() {
+            self.correct_join_addresses();
+            self.await_service().map_err(|it| Failure { kind: Kind::NoRecovery, text: it.to_string() })?;
+        }
+        self.forfeit_followed();
+        self.followed_from.clear();
         self.finish_replacements();
         self.judge_writes()?;
         self.judge_responses()?;
         self.out_of_reach.clear();
         self.has_started_cold = false;
         Ok(())
+    }
+
+    fn is_replaced_server_in_use(&self) -> bool {
+        let replaced: Vec<String> = self.site.with_role(Role::Replaced).iter().map(|host| address(host)).collect();
+        let is_replaced = |member: &Value| member["Status"] == 1 && replaced.iter().any(|it| member["Addr"] == *it);
+        let members_at = |client: &String| self.site.value(client, "GET /v1/agent/members", "");
+        let mut clients = self.site.with_role(Role::Member).into_iter().filter(|host| !is_server(host));
+        // Without a leader, a client may be unable to resolve the token.
+        let uses_one =
+            |client| members_at(&client).is_none_or(|all| all.as_array().into_iter().flatten().any(is_replaced));
+        !replaced.is_empty() && clients.any(uses_one)
+    }
+
+    fn correct_join_addresses(&mut self) {
+        for host in self.site.with_role(Role::Member) {
+            if !is_server(&host) && self.site.has_stale_joins(&host) {
+                self.halt(&host, Signal::TERM);
+                self.start(&host);
+            }
+        }
     }
 
     /// Starts an agent that the operator has stopped, or whose disk has failed. Any other exit needs advice.
@@ -197,6 +228,9 @@ impl Run {
         };
         let pairs = ADVICE.iter().flat_map(|advice| members.iter().map(move |host| (advice, host)));
         pairs.filter(|(advice, host)| is_new(advice, host)).find_map(|(advice, host)| {
+            if advice.name == "correct retry_join" && !self.site.has_stale_joins(host) {
+                return None;
+            }
             let line = self
                 .site
                 .log(host)
@@ -324,7 +358,9 @@ impl Run {
         }
         let mut history = self.programs.history();
         // As in Consul, a new leader removes the nodes that none of the servers has reached since their start.
-        history.unlisted.retain(|seen| !(self.has_started_cold && self.out_of_reach.contains(&seen.client)));
+        let is_out_of_reach = |client: &str| self.site.form.has("firewall") || self.out_of_reach.contains(client);
+        let is_excused = |seen: &Seen| self.has_started_cold && is_out_of_reach(seen.client.as_str());
+        history.unlisted.retain(|seen| !is_excused(seen));
         self.forfeits.iter().try_for_each(|(datacenter, forfeits)| judge::responses(&history, datacenter, forfeits))
     }
 

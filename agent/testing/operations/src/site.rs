@@ -10,13 +10,14 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
+use agent_simulator::set_name;
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::programs::{KEY_PREFIX, Key, SERVICE};
-use crate::steps::{PRIMARY, Step, datacenter_of, is_server, other_than};
+use crate::steps::{PRIMARY, SECONDARY, Step, datacenter_of, is_server, other_than};
 use crate::strict;
 
 /// The token of agents, programs and the operator.
@@ -86,14 +87,21 @@ pub(crate) fn request(host: &Host, line: &str, body: &str) -> Option<Answer> {
 }
 
 pub(crate) fn request_within(host: &Host, line: &str, body: &str, limit: Duration) -> io::Result<Answer> {
-    let token = if line.contains("/v1/agent/") { RECOVERY_TOKEN } else { TOKEN };
+    request_as(TOKEN, host, line, body, limit)
+}
+
+fn request_as(token: &str, host: &Host, line: &str, body: &str, limit: Duration) -> io::Result<Answer> {
     let header = format!("X-Consul-Token: {token}\r\n");
     host.within(|| http_request_with("127.0.0.1:8500", line, &header, body, limit))
 }
 
 /// Returns the body of a successful response.
 pub(crate) fn value(host: &Host, line: &str, body: &str) -> Option<Value> {
-    let answer = request(host, line, body).filter(|answer| answer.status == 200)?;
+    value_as(TOKEN, host, line, body)
+}
+
+fn value_as(token: &str, host: &Host, line: &str, body: &str) -> Option<Value> {
+    let answer = request_as(token, host, line, body, REQUEST_LIMIT).ok().filter(|answer| answer.status == 200)?;
     Some(serde_json::from_str(&answer.body).unwrap_or_default())
 }
 
@@ -185,7 +193,8 @@ impl Site {
     }
 
     pub(crate) fn value(&self, name: &str, line: &str, body: &str) -> Option<Value> {
-        value(&self.machines[name].host, line, body)
+        let is_recovery = line.contains("/v1/agent/") && !self.form.has("no-recovery");
+        value_as(if is_recovery { RECOVERY_TOKEN } else { TOKEN }, &self.machines[name].host, line, body)
     }
 
     pub(crate) fn is_running(&mut self, name: &str) -> bool {
@@ -197,6 +206,7 @@ impl Site {
         if self.machine(name).is_retired || !self.has_stopped(name) {
             return;
         }
+        self.publish_names();
         let file = format!("{name}.json");
         fs::write(&file, self.config(name).to_string()).expect("a file");
         let log_start = self.whole_log(name).len();
@@ -235,17 +245,38 @@ impl Site {
         !self.is_running(name)
     }
 
-    /// Returns the whole configuration. The join addresses are those of the current servers, as configuration
-    /// management writes them.
+    /// Returns the addresses of the current members that an agent joins, as configuration management writes them.
+    fn join_addresses(&self, datacenter: &str, without: &str) -> Vec<String> {
+        let is_joined = |host: &&String| {
+            datacenter_of(host) == datacenter && *host != without && (is_server(host) || self.form.has("join-clients"))
+        };
+        let dead = self.form.has("dead-join").then(|| DEAD_ADDRESS.to_owned());
+        dead.into_iter().chain(self.with_role(Role::Member).iter().filter(is_joined).map(|it| address(it))).collect()
+    }
+
+    /// Updates the name that stands for the join addresses of each datacenter.
+    pub(crate) fn publish_names(&self) {
+        for datacenter in [PRIMARY, SECONDARY] {
+            set_name(&format!("{datacenter}.test"), self.join_addresses(datacenter, ""));
+        }
+    }
+
+    /// Whether the agent runs with other join addresses than it would get now.
+    pub(crate) fn has_stale_joins(&self, name: &str) -> bool {
+        let written = fs::read_to_string(format!("{name}.json")).unwrap_or_default();
+        serde_json::from_str::<Value>(&written).is_ok_and(|old| old["retry_join"] != self.config(name)["retry_join"])
+    }
+
     fn config(&self, name: &str) -> Value {
         let machine = &self.machines[name];
         let datacenter = datacenter_of(name);
-        let servers = self.servers(datacenter);
-        let mut joins: Vec<_> = servers.iter().filter(|server| *server != name).map(|server| address(server)).collect();
-        joins.extend(self.form.has("dead-join").then(|| DEAD_ADDRESS.to_owned()));
-        if self.form.has("no-join") && servers.first().is_some_and(|first| first == name) {
-            joins.clear();
-        }
+        let joins = if self.form.has("no-join") && self.servers(datacenter).first().is_some_and(|first| first == name) {
+            Vec::new()
+        } else if self.form.has("join-name") {
+            vec![format!("{datacenter}.test")]
+        } else {
+            self.join_addresses(datacenter, name)
+        };
         let mut config = json!({
             "datacenter": datacenter,
             "primary_datacenter": PRIMARY,
@@ -266,7 +297,9 @@ impl Site {
             config["retry_join_wan"] =
                 self.servers(other_than(datacenter)).iter().map(|server| address(server)).collect();
         }
-        let security = self.form.has("secured").then(|| security(datacenter, machine.settings["server"] == true));
+        let recovery_token = (!self.form.has("no-recovery")).then_some(RECOVERY_TOKEN);
+        let is_server = machine.settings["server"] == true;
+        let security = self.form.has("secured").then(|| security(datacenter, is_server, recovery_token));
         let strict = self.form.has("strict").then(strict::settings);
         for part in security.iter().chain(&strict).chain([&machine.settings]) {
             config.as_object_mut().expect("an object").extend(part.as_object().expect("an object").clone());
@@ -297,9 +330,9 @@ impl Site {
 }
 
 /// ACLs that deny, verified TLS and a gossip key.
-fn security(datacenter: &str, is_server: bool) -> Value {
+fn security(datacenter: &str, is_server: bool, recovery_token: Option<&str>) -> Value {
     let role = if is_server { "server" } else { "client" };
-    let mut tokens = json!({ "agent_recovery": RECOVERY_TOKEN });
+    let mut tokens = json!({ "agent_recovery": recovery_token.unwrap_or_default() });
     for purpose in ["initial_management", "agent", "config_file_service_registration", "dns", "replication"] {
         tokens[purpose] = TOKEN.into();
     }

@@ -87,6 +87,8 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         server: true,
         admission: None,
         membership: None,
+        has_join_addresses: false,
+        raft: None,
         snapshot: None,
         keyring_file: None,
         serf_events: mpsc::channel(1).0,
@@ -319,7 +321,7 @@ pub(crate) fn member(bytes: &[u8]) {
             3 => Input::DialAnswered { dial, bytes: payload },
             4 => Input::DialFailed { dial, reason: "connection reset".to_owned(), refused: high_bit },
             5 => Input::Operation(Operation::ForceLeave { id: 1, name, prune: high_bit, unresponsive: false }),
-            6 => Input::Operation(Operation::Join { id: 2, to: from, cause: agent_swim::JoinCause::Routine }),
+            6 => Input::Operation(Operation::Join { id: 2, to: from, cause: agent_swim::JoinCause::Configured }),
             _ => Input::Wake,
         };
         let mut out = Output::default();

@@ -652,7 +652,7 @@ fn versions_are_compared_as_numbers_and_within_one_program() {
 
 #[test]
 fn mistakes_of_configuration_are_found() {
-    check("bootstrap-flag", |it| it.tag(0, "bootstrap", "1"), &[(Advice, "srv-1: it runs with `bootstrap`")]);
+    check("bootstrap-flag", |it| it.tag(0, "bootstrap", "1"), &[(Warning, "srv-1: it runs with `bootstrap`")]);
     check(
         "bootstrap-flag",
         |it| (0..2).for_each(|at| it.tag(at, "bootstrap", "1")),

@@ -58,6 +58,8 @@ impl Fixture {
             server: true,
             admission: None,
             membership: None,
+            has_join_addresses: false,
+            raft: None,
             snapshot: None,
             keyring_file: None,
             serf_events: mpsc::channel(1).0,

@@ -47,7 +47,6 @@ pub struct Node {
     pub name: String,
     pub datacenter: String,
     pub is_server: bool,
-    pub is_dev_server: bool,
 }
 
 /// The settings for requests to any endpoint.
@@ -141,8 +140,8 @@ pub trait Control: Send + Sync {
     /// Reloads the configuration.
     fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>>;
 
-    /// Merges the cluster of this `-dev` server with the cluster of the `-dev` agent at `address`.
-    fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>>;
+    /// Changes when this server has started over, and has joined the pool of another cluster.
+    fn start_overs(&self) -> tokio::sync::watch::Receiver<()>;
 }
 
 impl Context {

@@ -45,8 +45,8 @@ impl Control for StubControl {
         std::future::ready(Ok(())).boxed()
     }
 
-    fn merge_dev_clusters(&self, _address: String) -> BoxFuture<'_, Result<(), ControlError>> {
-        std::future::ready(Err("this is no -dev server".into())).boxed()
+    fn start_overs(&self) -> tokio::sync::watch::Receiver<()> {
+        tokio::sync::watch::channel(()).1
     }
 }
 
@@ -146,6 +146,8 @@ async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, task
         server: true,
         admission: None,
         membership: None,
+        has_join_addresses: false,
+        raft: None,
         snapshot: None,
         keyring_file: None,
         serf_events,
@@ -260,7 +262,7 @@ impl TestServer {
             user_events,
             control: Box::new(StubControl),
             memory: MemoryBudget::default(),
-            node: Node { name: "one".to_owned(), datacenter: "dc1".to_owned(), is_server: true, is_dev_server: false },
+            node: Node { name: "one".to_owned(), datacenter: "dc1".to_owned(), is_server: true },
             requests: RequestOptions {
                 always_pretty: false,
                 use_cache: true,

@@ -186,6 +186,11 @@ fn to_membership(
     Membership::new(vec![voters], nodes)
 }
 
+/// The number of voters that the server of this Raft directory has last recorded; 0 if that cannot be read.
+pub fn recorded_voters(dir: &Path) -> usize {
+    peers_file::count_voters(&std::fs::read_to_string(dir.join(CURRENT_PEERS)).unwrap_or_default())
+}
+
 /// Writes `peers.info.json` whenever the configuration changes, until `tasks` end.
 pub(crate) fn start_recording_peers(dir: PathBuf, mut state: watch::Receiver<RaftState>, tasks: &Tasks) {
     tasks.spawn_until_end("raft-origin", Origin::forget_when_recovered(dir.clone(), state.clone()));

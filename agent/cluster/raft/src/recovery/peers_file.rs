@@ -104,6 +104,11 @@ pub(crate) fn render(peers: &[RaftPeer]) -> String {
     text
 }
 
+/// The number of voters in a rendered configuration.
+pub(crate) fn count_voters(text: &str) -> usize {
+    serde_json::from_str::<Vec<ServerRecord>>(text).unwrap_or_default().iter().filter(|it| !it.non_voter).count()
+}
+
 /// The content of `peers.info`.
 pub(crate) const EXPLANATION: &str = r#"This file explains peers.json, which is not here while all is well.
 

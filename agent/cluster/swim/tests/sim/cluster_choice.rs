@@ -20,7 +20,7 @@ fn seconds(count: u64) -> Duration {
 }
 
 #[test]
-fn a_rival_is_refused_in_an_outage_until_an_operator_joins_it_to_one_client() {
+fn a_cluster_at_no_join_address_gets_only_the_clients_that_an_operator_joins_it_to() {
     for stop in [Stop::Kill, Stop::Leave, Stop::Silence] {
         let (mut datacenter, old) = Datacenter::with_cluster(1, "old", 1);
         let new = datacenter.new_servers("new", 1);
@@ -35,19 +35,22 @@ fn a_rival_is_refused_in_an_outage_until_an_operator_joins_it_to_one_client() {
         datacenter.retry_joins.clear();
         datacenter.permitted.insert("new".to_owned());
         assert_eq!(datacenter.join_by_operator(new[0].host, 0), Ok(()));
-        assert!(datacenter.run_until(MOVED_WITHIN, |it| it.all_clients_use("new")), "{stop:?}");
+        datacenter.run(seconds(90));
+        let uses_new = CLIENTS.map(|client| datacenter.clusters_seen_by(client).contains("new"));
+        assert_eq!(Vec::from_iter(uses_new), [true, false, false], "{stop:?}");
     }
 }
 
 #[test]
-fn a_dev_server_gets_a_client_in_an_outage_only_by_a_join_at_that_client() {
+fn a_dev_server_gets_a_client_in_an_outage_only_by_an_operators_join() {
     let (mut datacenter, servers) = Datacenter::with_cluster(1, "old", 1);
     datacenter.stop(servers[0].host, Stop::Kill);
     datacenter.run(seconds(60));
     let laptop = datacenter.new_servers(DEV, 1);
     datacenter.start_servers(&laptop);
-    let refusal = datacenter.join_by_operator(laptop[0].host, 0).expect_err("a laptop");
-    assert!(refusal.contains("for a -dev cluster on the client"), "{refusal}");
+    datacenter.retry_joins.extend([(laptop[0].host, 0), (0, laptop[0].host)]);
+    datacenter.run(seconds(90));
+    assert_eq!(datacenter.violation, None);
     datacenter.permitted.insert(DEV.to_owned());
     assert_eq!(datacenter.join_by_operator(0, laptop[0].host), Ok(()));
 }
@@ -141,23 +144,7 @@ fn a_server_refuses_a_pool_whose_servers_are_only_out_of_its_reach() {
 }
 
 #[test]
-fn a_renamed_server_counts_once_for_the_majority() {
-    let (mut datacenter, old) = Datacenter::with_cluster(1, "own", 1);
-    datacenter.stop(old[0].host, Stop::Kill);
-    datacenter.run(seconds(30));
-    let renamed = [Server { name: "renamed".to_owned(), ..old[0].clone() }];
-    datacenter.bring_back(&renamed);
-    datacenter.run(NOTICED_WITHIN);
-    let staging = datacenter.new_servers("staging", 1);
-    datacenter.start_servers(&staging);
-    assert!(datacenter.join_by_operator(staging[0].host, 0).is_err());
-    datacenter.stop(renamed[0].host, Stop::Kill);
-    datacenter.run(seconds(30));
-    assert_eq!(datacenter.violation, None);
-}
-
-#[test]
-fn clients_wait_beside_an_empty_cluster_unless_it_replaces_their_only_server() {
+fn clients_wait_a_minute_beside_a_cluster_with_fewer_servers_than_theirs() {
     for count in [1, 3] {
         let (mut datacenter, old) = Datacenter::with_cluster(1, "own", count);
         old.iter().for_each(|server| datacenter.stop(server.host, Stop::Kill));
@@ -166,7 +153,8 @@ fn clients_wait_beside_an_empty_cluster_unless_it_replaces_their_only_server() {
         datacenter.permitted.insert(EMPTY.to_owned());
         datacenter.start_servers(&wiped);
         datacenter.retry_joins.extend(CLIENTS.map(|client| (client, wiped[0].host)));
-        let has_moved = datacenter.run_until(seconds(90), |it| it.all_clients_use(EMPTY));
+        let has_moved = datacenter.run_until(seconds(59), |it| it.clusters_seen_by(0).contains(EMPTY));
         assert_eq!(has_moved, count == 1, "{count} servers");
+        assert!(datacenter.run_until(MOVED_WITHIN, |it| it.all_clients_use(EMPTY)), "{count} servers");
     }
 }

@@ -462,7 +462,7 @@ mod tests {
             let out = fixture.handle(Input::Operation(Operation::Join {
                 id: 0,
                 to: address(1),
-                cause: agent_swim::JoinCause::Routine,
+                cause: agent_swim::JoinCause::Configured,
             }));
             fixture.dial = out.dials[0].id;
             fixture

@@ -309,9 +309,8 @@ impl World {
         let mut swim = Swim::new(self.config(id), self.now, seed, &mut out);
         if let Some(Agent { policy: Some(policy), cluster_id, .. }) = self.nodes[id].agent.clone() {
             swim.set_admission_policy(policy);
-            if let Some(cluster_id) = cluster_id {
-                swim.restore_cluster(self.now, Membership { cluster_id, ..Membership::default() });
-            }
+            let last = cluster_id.map(|cluster_id| Membership { cluster_id, ..Membership::default() });
+            swim.start_identity(self.now, last, false, &mut out);
         }
         self.nodes[id].instance = Some(Instance::new(swim, self.bug));
         self.checker.forget_node(id);
@@ -360,7 +359,7 @@ impl World {
 
     pub(crate) fn join(&mut self, id: NodeId, to: NodeId) {
         let to = self.address(to);
-        self.handle(id, Input::Operation(Operation::Join { id: 0, to, cause: JoinCause::Routine }));
+        self.handle(id, Input::Operation(Operation::Join { id: 0, to, cause: JoinCause::Configured }));
     }
 
     /// Starts an operator's join, and returns the key of its outcome in `joins`.

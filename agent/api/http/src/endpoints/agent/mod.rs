@@ -19,7 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent_backend::Status;
 use agent_config::BUILD_DATE;
 use agent_filter::{Filter, MEMBER};
+use agent_gossip::START_OVER_TIME_MAX;
 use agent_gossip::{ForceLeaveError, ForceLeaveOutcome, Gossip};
+use agent_swim::identity::Decision;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use serde_json::{Map, Value, json};
@@ -28,6 +30,7 @@ use shared_api::agent::AgentMember;
 use shared_api::query;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, MemberStatus, RaftState, Role};
+use tokio::time::timeout;
 
 use super::convert;
 use crate::handler::context::Context;
@@ -258,14 +261,11 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
         joined
     } else {
         tracing::info!(target: "agent", lan_addresses = %format_args!("[{address}]"), "(LAN) joining");
-        let Context { lan, node, control, .. } = &*request.context;
-        // A `-dev` server does not use `join_by_operator`, which would make another `-dev` server start over as a new
-        // member of this cluster. Between two `-dev` servers, `merge_dev_clusters` decides which of them starts over.
-        let joining =
-            if node.is_dev_server { lan.join(vec![address.clone()]) } else { lan.join_by_operator(address.clone()) };
-        let joined = joining.await;
-        if node.is_dev_server && joined.has_met_dev_cluster {
-            control.merge_dev_clusters(address).await.map_err(|error| Error::Control(error.to_string()))?;
+        let Context { lan, control, .. } = &*request.context;
+        let mut start_overs = control.start_overs();
+        let joined = lan.join_by_operator(address).await;
+        let may_start_over = joined.contacted == 0 && lan.identity().borrow().decision == Decision::Join;
+        if may_start_over && timeout(START_OVER_TIME_MAX, start_overs.changed()).await.is_ok_and(|it| it.is_ok()) {
             return Ok(response::empty());
         }
         if joined.contacted > 0 {
