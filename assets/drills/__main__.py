@@ -224,7 +224,7 @@ def main() -> bool:
     parser.add_argument("--at", choices=list(ROUTES), help="console: only this route")
     parser.add_argument("--quick", action="store_true", help="console, hiccups, manual: only the drills of .ci/run")
     parser.add_argument("--pause", type=float, default=0, help="manual: seconds between the steps of a procedure")
-    parser.add_argument("--limit", type=float, default=60, help="recovery: seconds to wait for a recovery")
+    parser.add_argument("--limit", type=float, default=100, help="recovery: seconds to wait for a recovery")
     parser.add_argument("--out", type=Path, help="hiccups, recovery, soak: keep the logs of each run in this directory")
     args = parser.parse_intermixed_args()
     args.times = args.times or {"hiccups": 3, "recovery": 1}.get(args.drill, 4)

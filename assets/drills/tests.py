@@ -8,7 +8,7 @@ from typing import Any
 from drills import pages
 from drills.hiccups.judge import Outcome, worse_columns
 from drills.recovery import goals, model
-from drills.recovery.cases import CASES
+from drills.recovery.cases import CASES, OPERATOR_CASES
 from drills.recovery.judge import REASONS, TOLERANCE_S, Checkpoint, Exit, Record, judge
 from drills.recovery.model import OPERATIONS, is_valid, parse
 from drills.recovery.perform import Performance
@@ -29,7 +29,7 @@ def verdicts(ours: Record, theirs: Record | None = None, must_recover: bool = Fa
 
 class Parsing(unittest.TestCase):
     def test_the_cases_are_valid_and_each_verb_is_performed(self) -> None:
-        self.assertTrue(all(is_valid(parse(it)) for it in CASES.values()))
+        self.assertTrue(all(is_valid(parse(it)) for it in (CASES | OPERATOR_CASES).values()))
         for verb in OPERATIONS:
             self.assertTrue(hasattr(Performance, "do_" + verb.replace("-", "_")), verb)
         self.assertEqual(set(goals.GOALS), set(model.GOALS))
@@ -77,6 +77,17 @@ class Judging(unittest.TestCase):
         self.assertEqual(verdicts(record(one, None, said=advice), record(one)), ["slow"])
         self.assertEqual(verdicts(record(one, None, "s1 s3; s1", said=advice), record(one)), ["slow"])
         self.assertEqual(verdicts(record(RESTART, None, said=advice), record(RESTART)), ["slow"])
+
+    def test_a_smaller_cluster_excuses_one_minute(self) -> None:
+        said = "this agent waits a minute for its own servers"
+        for servers, seconds, verdict in [
+            ("s1", 65, "a client waits a minute"),
+            ("s1", 80, "slow"),
+            ("s1", None, "slow"),
+            ("s1 s2 s3", 65, "slow"),
+        ]:
+            steps = f"{THREE}; stop s1 s2 s3; reinstall {servers}; await"
+            self.assertEqual(verdicts(record(steps, seconds, said=said), record(steps)), [verdict])
 
     def test_only_the_copy_may_stop_and_it_may_not_crash(self) -> None:
         cloned = f"{THREE}; image s1; copy s1 x1; start x1; await"

@@ -9,6 +9,8 @@ from .model import Agent, Step, Steps, after, hosts_of
 
 # Both programs wait for random timers of gossip, elections and retries, and share a busy machine.
 TOLERANCE_S = 10
+# How long a client waits before it follows a cluster with fewer servers.
+PATIENCE_S = 60
 
 
 @dataclass(frozen=True)
@@ -61,6 +63,8 @@ class Finding:
     # The name of the `Reason` that excuses the finding, if one does.
     reason: str = ""
     configurations: Sequence[Sequence[str]] = ()
+    # By how much a goal was reached later than on Consul, if both have reached it.
+    later_s: float | None = None
 
 
 @dataclass(frozen=True)
@@ -108,6 +112,12 @@ def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
     return has_new_servers and any(it.is_reachable for it in formers)
 
 
+def has_waited_for_more_servers(steps: Steps, finding: Finding) -> bool:
+    has_fewer = len(after(steps).servers()) < len(after(steps[:1]).servers())
+    is_in_time = finding.later_s is not None and finding.later_s <= PATIENCE_S + TOLERANCE_S
+    return finding.subject == "clients" and has_fewer and is_in_time
+
+
 def is_the_copy(steps: Steps, finding: Finding) -> bool:
     host = finding.subject
     verbs = {step.verb for step in steps if host in step.hosts}
@@ -137,6 +147,13 @@ REASONS = [
         has_former_server_running,
         "new servers join a client while its old servers answer",
         r"stop all servers of the old one",
+    ),
+    Reason(
+        "a client waits a minute",
+        "slow",
+        has_waited_for_more_servers,
+        "A client follows a cluster with fewer servers only after a minute",
+        r"waits a minute for its own servers",
     ),
     Reason(
         "a copy stops",
@@ -189,7 +206,8 @@ def delays(ours: Record, theirs: Record | None, must_recover: bool) -> Iterator[
                 is_late = reference is not None and seconds > reference + TOLERANCE_S
             if is_late:
                 text = f"{goal}: {duration(seconds)}" + f", Consul {duration(reference)}" * bool(references)
-                yield Finding("slow", goal, text, checkpoint.position, configurations=checkpoint.configurations)
+                later_s = None if seconds is None or reference is None else seconds - reference
+                yield Finding("slow", goal, text, checkpoint.position, "", checkpoint.configurations, later_s)
     is_consul_further = theirs is not None and len(theirs.steps) > len(ours.steps)
     if ours.obstacle and (must_recover or is_consul_further):
         yield Finding("obstacle", "", ours.obstacle, len(ours.steps))

@@ -11,7 +11,7 @@ PRIMARY, SECONDARY = "fra", "sin"
 # The first letter of a host's name gives its datacenter. An x is a server that does not belong to the cluster.
 DATACENTERS = {"s": PRIMARY, "c": PRIMARY, "x": PRIMARY, "t": SECONDARY, "d": SECONDARY}
 HOST = re.compile(r"[scxtd]\d+")
-OPTIONS = ("fixed-ids", "bootstrap", "consul", "firewall", "no-join", "dead-join")
+OPTIONS = ("fixed-ids", "bootstrap", "consul", "firewall", "no-join", "dead-join", "join-all")
 GOALS = ("clients", "servers", "federation", "stale", "lock", "service", "merged")
 
 
@@ -251,7 +251,8 @@ def move(world: World, step: Step) -> None:
     require(len(step.hosts) == 2, "it needs two hosts")
     source, target = step.hosts
     [agent] = world.stopped([source])
-    require(target not in world.agents and target[0] == source[0], "it needs a new host of the same kind")
+    is_same_kind = target[0] == source[0] or {target[0], source[0]} == {"c", "d"}
+    require(target not in world.agents and is_same_kind, "it needs a new host of the same kind")
     world.agents[target] = replace(agent, host=target, is_silent=False, has_image=False)
     agent.is_member = False
     agent.has_state = False
@@ -294,6 +295,13 @@ def restore(world: World, step: Step) -> None:
 def rebuild(world: World, step: Step) -> None:
     require(SECONDARY in world.datacenters(), "there is no secondary")
     replace_servers(world, step.hosts, "t")
+
+
+def reinstall(world: World, step: Step) -> None:
+    replace_servers(world, step.hosts, "s")
+    if "expect-three" in step.words:
+        for server in world.servers(PRIMARY):
+            server.expects = 3
 
 
 def peers(world: World, step: Step) -> None:
@@ -373,6 +381,7 @@ OPERATIONS: dict[str, Operation] = {
     "save": save,
     "restore": restore,
     "rebuild": rebuild,
+    "reinstall": reinstall,
     "peers": peers,
     "add": add,
     "dev": dev,

@@ -205,13 +205,15 @@ class Performance:
         at_once(halt_one, agents)
         self.give_up_writes_of_formers(agents)
 
-    def do_create_tokens(self, _step: Step, _agents: Sequence[Agent]) -> None:
+    def do_create_tokens(self, _step: Step, agents: Sequence[Agent]) -> None:
+        host = agents[0].host
+
         def create(path: str, body: Settings) -> None:
             def is_created() -> bool:
                 # A request that times out may take effect, and its repetition is then refused.
-                return self.site.send("s1", path, json.dumps(body), seconds=FORM_LIMIT_S)[0] == 200
+                return self.site.send(host, path, json.dumps(body), seconds=FORM_LIMIT_S)[0] == 200
 
-            insist(f"s1 takes {path}", is_created, FORM_LIMIT_S)
+            insist(f"{host} takes {path}", is_created, FORM_LIMIT_S)
 
         for name, rules in RULES.items():
             create("acl/policy", {"Name": name, "Rules": rules})
@@ -223,7 +225,7 @@ class Performance:
                 self.site.reject_gossip_over_tcp(client.host)
         primary = self.world.servers(PRIMARY)
         self.start(primary, {})
-        self.do_create_tokens(step, agents)
+        self.do_create_tokens(step, primary)
         self.start(self.world.servers(SECONDARY), {"retry_join_wan": [self.site.address("s1")]})
         self.start(self.world.clients(), {})
         for goal in goals_of(self.world, Step("await")):
@@ -367,6 +369,13 @@ class Performance:
     def do_rebuild(self, _step: Step, agents: Sequence[Agent]) -> None:
         self.clear(agents, set())
         self.start(agents, {})
+
+    def do_reinstall(self, step: Step, agents: Sequence[Agent]) -> None:
+        self.do_rebuild(step, agents)
+        if "without-tokens" not in step.words:
+            self.retry("a first write", lambda: self.site.value(agents[0].host, "kv/mark", "0"))
+            if self.retried_s < self.limit_s:
+                self.do_create_tokens(step, agents)
 
     def do_peers(self, _step: Step, agents: Sequence[Agent]) -> None:
         try:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from .cases import CASES
+from .cases import CASES, OPERATOR_CASES
 from .judge import Finding, Record, duration, failures, harms, judge
 from .model import InvalidStepError, Steps, after, parse, to_text
 from .perform import INTERRUPTED, perform
@@ -108,15 +108,16 @@ class Runner:
 def chosen(args: argparse.Namespace) -> Iterator[tuple[str, Steps]]:
     """Returns the sequences to run, with their names. The result is no generator, because threads share it."""
     sequences = []
-    for name in args.names or CASES:
-        if name not in CASES and ";" not in name:
-            sys.exit(f"no such case: {name}; there are: {', '.join(CASES)}")
-        steps = parse(CASES.get(name, name))
+    named = CASES | OPERATOR_CASES
+    for name in args.names or named:
+        if name not in named and ";" not in name:
+            sys.exit(f"no such case: {name}; there are: {', '.join(named)}")
+        steps = parse(named.get(name, name))
         try:
             after(steps)
         except InvalidStepError as error:
             sys.exit(str(error))
-        sequences += [(name if name in CASES else "given", steps)] * args.times
+        sequences += [(name if name in named else "given", steps)] * args.times
     return iter(sequences)
 
 

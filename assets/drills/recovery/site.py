@@ -69,7 +69,9 @@ class Site(Testbed):
         if agent.host == "s1" and "no-join" in self.world.options:
             return []
         dead = [address(f"n{self.host_count + 1}")] * ("dead-join" in self.world.options)
-        return [self.address(it) for it in agent.joins if it != agent.host] + dead
+        is_tagged = "join-all" in self.world.options and not agent.is_stranger
+        hosts = [it for it in self.places if it[0] in "sc"] if is_tagged else agent.joins
+        return [self.address(it) for it in hosts if it != agent.host] + dead
 
     def settings(self, agent: Agent) -> Settings:
         settings: Settings = {
