@@ -127,6 +127,7 @@ pub(super) async fn serve(
     let mut builder = h2::server::Builder::new();
     builder
         .max_header_list_size(REQUEST_BYTES_MAX)
+        .max_pending_accept_reset_streams(STREAMS_PER_ADDRESS_MAX)
         .max_concurrent_streams(u32::try_from(STREAMS_PER_ADDRESS_MAX).unwrap_or(u32::MAX));
     let mut connection = match timeout(REQUEST_TIMEOUT, builder.handshake::<_, Bytes>(stream)).await {
         Ok(Ok(connection)) => connection,

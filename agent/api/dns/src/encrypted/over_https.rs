@@ -35,7 +35,9 @@ const HEAD_BYTES_MAX: u32 = 16 << 10;
 /// Answers requests until the client closes the connection or is silent for too long.
 pub(super) async fn serve_connection(handle: &Handle, stream: TlsStream<TcpStream>, client: SocketAddr) {
     let mut http = h2::server::Builder::new();
-    http.max_concurrent_streams(REQUESTS_MAX).max_header_list_size(HEAD_BYTES_MAX);
+    http.max_concurrent_streams(REQUESTS_MAX)
+        .max_pending_accept_reset_streams(16 * REQUESTS_MAX as usize)
+        .max_header_list_size(HEAD_BYTES_MAX);
     let Ok(Ok(mut connection)) = timeout(IDLE_TIMEOUT, http.handshake::<_, Bytes>(stream)).await else {
         let counters = &handle.responder.counters;
         return counters.count(&counters.tcp_incomplete, "quorate.dns.tcp_cut");

@@ -28,6 +28,9 @@ use super::shared_stream::SharedStream;
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
 const STREAMS_MAX: u32 = 250;
+/// Requests that a client may have cancelled before the agent has seen them, as when they time out in a pause of the
+/// agent. More end the connection, with all its other requests.
+const CANCELLED_MAX: usize = 16 * STREAMS_MAX as usize;
 /// Bytes of request bodies that a connection may send before a handler reads them.
 const WINDOW_BYTES: u32 = 256 << 10;
 /// A connection ends if its client leaves a ping unanswered for this long.
@@ -83,12 +86,10 @@ pub(super) async fn serve(
         writes: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
         tasks: tasks.clone(),
     };
-    let mut http = hyper::server::conn::http2::Builder::new(Executor(tasks.clone()));
+    let mut http = builder(tasks.clone());
     http.timer(TokioTimer::new())
-        .max_concurrent_streams(STREAMS_MAX)
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(u32::try_from(listener.service.limits().head_bytes_max()).unwrap_or(u32::MAX))
-        .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(listener.service.limits().http.idle_timeout)
         .keep_alive_timeout(PING_TIMEOUT);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
@@ -108,9 +109,15 @@ pub(super) async fn serve(
 pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, tasks: Tasks) -> hyper::Result<()> {
     let refusal =
         move |_| std::future::ready(Response::builder().status(StatusCode::TOO_MANY_REQUESTS).body(Body::from(text)));
+    builder(tasks).serve_connection(TokioIo::new(stream), hyper::service::service_fn(refusal)).await
+}
+
+fn builder(tasks: Tasks) -> hyper::server::conn::http2::Builder<Executor> {
     let mut http = hyper::server::conn::http2::Builder::new(Executor(tasks));
-    http.max_concurrent_streams(STREAMS_MAX).initial_connection_window_size(WINDOW_BYTES);
-    http.serve_connection(TokioIo::new(stream), hyper::service::service_fn(refusal)).await
+    http.max_concurrent_streams(STREAMS_MAX)
+        .max_pending_accept_reset_streams(CANCELLED_MAX)
+        .initial_connection_window_size(WINDOW_BYTES);
+    http
 }
 
 /// Copies `:authority` to `Host`, where the handlers look for it.
@@ -130,4 +137,49 @@ async fn complete(write: BoxFuture<'static, Response>, writes: Arc<Semaphore>, t
         drop(permit);
     });
     answered.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const GOAWAY: u8 = 7;
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+    }
+
+    #[tokio::test]
+    async fn a_connection_outlasts_the_cancellation_of_all_its_requests_in_a_pause() {
+        // `GET http /` from the static table, which ends both the head and the stream.
+        let request = |stream| frame(HEADERS, 0b101, stream, &[0x82, 0x86, 0x84]);
+        let cancel = |stream| frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes());
+        let mut sent = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(SETTINGS, 0, 0, &[])].concat();
+        let cancelled = (0..2 * STREAMS_MAX).map(|number| 2 * number + 1);
+        sent.extend(cancelled.flat_map(|stream| [request(stream), cancel(stream)].concat()));
+        let last = 4 * STREAMS_MAX + 1;
+        sent.extend(request(last));
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        client.write_all(&sent).await.expect("written");
+        let respond = |_| std::future::ready(Response::builder().body(Body::empty()));
+        let tasks = Tasks::new();
+        let connection =
+            builder(tasks.clone()).serve_connection(TokioIo::new(server), hyper::service::service_fn(respond));
+        tasks.spawn("connection", connection.map(drop));
+        loop {
+            let length_and_kind = client.read_u32().await.expect("a frame");
+            let _flags = client.read_u8().await.expect("flags");
+            let stream = client.read_u32().await.expect("a stream");
+            client.read_exact(&mut vec![0; length_and_kind as usize >> 8]).await.expect("a payload");
+            assert_ne!(length_and_kind as u8, GOAWAY);
+            if (length_and_kind as u8, stream) == (HEADERS, last) {
+                break;
+            }
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! The TLS handshake of HTTPS connections, within a time limit and a limit on waiting ones.
+//! The TLS handshake of HTTPS connections, within a time limit. The limits on connections bound their number.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,12 +6,9 @@ use std::time::Duration;
 use agent_tls::{Certificates, Purpose, handshake};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-/// The most connections that are in the TLS handshake at once.
-const HANDSHAKES_MAX: usize = 256;
 /// The time limit of a handshake if `limits.https_handshake_timeout` is 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// How much of a plain HTTP request on the HTTPS port is read before the answer. Closing with unread bytes would reset
@@ -20,17 +17,16 @@ const PLAIN_BYTES_MAX: usize = 16 << 10;
 /// Consul's answer to a plain HTTP request on the HTTPS port, which has the version HTTP/1.0.
 const PLAIN_ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
-/// The certificates of an HTTPS listener and its connections in the handshake.
+/// The certificates of an HTTPS listener, and the time limit of its handshakes.
 pub struct Https {
     certificates: Certificates,
     timeout: Duration,
-    handshakes: Semaphore,
 }
 
 impl Https {
     pub fn new(certificates: Certificates, timeout: Duration) -> Self {
         let timeout = if timeout.is_zero() { TIMEOUT_DEFAULT } else { timeout };
-        Self { certificates, timeout, handshakes: Semaphore::new(HANDSHAKES_MAX) }
+        Self { certificates, timeout }
     }
 }
 
@@ -41,10 +37,6 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &TcpStream,
     peer: SocketAddr,
 ) -> Option<TlsStream<S>> {
-    let Ok(_permit) = https.handshakes.try_acquire() else {
-        handshake::log_failure(Purpose::Https, peer, "too many connections are in the handshake");
-        return None;
-    };
     let accepted = async {
         if handshake::begins_with_tls(stream).await? {
             return handshake::accept(&https.certificates, Purpose::Https, shared, peer).await;
