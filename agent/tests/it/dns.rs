@@ -451,16 +451,15 @@ async fn a_connection_takes_many_questions_and_survives_rubbish_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_connections_than_the_limit_are_closed_at_once() {
+async fn hundreds_of_open_connections_are_served() {
     let served = serve(agent_config::Dns::default()).await;
-    let mut open: Vec<_> = (0..256).map(|_| TcpStream::connect(served.addr).unwrap()).collect();
+    let count = 400.min(agent_runtime::sockets::descriptors_max() / 4);
+    let mut open: Vec<_> = (0..count).map(|_| TcpStream::connect(served.addr).unwrap()).collect();
     let asked = questions("web1.node.consul A").remove(0);
-    // Connections are accepted in order: when the last one is served, all are open.
-    over(open.last_mut().unwrap(), &asked.bytes());
-    let mut one_more = TcpStream::connect(served.addr).unwrap();
-    one_more.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    assert!(matches!(one_more.read(&mut [0; 1]), Ok(0) | Err(_)), "it was not closed");
-    assert_eq!(served.handle.counters().tcp_dropped(), 1);
+    for stream in open.iter_mut().rev() {
+        assert_eq!(Message::from_vec(&over(stream, &asked.bytes())).unwrap().answers.len(), 1);
+    }
+    assert_eq!(served.handle.counters().tcp_dropped(), 0);
     assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
 }
 

@@ -10,6 +10,7 @@ use hickory_proto::rr::rdata::{A, CNAME, PTR};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
 use crate::dns::{Reference, check, lines, questions, serve};
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 
 /// The behaviour of a test recursor.
 #[derive(Clone, Copy, PartialEq)]
@@ -201,12 +202,12 @@ async fn a_recursor_that_is_ourselves_ends_in_a_failure() {
         check(first.addr, &format!("www.example.com A{how}"), &[FAILED]);
     }
     assert_eq!(first.handle.counters().recursor_loops(), 2);
-    // Two agents use each other as recursor. The limits end the loop, and other names still resolve.
+    // Two agents use each other as recursor. The query waits for itself until its time is over.
     let second = serve(settings(&[first.addr])).await;
     first.handle.reload(&agent_config::Dns::default(), vec![second.addr]);
     check(first.addr, "www.example.com A", &[FAILED]);
     check(first.addr, "six.node.consul AAAA", &[OURS, "answer six.node.consul. 0 IN AAAA fd00::6"]);
-    assert!(first.handle.counters().recursor_dropped() > 0, "nothing ended the loop");
+    assert_eq!(second.handle.counters().recursed(), 1);
     for served in [first, second] {
         assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
     }
@@ -220,6 +221,55 @@ async fn services_at_names_of_others_get_their_addresses_too() {
     let location = "answer hosted.service.consul. 0 IN SRV 1 1 87 www.example.com.";
     check(served.addr, "hosted.service.consul SRV", &[OURS, location, "additional www.example.com. 0 IN A 9.9.9.9"]);
     assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn equal_queries_share_one_exchange() {
+    let upstream = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let patient =
+        agent_config::Dns { recursor_timeout: Duration::from_secs(60), ..settings(&[upstream.local_addr().unwrap()]) };
+    let served = serve(patient).await;
+    for (question, records) in [("hosted.service.consul A", 2), ("www.example.com A", 1)] {
+        let before = served.handle.counters().recursed();
+        let clients = Vec::from_iter((0..150).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()));
+        for (count, client) in (1..).zip(&clients) {
+            client.send_to(&questions(question)[0].bytes(), served.addr).unwrap();
+            eventually("the query", || served.handle.counters().recursed() - before, |waiting| *waiting == count);
+        }
+        let mut packet = [0; 512];
+        let (length, from) = upstream.recv_from(&mut packet).unwrap();
+        let response = answer(&Message::from_vec(&packet[..length]).unwrap(), true);
+        upstream.send_to(&response.to_vec().unwrap(), from).unwrap();
+        for client in clients {
+            client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+            let length = client.recv(&mut packet).unwrap();
+            assert_eq!(Message::from_vec(&packet[..length]).unwrap().answers.len(), records, "{question}");
+        }
+    }
+}
+
+#[test]
+fn each_chosen_instance_of_many_gets_its_address_and_a_silent_recursor_is_asked_last() {
+    simulate!();
+    let silent = UdpSocket::bind((own_address(), 0)).unwrap();
+    let recursors = [silent.local_addr().unwrap(), recursor(Manner::Answers)].map(|it| format!("-recursor={it}"));
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-dev", &recursors[0], &recursors[1]]);
+    agent.wait_for_leader();
+    for number in 0..40 {
+        let service = format!(r#"{{"Service": "db", "Address": "db{number}.example.com"}}"#);
+        let body = format!(r#"{{"Node": "n{number}", "Address": "10.0.0.1", "Service": {service}}}"#);
+        assert_eq!(agent.put("/v1/catalog/register", &body).status, 200);
+    }
+    let server = SocketAddr::new(agent.address.parse().unwrap(), 8600);
+    let ask = |text: &str| Message::from_vec(&questions(text).remove(0).of(server)).unwrap();
+    for _ in 0..60 {
+        assert_eq!(ask("db.service.consul A").answers.len(), 2);
+    }
+    silent.set_nonblocking(true).unwrap();
+    let asked = std::iter::from_fn(|| silent.recv(&mut [0; 512]).ok()).count();
+    assert!((2..5).contains(&asked), "{asked}");
+    assert_eq!(ask("db.service.consul SRV tcp").additionals.len(), 40);
 }
 
 /// Queries for both agents, which have the same recursor, `alt_domain` and TTLs.

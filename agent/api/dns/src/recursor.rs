@@ -1,4 +1,5 @@
-//! Sends queries for names outside the domain to the configured recursors, one after the other.
+//! Sends queries for names outside the domain to the configured recursors, one after the other. Equal queries share one
+//! exchange, and a silent recursor is asked last.
 //!
 //! [`super::upstream`] encodes the queries and validates the responses. Each query has a socket of its own: a forged
 //! response must guess its port and its ID, and the kernel drops packets from other addresses. The addresses of
@@ -7,6 +8,7 @@
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::clock;
@@ -18,8 +20,10 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
+use shared_time::Moment;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::counters::Counters;
@@ -33,8 +37,10 @@ use super::wire::{TCP_SIZE_MAX, Transport};
 /// The most queries in flight to recursors. This is half of the queries that one UDP socket holds, so that recursors
 /// that hang leave room for queries within the domain.
 const IN_FLIGHT_MAX: usize = 512;
-/// The most identical queries in flight to recursors. More of them are a loop through another server, or a flood.
-const EQUAL_QUERIES_MAX: usize = 64;
+/// A recursor is silent after this many time-outs without an answer between them. One may be due to its question.
+const SILENT_AFTER: u32 = 2;
+/// How often a query asks a silent recursor in its own turn, to find out whether it is back.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time-out that Consul's DNS library uses for 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 
@@ -44,17 +50,6 @@ pub(super) struct Recursors {
     pub(super) addrs: Vec<SocketAddr>,
     pub(super) timeout: Duration,
     pub(super) is_random: bool,
-}
-
-impl Recursors {
-    /// Returns the recursors in the order in which they are asked for one query.
-    fn in_order(&self) -> Vec<SocketAddr> {
-        let mut addrs = self.addrs.clone();
-        if self.is_random {
-            addrs.shuffle(&mut SmallRng::from_os_rng());
-        }
-        addrs
-    }
 }
 
 /// Resolves the configured recursors to socket addresses. Hosts may be names.
@@ -82,15 +77,30 @@ pub(super) struct InFlight {
 #[derive(Debug, Default)]
 struct InFlightState {
     total: usize,
-    by_question: HashMap<(Name, RecordType), usize>,
+    /// The response to each query, with the number of callers that wait for it.
+    flights: HashMap<Query, (SharedResponse, usize)>,
+    /// The recursors that have timed out since their last answer: how often, and when each last had its turn.
+    timeouts: HashMap<SocketAddr, (u32, Moment)>,
     sockets: HashSet<SocketAddr>,
 }
+
+/// A query without its ID, and its transport. A query for an alias has none, since it may use both.
+type Query = (Vec<u8>, Option<Transport>);
+
+/// The first caller fills it. If that one is cancelled, the next takes over.
+type SharedResponse = Arc<OnceCell<Option<Vec<u8>>>>;
 
 /// Counts one query as in flight until dropped.
 struct Permit<'a> {
     in_flight: &'a InFlight,
-    key: (Name, RecordType),
+    query: Query,
+    response: SharedResponse,
 }
+
+/// Too many queries wait for recursors.
+#[derive(Debug, thiserror::Error)]
+#[error("{IN_FLIGHT_MAX} queries wait for recursors already")]
+pub(super) struct Overloaded;
 
 /// Registers the address of a query's socket until dropped.
 struct RegisteredSocket<'a> {
@@ -108,19 +118,45 @@ impl InFlight {
         self.with(|state| state.sockets.contains(&client))
     }
 
-    fn acquire(&self, request: &Request) -> Option<Permit<'_>> {
-        let key = (request.name.to_lowercase(), request.record_type);
-        let is_allowed = self.with(|state| {
-            let equal = state.by_question.get(&key).copied().unwrap_or(0);
-            let is_allowed = state.total < IN_FLIGHT_MAX && equal < EQUAL_QUERIES_MAX;
-            if is_allowed {
-                state.total += 1;
-                state.by_question.insert(key.clone(), equal + 1);
+    fn acquire(&self, query: Query) -> Option<Permit<'_>> {
+        let mut state = self.state.lock();
+        if state.total >= IN_FLIGHT_MAX {
+            return None;
+        }
+        state.total += 1;
+        let (response, callers) = state.flights.entry(query.clone()).or_default();
+        *callers += 1;
+        Some(Permit { in_flight: self, query, response: Arc::clone(response) })
+    }
+
+    /// Returns the recursors in the order in which they are asked for one query.
+    fn in_order(&self, recursors: &Recursors) -> Vec<SocketAddr> {
+        let mut addrs = recursors.addrs.clone();
+        if recursors.is_random {
+            addrs.shuffle(&mut SmallRng::from_os_rng());
+        }
+        let now = clock::now();
+        let mut state = self.state.lock();
+        addrs.sort_by_cached_key(|recursor| {
+            let Some((count, asked_at)) = state.timeouts.get_mut(recursor) else { return false };
+            let is_last = *count >= SILENT_AFTER && now.since(*asked_at) < PROBE_INTERVAL;
+            if !is_last {
+                *asked_at = now;
             }
-            is_allowed
+            is_last
         });
-        // The permit is created only if the query was counted, since dropping it decrements the counters.
-        is_allowed.then(|| Permit { in_flight: self, key })
+        addrs
+    }
+
+    fn note_exchange(&self, recursor: SocketAddr, has_timed_out: bool) {
+        let mut state = self.state.lock();
+        if has_timed_out {
+            let (count, asked_at) = state.timeouts.entry(recursor).or_default();
+            *count = count.saturating_add(1);
+            *asked_at = clock::now();
+        } else {
+            state.timeouts.remove(&recursor);
+        }
     }
 
     fn register_socket(&self, addr: SocketAddr) -> RegisteredSocket<'_> {
@@ -133,10 +169,12 @@ impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.in_flight.with(|state| {
             state.total -= 1;
-            match state.by_question.get_mut(&self.key) {
-                Some(equal) if *equal > 1 => *equal -= 1,
-                _ => {
-                    state.by_question.remove(&self.key);
+            // A response is shared only with the queries that came before it.
+            let Some((response, callers)) = state.flights.get_mut(&self.query) else { return };
+            if Arc::ptr_eq(response, &self.response) {
+                *callers -= 1;
+                if *callers == 0 || response.initialized() {
+                    state.flights.remove(&self.query);
                 }
             }
         });
@@ -159,9 +197,13 @@ pub(super) struct RecursorClient<'a> {
 impl RecursorClient<'_> {
     /// The response of the first recursor that answers with NOERROR or NXDOMAIN.
     pub(super) async fn forward(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
-        let _permit = self.acquire(request)?;
+        let permit = self.acquire(request, Some(transport)).ok()?;
+        permit.response.get_or_init(|| self.ask_in_turn(request, transport)).await.clone()
+    }
+
+    async fn ask_in_turn(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
         let question = question_text(request);
-        for recursor in &self.recursors.in_order() {
+        for recursor in &self.in_flight.in_order(self.recursors) {
             let start = clock::now();
             let answer = self.exchange(*recursor, request, transport).await;
             let rtt = clock::now().since(start);
@@ -194,25 +236,27 @@ impl RecursorClient<'_> {
 
     /// Asks the recursors for the records of a CNAME target outside the domain. Consul: the first response is used,
     /// even if it reports a failure.
-    pub(super) async fn resolve_alias(&self, name: &str) -> Vec<Record> {
-        if self.recursors.addrs.is_empty() {
-            return Vec::new();
-        }
-        let Some(owner) = Name::from_parts(&[name]) else { return Vec::new() };
+    pub(super) async fn resolve_alias(&self, name: &str) -> Result<Vec<Record>, Overloaded> {
+        let Some(owner) = Name::from_parts(&[name]) else { return Ok(Vec::new()) };
         let request = Request { recursion_desired: true, ..Request::internal(owner, RecordType::A) };
-        let Some(_permit) = self.acquire(&request) else { return Vec::new() };
+        let permit = self.acquire(&request, None)?;
+        let response = permit.response.get_or_init(|| self.ask_for_alias(&request)).await;
+        Ok(response.as_deref().map(upstream::alias_records).unwrap_or_default())
+    }
+
+    async fn ask_for_alias(&self, request: &Request) -> Option<Vec<u8>> {
         let name = request.name.to_string();
-        for recursor in &self.recursors.in_order() {
+        for recursor in &self.in_flight.in_order(self.recursors) {
             let start = clock::now();
-            let mut answer = self.exchange(*recursor, &request, Transport::Udp).await;
+            let mut answer = self.exchange(*recursor, request, Transport::Udp).await;
             if let Ok((Verdict::Answer { is_truncated: true }, _)) = answer {
-                answer = self.exchange(*recursor, &request, Transport::Tcp).await;
+                answer = self.exchange(*recursor, request, Transport::Tcp).await;
             }
             match answer {
                 Ok((_, packet)) => {
                     let rtt = clock::now().since(start);
                     tracing::debug!(target: "agent.dns", name, ?rtt, "cname recurse RTT for name");
-                    return upstream::alias_records(&packet);
+                    return Some(packet);
                 }
                 Err(error) => {
                     conditions::recur(Kind::Recursor, &recursor.to_string(), || format!("it does not answer: {error}"));
@@ -221,16 +265,17 @@ impl RecursorClient<'_> {
             }
         }
         tracing::error!(name: EXPLAINED, target: "agent.dns", name, "all resolvers failed for name");
-        Vec::new()
+        None
     }
 
-    fn acquire(&self, request: &Request) -> Option<Permit<'_>> {
-        let permit = self.in_flight.acquire(request);
-        match &permit {
-            Some(_) => self.counters.count(&self.counters.recursed, "quorate.dns.recursed"),
-            None => self.counters.count(&self.counters.recursor_dropped, "quorate.dns.recursor_dropped"),
-        }
-        permit
+    fn acquire(&self, request: &Request, transport: Option<Transport>) -> Result<Permit<'_>, Overloaded> {
+        let Some(permit) = self.in_flight.acquire((upstream::encode_query(request, 0), transport)) else {
+            self.counters.count(&self.counters.recursor_dropped, "quorate.dns.recursor_dropped");
+            conditions::recur(Kind::Recursor, "", || Overloaded.to_string());
+            return Err(Overloaded);
+        };
+        self.counters.count(&self.counters.recursed, "quorate.dns.recursed");
+        Ok(permit)
     }
 
     async fn exchange(
@@ -249,6 +294,7 @@ impl RecursorClient<'_> {
             Transport::Udp => timeout(limit, self.over_udp(recursor, request, id)).await,
             Transport::Tcp => timeout(limit, self.over_tcp(recursor, request, id)).await,
         };
+        self.in_flight.note_exchange(recursor, exchanged.is_err());
         exchanged.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")))
     }
 

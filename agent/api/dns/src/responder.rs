@@ -3,7 +3,7 @@
 //! [`super::server`] and [`super::tcp`] bring the packets. [`super::request`] chooses the response codes of
 //! rejected packets, this file and [`super::answer`] the others; relayed responses keep the recursor's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,8 +17,8 @@ use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::log_throttle::LogThrottle;
 use agent_store::SERVER_SERVICE;
 use arc_swap::ArcSwap;
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use hickory_proto::rr::RecordType;
 use metrics::Histogram;
 use rand::rngs::SmallRng;
@@ -32,8 +32,8 @@ use super::catalog::{Catalog, DENIAL_TIME, read, read_cacheable};
 use super::counters::Counters;
 use super::domain::Name;
 use super::lookup::{Lookup, Zone};
-use super::record::Record;
-use super::recursor::{InFlight, RecursorClient, question_text};
+use super::record::{Data, Record};
+use super::recursor::{InFlight, Overloaded, RecursorClient, question_text};
 use super::request::{Edns, HEADER_LENGTH, Rejection, Request};
 use super::settings::{LiveSettings, seconds};
 use super::tally::Exchange;
@@ -42,8 +42,8 @@ use super::wire::{self, Response, ResponseCode, Transport};
 
 /// The longest chain of CNAMEs within the domain that is followed, as in Consul.
 const ALIAS_DEPTH_MAX: u8 = 3;
-/// The most aliases that are resolved for one response.
-const ALIASES_MAX: usize = 16;
+/// The aliases of one response that are resolved at the same time.
+const CONCURRENT_ALIASES: usize = 32;
 
 /// The dependencies and settings of the DNS interface.
 pub struct Context {
@@ -320,10 +320,11 @@ impl Responder {
             Lookup::Service { service, .. } if service.is_empty() => return Err(Error::NoServiceName),
             Lookup::Service { service, tag, port, .. } => {
                 let found = self.catalog.service(backend, live, &service, tag).await?;
-                let aliases = self.resolve_aliases(live, found.aliases.iter().map(String::as_str), depth).await;
                 let named = port.map(|name| at_port(&found.instances, &name));
                 let instances = named.as_deref().unwrap_or(&found.instances);
-                AnswerBuilder { aliases: &aliases, ..builder }.service(&service, instances, &mut self.rng())
+                let rng = self.rng();
+                let build = |builder: AnswerBuilder<'_>| builder.service(&service, instances, &mut rng.clone());
+                self.with_aliases(live, depth, found.aliases.iter().map(String::as_str), builder, build).await?
             }
             Lookup::Node { .. } if !AnswerBuilder::answers_node(request.record_type) => {
                 authoritative(ResponseCode::NoError)
@@ -332,13 +333,8 @@ impl Responder {
                 let reply =
                     read_cacheable(&self.catalog.agent_cache, backend, live, &CatalogNode { node }, &[]).await?;
                 let found = reply.evaluate().await?.answer;
-                // A TXT query returns metadata alone, so the address is not resolved.
-                let alias = match &found {
-                    Some(found) if request.record_type != RecordType::TXT => node_alias(&found.node),
-                    _ => None,
-                };
-                let aliases = self.resolve_aliases(live, alias.into_iter(), depth).await;
-                AnswerBuilder { aliases: &aliases, ..builder }.node(found.as_ref())
+                let alias = found.as_ref().and_then(|found| node_alias(&found.node));
+                self.with_aliases(live, depth, alias.into_iter(), builder, |it| it.node(found.as_ref())).await?
             }
             Lookup::PreparedQuery { name, .. } => {
                 self.prepared_query(backend, live, builder, origin, depth, &name).await?
@@ -387,16 +383,16 @@ impl Responder {
             return Ok(builder.no_such_name());
         };
         let names = executed.instances.iter().filter_map(instance_alias);
-        let aliases = self.resolve_aliases(live, names, depth).await;
         let fields = &executed.query.fields;
         let ttl = shared_go::duration::parse_signed(&fields.dns_ttl).ok().map(seconds);
         let builder = AnswerBuilder {
-            aliases: &aliases,
             datacenter: &executed.datacenter,
             is_translated: backend.translates(&executed.datacenter),
             ..builder
         };
-        Ok(builder.prepared_query(&fields.service.service, ttl, &executed.instances))
+        let build =
+            |builder: AnswerBuilder<'_>| builder.prepared_query(&fields.service.service, ttl, &executed.instances);
+        self.with_aliases(live, depth, names, builder, build).await
     }
 
     async fn reverse(
@@ -410,13 +406,38 @@ impl Responder {
         Ok(builder.pointer(found.as_ref()))
     }
 
+    /// Builds a response once to choose its records, and again with the addresses of those of the `aliases` that it has.
+    async fn with_aliases(
+        &self,
+        live: &LiveSettings,
+        depth: u8,
+        aliases: impl Iterator<Item = &str>,
+        builder: AnswerBuilder<'_>,
+        build: impl Fn(AnswerBuilder<'_>) -> Response,
+    ) -> Result<Response, Error> {
+        let draft = build(builder);
+        let mut aliases = aliases.peekable();
+        if aliases.peek().is_none() {
+            return Ok(draft);
+        }
+        let target = |record: &Record| match &record.data {
+            Data::Cname(target) | Data::Srv { target, .. } => Some(target.to_lowercase()),
+            _ => None,
+        };
+        let targets: HashSet<Name> = draft.answers.iter().filter_map(target).collect();
+        let is_chosen = |alias: &str| Name::from_parts(&[alias]).is_some_and(|it| targets.contains(&it.to_lowercase()));
+        let chosen = aliases.filter(|alias| is_chosen(alias)).collect();
+        let aliases = self.resolve_aliases(live, chosen, depth).boxed().await?;
+        Ok(build(AnswerBuilder { aliases: &aliases, ..builder }))
+    }
+
     /// Resolves addresses that are names: those in the domain from the catalog, others by the recursors.
     async fn resolve_aliases(
         &self,
         live: &LiveSettings,
-        names: impl Iterator<Item = &str>,
+        names: Vec<&str>,
         depth: u8,
-    ) -> BTreeMap<String, Vec<Record>> {
+    ) -> Result<BTreeMap<String, Vec<Record>>, Overloaded> {
         let mut wanted = BTreeMap::new();
         for name in names {
             let is_local = self.zone.contains(name);
@@ -425,22 +446,19 @@ impl Responder {
             if is_loop && live.is_for_client && self.alias_loop_log.admits() {
                 tracing::error!(target: "agent.dns", name, "Infinite recursion detected for name, won't perform any CNAME resolution");
             }
-            if is_resolvable && wanted.len() < ALIASES_MAX {
+            if is_resolvable {
                 wanted.entry(name.to_ascii_lowercase()).or_insert((name, is_local));
             }
-        }
-        if wanted.is_empty() {
-            return BTreeMap::new();
         }
         let resolved = wanted.into_iter().map(move |(key, (name, is_local))| async move {
             let records = if is_local {
                 self.resolve_alias(live, name, depth.saturating_sub(1)).await
             } else {
-                self.recursor_client(live).resolve_alias(name).await
+                self.recursor_client(live).resolve_alias(name).await?
             };
-            (key, records)
+            Ok((key, records))
         });
-        join_all(resolved).await.into_iter().collect()
+        stream::iter(Vec::from_iter(resolved)).buffer_unordered(CONCURRENT_ALIASES).try_collect().await
     }
 
     async fn resolve_alias(&self, live: &LiveSettings, name: &str, depth: u8) -> Vec<Record> {
@@ -519,6 +537,7 @@ impl Error {
                 true
             }
             Self::Backend(error) => error.report_rate_limit(|| "a DNS query".to_owned()) || error.is_outage(),
+            Self::Overloaded(_) => true,
             Self::PreparedQuery(_) | Self::NoServiceName => false,
         };
         if is_explained {
@@ -542,6 +561,8 @@ enum Error {
     Backend(#[from] agent_backend::Error),
     #[error(transparent)]
     PreparedQuery(#[from] agent_prepared_query::Error),
+    #[error(transparent)]
+    Overloaded(#[from] Overloaded),
     #[error("Must provide service name")]
     NoServiceName,
 }

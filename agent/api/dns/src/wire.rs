@@ -58,7 +58,7 @@ pub(super) struct Response {
     pub(super) additionals: Vec<Record>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Transport {
     Udp,
     Tcp,

@@ -296,6 +296,12 @@ fn unmapped(peer: SocketAddr) -> SocketAddr {
     }
 }
 
+/// The most file descriptors that this process may have open.
+pub fn descriptors_max() -> usize {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
