@@ -5,14 +5,9 @@ use std::time::Duration;
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::{self, Program, check_exit};
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// The most programs that start at the same time, as when an agent with many watches starts. Others wait.
-const STARTING_MAX: usize = 16;
-/// A program counts as starting for at most this long, so that hanging ones do not delay others.
-const STARTING_TIME: Duration = Duration::from_secs(2);
 /// How long a program has to end once it was asked to. Then it is killed.
 const TERMINATION_TIME: Duration = Duration::from_secs(2);
 
@@ -29,12 +24,11 @@ pub(super) enum ProgramError {
 
 pub(super) struct Programs {
     descriptors: Option<u64>,
-    starting: Semaphore,
 }
 
 impl Programs {
     pub(super) fn new(descriptors: Option<u64>) -> Self {
-        Self { descriptors, starting: Semaphore::new(STARTING_MAX) }
+        Self { descriptors }
     }
 
     pub(super) async fn run(
@@ -46,37 +40,20 @@ impl Programs {
         tail: &mut Tail,
         end: &CancellationToken,
     ) -> Result<(), ProgramError> {
-        let permit = self.permit().await;
         if end.is_cancelled() {
             return Err(ProgramError::Shutdown);
         }
         let environment = [("CONSUL_INDEX", index.to_string())];
         let mut program = Program { words, environment: &environment, input, descriptors: self.descriptors }.start()?;
-        let unfinished = {
-            let mut ended = std::pin::pin!(program.ended(tail));
-            let mut deadline = std::pin::pin!(sleep(limit));
-            let mut permit = Some(permit);
-            loop {
-                tokio::select! {
-                    ended = &mut ended => return Ok(check_exit(ended)?),
-                    () = &mut deadline => break ProgramError::Timeout(limit),
-                    () = end.cancelled() => break ProgramError::Shutdown,
-                    () = sleep(STARTING_TIME), if permit.is_some() => permit = None,
-                }
-            }
+        let unfinished = tokio::select! {
+            ended = program.ended(tail) => return Ok(check_exit(ended)?),
+            () = sleep(limit) => ProgramError::Timeout(limit),
+            () = end.cancelled() => ProgramError::Shutdown,
         };
         program.terminate();
         // If the program does not end in time, dropping it kills it and its children.
         let _ = timeout(TERMINATION_TIME, program.ended(tail)).await;
         Err(unfinished)
-    }
-
-    async fn permit(&self) -> Option<SemaphorePermit<'_>> {
-        if let Ok(permit) = self.starting.try_acquire() {
-            return Some(permit);
-        }
-        metrics::counter!("quorate.watch.delayed_calls").increment(1);
-        self.starting.acquire().await.ok()
     }
 }
 
@@ -118,20 +95,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hanging_programs_delay_others_for_a_moment_only() {
+    async fn no_program_waits_for_others() {
         let programs = Programs::new(None);
         let end = CancellationToken::new();
-        let hanging =
-            futures_util::future::join_all((0..STARTING_MAX).map(|_| run(&programs, "sleep 600", LONG, &end)));
-        let other = async {
-            // Yield first, so that this program is started after the hanging ones.
-            tokio::task::yield_now().await;
-            run(&programs, "true", LONG, &end).await.0
+        let marks = tempfile::tempdir().expect("a directory");
+        let script = format!("touch {}/$$; sleep 600", marks.path().display());
+        let all = futures_util::future::join_all((0..40).map(|_| run(&programs, &script, LONG, &end)));
+        let mut all = std::pin::pin!(all);
+        // The programs are polled only once, so none can get a later turn.
+        assert!(futures_util::FutureExt::now_or_never(&mut all).is_none());
+        let all_run = async {
+            while marks.path().read_dir().expect("a directory").count() < 40 {
+                sleep(Duration::from_millis(20)).await;
+            }
         };
-        tokio::select! {
-            biased;
-            _ = hanging => panic!("they sleep"),
-            result = other => assert_eq!(result, "ended"),
-        }
+        timeout(LONG, all_run).await.expect("all programs run");
     }
 }
