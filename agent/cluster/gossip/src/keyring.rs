@@ -27,8 +27,8 @@ const STREAM_HEADER_BYTES: usize = 5;
 /// decrypted.
 const VERSION: u8 = 1;
 const VERSION_PADDED: u8 = 0;
-/// The most keys that can be installed. It is small because a packet may be tried with every key.
-pub const KEYS_MAX: usize = 16;
+/// The most keys that can be installed. A packet of a stranger is tried with each of them.
+pub const KEYS_MAX: usize = 200;
 
 /// An AES key of 16, 24 or 32 bytes.
 #[derive(Clone)]

@@ -238,7 +238,7 @@ mod tests {
         check(&[1, 2], KeyAction::Remove, &[3; 16], Ok(None));
         check(&[1, 2], KeyAction::Remove, &[1; 16], Err("Removing the primary key is not allowed"));
         let full: Vec<u8> = (0..KEYS_MAX as u8).collect();
-        check(&full, KeyAction::Install, &[99; 16], Err("the keyring holds 16 keys already, remove one first"));
+        check(&full, KeyAction::Install, &[255; 16], Err("the keyring holds 200 keys already, remove one first"));
     }
 
     #[test]

@@ -17,8 +17,9 @@ use super::record::{self, LINE_BYTES_MAX, RecordRef};
 use super::registry::{InitialStatus, RegistrationError, Registry};
 use super::state::Source;
 
-/// The most requests that may wait for the disk. Further ones are refused and counted.
-const QUEUE_MAX: usize = 1024;
+/// The most requests that may wait for the disk. Further ones are refused and counted. Each waits on a
+/// connection or a stream, which costs more than its place here.
+const QUEUE_MAX: usize = 65_536;
 
 /// Requests written with one sync.
 const BATCH_MAX: usize = 256;
