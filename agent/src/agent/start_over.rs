@@ -3,6 +3,7 @@
 //! Both have elected a leader, and two Raft logs cannot be merged. Consul: one of the two loses its data.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use agent_config::{Config, JoinTarget};
 use agent_gossip::START_OVER_TIME_MAX;
@@ -12,11 +13,14 @@ use agent_store::SERF_HEALTH;
 use agent_store::command::{ANONYMOUS_TOKEN, MANAGEMENT_POLICY, READ_ONLY_POLICY, Secret};
 use agent_store::query::NodeHealth;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::build::Running;
 use super::error::StartError;
 use super::start_context::StartContext;
+
+/// Time for gossip to send its answer to the operator's `join` that has caused the request.
+const ANSWER_TIME: Duration = Duration::from_millis(100);
 
 /// Returns the gossip address of a server whose cluster this one should join.
 pub(super) async fn requested(requests: &mut watch::Receiver<Option<SocketAddr>>) -> Option<SocketAddr> {
@@ -34,6 +38,7 @@ pub(super) async fn close_if_unused(config: &Config, running: &mut Running) -> b
         return false;
     }
     let closing = async {
+        sleep(ANSWER_TIME).await;
         // Just after a start the store lacks the records of the log.
         let is_current = raft.state().wait_for(|state| state.applied >= state.last_log).await.is_ok();
         is_current && raft.close_if(is_unused).await

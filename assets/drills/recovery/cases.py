@@ -88,14 +88,11 @@ CASES = {
     "staging-at-client": f"{THREE}; {STAGING}; wait 5; join-once x1 c1; wait 3; {OUTAGES}",
 }
 
-# One sequence for each advice that the simulation follows. Such a run fails if Consul recovers without an operator.
+# Sequences for the advice that the simulation follows. Such a run fails if Consul recovers without an operator.
 OPERATOR_CASES = {
     "needs-peers-json": f"{THREE}; kill s1 s2; retire s1 s2; await",
     "needs-old-node-id": "form s1 c1; stop s1; new-id s1; start s1; await",
     "needs-retry-join": "form s1 c1; save s1; kill s1; restore s2; await clients",
     "needs-old-cluster-stopped": "form s1 c1; save s1; restore s2; await servers; join-once s2 c1; await clients",
     "needs-bootstrap-again": f"{THREE} join-all; kill s2 s3; reinstall s4 s5 s6 without-tokens; await servers",
-    "needs-data-moved-aside": (
-        f"{THREE} bootstrap; {WIPED_FIRST}; create-tokens s1; wait 30; start s2 s3; await clients servers"
-    ),
 }

@@ -82,6 +82,12 @@ impl Swim {
         self.config.tags.get(CLUSTER_TAG).is_some_and(|id| !id.is_empty())
     }
 
+    /// Whether this client waits before it follows another cluster. That one may list it meanwhile, or its leader would
+    /// remove the client's node, with its sessions.
+    pub(super) fn may_follow_soon(&self) -> bool {
+        !self.is_server() && self.choice.decision == Decision::Wait
+    }
+
     /// Announces the cluster ID of this server.
     pub(super) fn announce_cluster(&mut self, id: String, out: &mut Output) {
         self.config.tags.remove(JOINS_TAG);

@@ -77,7 +77,7 @@ impl Swim {
         match outcome {
             // A client that rejects the peer answers with an error instead of its state. It may list no live server, so
             // the peer could not tell from that state that the clusters differ.
-            Err(rejection) if !self.is_server() => stream::error(&rejection.to_string()),
+            Err(rejection) if !self.is_server() && !self.may_follow_soon() => stream::error(&rejection.to_string()),
             _ => self.local_state(false),
         }
     }

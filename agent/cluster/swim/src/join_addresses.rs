@@ -60,6 +60,7 @@ impl Swim {
         self.join_addresses.has_met_data |=
             servers.iter().any(|it| has_data(it) && has_sent_state(it, members, exchange));
         match named_at {
+            Some(_) if cluster.is_some() && cluster == self.choice.own => self.join_addresses.named = None,
             Some(at) => self.join_addresses.named = Some((peer, cluster, at)),
             None => drop(self.join_addresses.configured.get_or_insert_default().insert(peer, cluster)),
         }

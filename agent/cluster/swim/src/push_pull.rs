@@ -199,7 +199,8 @@ impl Swim {
         {
             // A joiner from another cluster gets an error instead of our state, since it would treat our servers as its
             // own.
-            return if theirs.join { stream::error(&stranger.to_string()) } else { self.local_state(false) };
+            let is_refused = theirs.join && !self.may_follow_soon();
+            return if is_refused { stream::error(&stranger.to_string()) } else { self.local_state(false) };
         }
         // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.
         let ours = self.local_state(false);

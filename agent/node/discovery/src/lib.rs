@@ -126,6 +126,8 @@ impl RetryJoin {
         let mut completed = false;
         let mut is_warned = false;
         let mut report = JoinReport::new(self.pool);
+        // A client whose peers have failed during the attempt searches again, as after any loss of its servers.
+        let has_found_pool = || gossip.has_live_peers() || (self.is_client && gossip.members().borrow().len() > 1);
         loop {
             let addresses = finder.addresses(cluster).await;
             let has_no_addresses = addresses.is_empty();
@@ -140,7 +142,7 @@ impl RetryJoin {
                     "Join cluster completed. Synced with initial agents"
                 );
             }
-            if completed && gossip.has_live_peers() {
+            if completed && has_found_pool() {
                 return Ok(());
             }
             match backoff.next() {
@@ -158,7 +160,7 @@ impl RetryJoin {
                 }
             }
             // Another member may have joined this agent during the pause.
-            if completed && gossip.has_live_peers() {
+            if completed && has_found_pool() {
                 return Ok(());
             }
         }

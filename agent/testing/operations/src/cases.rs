@@ -39,8 +39,13 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ),
     // Only s3 has the last writes, and s4 and s5 are a quorum without it.
     ("passed", "form s1 s2 s3 s4 s5 c1; kill s4 s5; wait 3; kill s1 s2 s3; retire s1 s2; peers s3 s4 s5"),
+    ("passed", "form s1 s2 s3 c1 bootstrap; join s1 c1; kill s1 s2 s3; wipe s1; start s1; wait 30; start s2 s3"),
     // Replacements
-    ("passed", "form s1 s2 s3 c1; kill s1 s2 s3; move s1 s4; move s2 s5; retire s3; peers s4 s5; start s4 s5; wait 70"),
+    (
+        "passed",
+        "form s1 s2 s3 c1; kill s1 s2 s3; move s1 s4; move s2 s5; retire s3; wait 30; peers s4 s5; \
+         start s4 s5; wait 70",
+    ),
     ("passed", "form s1 s2 s3 s4 s5 c1 spare-servers"),
     ("passed", "form s1 s2 c1 c2 no-join join-clients"),
     ("passed", "form s1 s2 s3 c1; stop s1 s2; wipe s1 s2; start s1 s2; wait 5; stop s3; wipe s3; start s3"),

@@ -32,24 +32,27 @@ impl Run {
     }
 
     /// Notes from when the clients may follow empty servers, while all that have data are down or out of reach: at once
-    /// if they are as many as `bootstrap_expect` asks for, and otherwise after a minute. Consul's would do so at once.
+    /// if their cluster may be as large as the clients' own, and otherwise after a minute. Consul's would do so at once.
     pub(crate) fn note_empty_servers(&mut self, datacenter: &'static str) {
         let now = self.programs.now();
         if self.followed_from.get(datacenter).is_some_and(|from| *from <= now) {
             return;
         }
-        let mut up = self.site.servers(datacenter);
-        let down = Vec::from_iter(up.extract_if(.., |server| {
-            !self.site.is_running(server) || self.site.machine(server).is_stopping || self.out_of_reach.contains(server)
-        }));
         let has_data = |server: &String| !keys_on_disk(&data_dir(server)).is_empty();
-        if up.is_empty() || down.is_empty() || up.iter().any(has_data) || !down.iter().any(has_data) {
+        let (with_data, mut empty): (Vec<_>, Vec<_>) = self.site.servers(datacenter).into_iter().partition(has_data);
+        let mut runs = |server: &String| self.site.is_running(server) && !self.site.machine(server).is_stopping;
+        empty.retain(&mut runs);
+        let is_data_served = with_data.iter().any(|server| runs(server) && !self.out_of_reach.contains(server));
+        if empty.is_empty() || with_data.is_empty() || is_data_served {
             self.followed_from.remove(datacenter);
             return;
         }
-        let expected = self.site.machine(&up[0]).settings["bootstrap_expect"].as_u64().filter(|count| *count > 1);
-        let are_enough = expected.is_some_and(|count| up.len() as u64 >= count);
-        let from = if are_enough { now } else { now + CLIENTS_PATIENCE };
+        let expected = self.site.machine(&empty[0]).settings["bootstrap_expect"].as_u64().filter(|count| *count > 1);
+        let are_enough = expected.is_some_and(|count| empty.len() as u64 >= count);
+        let replaces_only_server = with_data.iter().all(|server| quorum_at(server) == 1);
+        let has_outsiders = self.site.with_role(Role::Outsider).iter().any(|host| self.site.is_running(host));
+        let takes_any_cluster = self.site.form.has("no-join") && has_outsiders;
+        let from = if are_enough || replaces_only_server || takes_any_cluster { now } else { now + CLIENTS_PATIENCE };
         self.followed_from.entry(datacenter).and_modify(|known| *known = from.min(*known)).or_insert(from);
     }
 

@@ -124,6 +124,8 @@ pub(crate) struct Run {
     pub out_of_reach: BTreeSet<String>,
     /// Since the last recovery, a server has started while no other one of its datacenter ran.
     pub has_started_cold: bool,
+    /// The hosts that were out of reach when a server started, since the last recovery.
+    pub missed_at_start: BTreeSet<String>,
     /// The time from which the clients of a datacenter may follow empty servers, since the last recovery.
     pub followed_from: BTreeMap<&'static str, Duration>,
     /// A `restore` had no snapshot.
@@ -151,6 +153,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         is_disturbed: false,
         out_of_reach: BTreeSet::new(),
         has_started_cold: false,
+        missed_at_start: BTreeSet::new(),
         followed_from: BTreeMap::new(),
         has_skipped_restore: false,
         saved: None,
@@ -190,7 +193,7 @@ impl Run {
             _ => {}
         }
         self.site.publish_names();
-        if self.may_need_advice && step.verb != "wait" {
+        if (self.may_need_advice || !self.followed_from.is_empty()) && step.verb != "wait" {
             [PRIMARY, SECONDARY].into_iter().for_each(|datacenter| self.note_empty_servers(datacenter));
         }
     }
@@ -258,8 +261,10 @@ impl Run {
         let servers = self.site.servers(datacenter_of(host));
         let runs = |server: &String| self.site.is_running(server) && !self.site.machine(server).is_stopping;
         self.has_started_cold |= is_server(host) && !servers.iter().any(runs);
+        let is_new_process = !self.site.is_running(host) || self.site.machine(host).is_stopping;
         self.site.start(host);
         if is_server(host) {
+            self.missed_at_start.extend(self.out_of_reach.iter().filter(|_| is_new_process).cloned());
             self.note_empty_servers(datacenter_of(host));
         } else {
             self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);

@@ -166,6 +166,8 @@ impl Run {
             self.note(format_args!("  follows the advice of {host}: {line}"));
             (advice.follow)(self, &host, &line);
             self.followed.insert(advice.name);
+            // An emptied server may have joined the old cluster again before that was stopped.
+            followed.retain(|(name, _)| advice.name != "stop the old cluster" || *name != "move the data aside");
             followed.push((advice.name, host));
         }
         self.note("  everything serves");
@@ -181,6 +183,7 @@ impl Run {
         self.judge_responses()?;
         self.out_of_reach.clear();
         self.has_started_cold = false;
+        self.missed_at_start.clear();
         Ok(())
     }
 
@@ -357,9 +360,12 @@ impl Run {
             }
         }
         let mut history = self.programs.history();
-        // As in Consul, a new leader removes the nodes that none of the servers has reached since their start.
+        // As in Consul, a new leader removes the nodes that it has not seen alive since its start.
         let is_out_of_reach = |client: &str| self.site.form.has("firewall") || self.out_of_reach.contains(client);
-        let is_excused = |seen: &Seen| self.has_started_cold && is_out_of_reach(seen.client.as_str());
+        let is_excused = |seen: &Seen| {
+            self.missed_at_start.contains(&seen.client)
+                || (self.has_started_cold && is_out_of_reach(seen.client.as_str()))
+        };
         history.unlisted.retain(|seen| !is_excused(seen));
         self.forfeits.iter().try_for_each(|(datacenter, forfeits)| judge::responses(&history, datacenter, forfeits))
     }
