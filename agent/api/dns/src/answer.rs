@@ -346,7 +346,9 @@ impl AnswerBuilder<'_> {
         let Response { answers, additionals, .. } = response;
         let first = begins.zip(ends).map(|(&begin, &end)| {
             let aliases = additionals[begin..end].iter().take_while(|record| matches!(record.data, Data::Cname(_)));
-            begin..end.min(begin + aliases.count() + 1)
+            let after = begin + aliases.count();
+            let is_address = |record: &Record| matches!(record.data, Data::A(_) | Data::Aaaa(_));
+            begin..after + usize::from(additionals[after..end].first().is_some_and(is_address))
         });
         let units = answers.iter().zip(first.clone()).map(|(answer, one)| (answer, &additionals[one]));
         let count = self.fitting(units, is_truncated);

@@ -34,10 +34,11 @@ use super::request::Request;
 use super::upstream::{self, Verdict};
 use super::wire::{TCP_SIZE_MAX, Transport};
 
-/// The most queries in flight to recursors. This is half of the queries that one UDP socket holds, so that recursors
+/// The most queries that wait for recursors. This is half of the queries that one UDP socket holds, so that recursors
 /// that hang leave room for queries within the domain.
 const IN_FLIGHT_MAX: usize = 512;
-/// A recursor is silent after this many time-outs without an answer between them. One may be due to its question.
+/// A recursor is silent after this many time-outs, one after the other, without any answer. One may be due to its
+/// question.
 const SILENT_AFTER: u32 = 2;
 /// How often a query asks a silent recursor in its own turn, to find out whether it is back.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -79,9 +80,18 @@ struct InFlightState {
     total: usize,
     /// The response to each query, with the number of callers that wait for it.
     flights: HashMap<Query, (SharedResponse, usize)>,
-    /// The recursors that have timed out since their last answer: how often, and when each last had its turn.
-    timeouts: HashMap<SocketAddr, (u32, Moment)>,
+    records: HashMap<SocketAddr, TrackRecord>,
     sockets: HashSet<SocketAddr>,
+}
+
+#[derive(Debug, Default)]
+struct TrackRecord {
+    /// The time-outs since the last answer.
+    timeouts: u32,
+    /// The time of the last answer or counted time-out.
+    noted_at: Moment,
+    /// The last time at which the recursor was asked in its own turn, or has timed out.
+    turn_at: Moment,
 }
 
 /// A query without its ID, and its transport. A query for an alias has none, since it may use both.
@@ -90,8 +100,11 @@ type Query = (Vec<u8>, Option<Transport>);
 /// The first caller fills it. If that one is cancelled, the next takes over.
 type SharedResponse = Arc<OnceCell<Option<Vec<u8>>>>;
 
-/// Counts one query as in flight until dropped.
-struct Permit<'a> {
+/// Counts one query of a client as waiting for recursors until dropped.
+pub(super) struct Permit<'a>(&'a InFlight);
+
+/// Takes part in the exchange for one query until dropped.
+struct Flight<'a> {
     in_flight: &'a InFlight,
     query: Query,
     response: SharedResponse,
@@ -118,15 +131,12 @@ impl InFlight {
         self.with(|state| state.sockets.contains(&client))
     }
 
-    fn acquire(&self, query: Query) -> Option<Permit<'_>> {
+    fn flight(&self, request: &Request, transport: Option<Transport>) -> Flight<'_> {
+        let query = (upstream::encode_query(request, 0), transport);
         let mut state = self.state.lock();
-        if state.total >= IN_FLIGHT_MAX {
-            return None;
-        }
-        state.total += 1;
         let (response, callers) = state.flights.entry(query.clone()).or_default();
         *callers += 1;
-        Some(Permit { in_flight: self, query, response: Arc::clone(response) })
+        Flight { in_flight: self, query, response: Arc::clone(response) }
     }
 
     /// Returns the recursors in the order in which they are asked for one query.
@@ -138,24 +148,24 @@ impl InFlight {
         let now = clock::now();
         let mut state = self.state.lock();
         addrs.sort_by_cached_key(|recursor| {
-            let Some((count, asked_at)) = state.timeouts.get_mut(recursor) else { return false };
-            let is_last = *count >= SILENT_AFTER && now.since(*asked_at) < PROBE_INTERVAL;
+            let record = state.records.entry(*recursor).or_default();
+            let is_last = record.timeouts >= SILENT_AFTER && now.since(record.turn_at) < PROBE_INTERVAL;
             if !is_last {
-                *asked_at = now;
+                record.turn_at = now;
             }
             is_last
         });
         addrs
     }
 
-    fn note_exchange(&self, recursor: SocketAddr, has_timed_out: bool) {
+    fn note_exchange(&self, recursor: SocketAddr, began: Moment, has_timed_out: bool) {
+        let now = clock::now();
         let mut state = self.state.lock();
-        if has_timed_out {
-            let (count, asked_at) = state.timeouts.entry(recursor).or_default();
-            *count = count.saturating_add(1);
-            *asked_at = clock::now();
-        } else {
-            state.timeouts.remove(&recursor);
+        let record = state.records.entry(recursor).or_default();
+        if !has_timed_out {
+            *record = TrackRecord { timeouts: 0, noted_at: now, turn_at: now };
+        } else if began >= record.noted_at {
+            *record = TrackRecord { timeouts: record.timeouts.saturating_add(1), noted_at: now, turn_at: now };
         }
     }
 
@@ -167,8 +177,13 @@ impl InFlight {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
+        self.0.with(|state| state.total -= 1);
+    }
+}
+
+impl Drop for Flight<'_> {
+    fn drop(&mut self) {
         self.in_flight.with(|state| {
-            state.total -= 1;
             // A response is shared only with the queries that came before it.
             let Some((response, callers)) = state.flights.get_mut(&self.query) else { return };
             if Arc::ptr_eq(response, &self.response) {
@@ -197,8 +212,9 @@ pub(super) struct RecursorClient<'a> {
 impl RecursorClient<'_> {
     /// The response of the first recursor that answers with NOERROR or NXDOMAIN.
     pub(super) async fn forward(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
-        let permit = self.acquire(request, Some(transport)).ok()?;
-        permit.response.get_or_init(|| self.ask_in_turn(request, transport)).await.clone()
+        let _permit = self.acquire().ok()?;
+        let flight = self.in_flight.flight(request, Some(transport));
+        flight.response.get_or_init(|| self.ask_in_turn(request, transport)).await.clone()
     }
 
     async fn ask_in_turn(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
@@ -235,13 +251,13 @@ impl RecursorClient<'_> {
     }
 
     /// Asks the recursors for the records of a CNAME target outside the domain. Consul: the first response is used,
-    /// even if it reports a failure.
-    pub(super) async fn resolve_alias(&self, name: &str) -> Result<Vec<Record>, Overloaded> {
-        let Some(owner) = Name::from_parts(&[name]) else { return Ok(Vec::new()) };
+    /// even if it reports a failure. The caller holds a permit.
+    pub(super) async fn resolve_alias(&self, name: &str) -> Vec<Record> {
+        let Some(owner) = Name::from_parts(&[name]) else { return Vec::new() };
         let request = Request { recursion_desired: true, ..Request::internal(owner, RecordType::A) };
-        let permit = self.acquire(&request, None)?;
-        let response = permit.response.get_or_init(|| self.ask_for_alias(&request)).await;
-        Ok(response.as_deref().map(upstream::alias_records).unwrap_or_default())
+        let flight = self.in_flight.flight(&request, None);
+        let response = flight.response.get_or_init(|| self.ask_for_alias(&request)).await;
+        response.as_deref().map(upstream::alias_records).unwrap_or_default()
     }
 
     async fn ask_for_alias(&self, request: &Request) -> Option<Vec<u8>> {
@@ -268,14 +284,19 @@ impl RecursorClient<'_> {
         None
     }
 
-    fn acquire(&self, request: &Request, transport: Option<Transport>) -> Result<Permit<'_>, Overloaded> {
-        let Some(permit) = self.in_flight.acquire((upstream::encode_query(request, 0), transport)) else {
+    pub(super) fn acquire(&self) -> Result<Permit<'_>, Overloaded> {
+        let is_admitted = self.in_flight.with(|state| {
+            let has_room = state.total < IN_FLIGHT_MAX;
+            state.total += usize::from(has_room);
+            has_room
+        });
+        if !is_admitted {
             self.counters.count(&self.counters.recursor_dropped, "quorate.dns.recursor_dropped");
             conditions::recur(Kind::Recursor, "", || Overloaded.to_string());
             return Err(Overloaded);
-        };
+        }
         self.counters.count(&self.counters.recursed, "quorate.dns.recursed");
-        Ok(permit)
+        Ok(Permit(self.in_flight))
     }
 
     async fn exchange(
@@ -290,11 +311,12 @@ impl RecursorClient<'_> {
         };
         // The ID is unpredictable, so that a forged response has to guess it.
         let id = SmallRng::from_os_rng().random::<u16>();
+        let began = clock::now();
         let exchanged = match transport {
             Transport::Udp => timeout(limit, self.over_udp(recursor, request, id)).await,
             Transport::Tcp => timeout(limit, self.over_tcp(recursor, request, id)).await,
         };
-        self.in_flight.note_exchange(recursor, exchanged.is_err());
+        self.in_flight.note_exchange(recursor, began, exchanged.is_err());
         exchanged.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")))
     }
 

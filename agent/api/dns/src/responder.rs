@@ -25,10 +25,12 @@ use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_time::Moment;
+use tokio::sync::Semaphore;
 
 use super::answer::{AnswerBuilder, at_port, authoritative, instance_alias, node_alias};
 use super::cache::ServiceInstances;
 use super::catalog::{Catalog, DENIAL_TIME, read, read_cacheable};
+use super::connections::connections_max;
 use super::counters::Counters;
 use super::domain::Name;
 use super::lookup::{Lookup, Zone};
@@ -43,7 +45,7 @@ use super::wire::{self, Response, ResponseCode, Transport};
 /// The longest chain of CNAMEs within the domain that is followed, as in Consul.
 const ALIAS_DEPTH_MAX: u8 = 3;
 /// The aliases of one response that are resolved at the same time.
-const CONCURRENT_ALIASES: usize = 32;
+const CONCURRENT_ALIASES: usize = 8;
 
 /// The dependencies and settings of the DNS interface.
 pub struct Context {
@@ -63,6 +65,8 @@ pub(super) struct Responder {
     live: ArcSwap<LiveSettings>,
     datacenter: String,
     in_flight: InFlight,
+    /// A permit for each connection that the listeners may still accept.
+    pub(super) connections: Semaphore,
     catalog: Catalog,
     pub(super) counters: Counters,
     seed: u64,
@@ -104,6 +108,7 @@ impl Responder {
             live: ArcSwap::from_pointee(live),
             datacenter,
             in_flight: InFlight::default(),
+            connections: Semaphore::new(connections_max()),
             counters: Counters::default(),
             seed: SmallRng::from_os_rng().next_u64(),
             alias_loop_log: LogThrottle::new(),
@@ -235,7 +240,7 @@ impl Responder {
     }
 
     /// The answer from the catalog; none when the name is in no zone of this agent.
-    /// Boxed, since an alias within the domain is answered recursively, up to `depth` times.
+    /// Boxed, so that the futures of waiting queries stay small.
     fn answer<'a>(
         &'a self,
         live: &'a LiveSettings,
@@ -450,21 +455,40 @@ impl Responder {
                 wanted.entry(name.to_ascii_lowercase()).or_insert((name, is_local));
             }
         }
+        let recursors = &self.recursor_client(live);
+        let _permit = wanted.values().any(|(_, is_local)| !is_local).then(|| recursors.acquire()).transpose()?;
         let resolved = wanted.into_iter().map(move |(key, (name, is_local))| async move {
             let records = if is_local {
-                self.resolve_alias(live, name, depth.saturating_sub(1)).await
+                self.resolve_alias(live, name, depth.saturating_sub(1)).await?
             } else {
-                self.recursor_client(live).resolve_alias(name).await?
+                recursors.resolve_alias(name).await
             };
             Ok((key, records))
         });
         stream::iter(Vec::from_iter(resolved)).buffer_unordered(CONCURRENT_ALIASES).try_collect().await
     }
 
-    async fn resolve_alias(&self, live: &LiveSettings, name: &str, depth: u8) -> Vec<Record> {
-        let Some(name) = Name::from_parts(&[name]) else { return Vec::new() };
-        let request = Request::internal(name, RecordType::ANY);
-        self.answer(live, &request, Origin::AGENT, depth).await.map_or(Vec::new(), |response| response.answers)
+    /// Boxed, since an alias within the domain is answered recursively, up to `depth` times.
+    fn resolve_alias<'a>(
+        &'a self,
+        live: &'a LiveSettings,
+        name: &'a str,
+        depth: u8,
+    ) -> BoxFuture<'a, Result<Vec<Record>, Overloaded>> {
+        Box::pin(async move {
+            let Some(name) = Name::from_parts(&[name]) else { return Ok(Vec::new()) };
+            let request = Request::internal(name, RecordType::ANY);
+            let lookup = self.zone.parse(&request.name, request.record_type);
+            match self.look_up(live, &request, Origin::AGENT, depth, lookup).await {
+                Ok(response) => Ok(response.map_or(Vec::new(), |response| response.answers)),
+                Err(Error::Overloaded(error)) => Err(error),
+                // Consul: the answer then has the CNAME alone.
+                Err(error) => {
+                    error.log(live);
+                    Ok(Vec::new())
+                }
+            }
+        })
     }
 
     async fn name_servers(&self, live: &LiveSettings) -> Arc<ServiceInstances> {
