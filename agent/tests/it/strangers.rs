@@ -195,6 +195,22 @@ fn a_client_that_is_pointed_at_another_cluster_joins_it() {
 }
 
 #[test]
+fn two_clusters_at_the_join_addresses_are_a_critical_condition_until_one_stops() {
+    simulate!();
+    let (mut first, first_dir) = start("-node=a -server -bootstrap");
+    let (mut second, second_dir) = start("-node=b -server -bootstrap");
+    let ids = [&first_dir, &second_dir].map(cluster_id);
+    let (client, client_dir) =
+        start(&format!("-node=client -retry-join={} -retry-join={}", first.address, second.address));
+    let conditions = || client.get("/v1/operator/conditions").body;
+    let body = eventually("the condition", conditions, |body| body.contains("two-clusters"));
+    assert!(body.contains("critical") && ids.iter().all(|id| body.contains(id.trim())), "{body}");
+    let other = if cluster_id(&client_dir) == ids[0] { &mut second } else { &mut first };
+    other.stop(Signal::KILL);
+    eventually("the end of the condition", conditions, |body| !body.contains("two-clusters"));
+}
+
+#[test]
 fn copies_that_are_recovered_at_new_addresses_are_a_cluster_of_their_own() {
     simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);

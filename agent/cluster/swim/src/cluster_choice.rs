@@ -220,6 +220,9 @@ impl Swim {
     }
 
     fn move_to(&mut self, now: Moment, chosen: &Server, liveness: &Liveness, out: &mut Output) {
+        if self.choice.own.is_some() {
+            self.join_addresses.reset();
+        }
         let servers = liveness.running.iter().filter(|server| server.cluster == chosen.cluster);
         self.choice = ClusterChoice {
             addresses: servers.clone().map(|server| server.address).collect(),
@@ -231,7 +234,6 @@ impl Swim {
             conflict: self.choice.conflict.take(),
             ..ClusterChoice::default()
         };
-        self.join_addresses.reset();
         // The former servers are hidden first, since the new ones refuse a push/pull that lists them as alive.
         self.hide_strangers(now, out);
         for server in servers {

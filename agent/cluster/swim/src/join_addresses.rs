@@ -27,10 +27,9 @@ pub(super) struct JoinAddresses {
 }
 
 impl JoinAddresses {
-    /// Forgets who has answered, since the other clients move too.
+    /// Forgets the addresses when a client moves, since a name or a cloud tag may have moved on too.
     pub(super) fn reset(&mut self) {
-        let configured = self.configured.as_ref().map(|known| known.keys().map(|address| (*address, None)).collect());
-        *self = Self { configured, ..Self::default() };
+        *self = Self { configured: self.configured.as_ref().map(|_| BTreeMap::new()), ..Self::default() };
     }
 }
 
@@ -62,16 +61,20 @@ impl Swim {
         match named_at {
             Some(_) if cluster.is_some() && cluster == self.choice.own => self.join_addresses.named = None,
             Some(at) => self.join_addresses.named = Some((peer, cluster, at)),
-            None => drop(self.join_addresses.configured.get_or_insert_default().insert(peer, cluster)),
+            None => {
+                if let Some(known) = self.join_addresses.configured.as_mut().and_then(|all| all.get_mut(&peer)) {
+                    *known = cluster;
+                }
+            }
         }
     }
 
-    /// Replaces the join addresses by those that a round of `retry_join` has tried.
+    /// Keeps only the join addresses that a round of `retry_join` has tried.
     pub(super) fn set_join_addresses(&mut self, addresses: &[SocketAddr]) {
         let mut known = self.join_addresses.configured.take().unwrap_or_default();
+        known.retain(|address, _| addresses.contains(address));
         let names_only_this_server = self.is_server() && addresses == [self.config.address];
-        let current = addresses.iter().map(|address| (*address, known.remove(address).flatten()));
-        self.join_addresses.configured = (!names_only_this_server).then(|| current.collect());
+        self.join_addresses.configured = (!names_only_this_server).then_some(known);
     }
 
     /// The addresses of the agent's own servers and of newcomers count too, since Consul would use the servers there.

@@ -408,6 +408,19 @@ fn warnings_are_logged_by_both_loggers() {
 }
 
 #[test]
+fn bootstrap_beside_other_hosts_gets_a_warning() {
+    for (flags, expected) in [
+        ("-bootstrap -retry-join 10.0.0.2", true),
+        ("-bootstrap-expect 1 -retry-join 10.0.0.1 -retry-join other.example", true),
+        ("-bootstrap -retry-join 10.0.0.1", false),
+        ("-bootstrap-expect 3 -retry-join 10.0.0.2", false),
+    ] {
+        let found = messages(&good(&format!("-data-dir d -server -bind 10.0.0.1 {flags}")));
+        assert_eq!(found.concat().contains("forms a second cluster"), expected, "{flags}");
+    }
+}
+
+#[test]
 fn the_sample_files_are_valid() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../assets/config");
     let files: Vec<_> = std::fs::read_dir(root).expect("samples").map(|file| file.expect("a file").path()).collect();

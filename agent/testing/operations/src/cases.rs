@@ -72,6 +72,10 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 c1; add s2; catch-up s2; stop s1; wait 10; retire s1"),
     ("passed", "form s1 c1; add s2; wait 20; retire s2"),
     ("passed", "form s1 c1 c2; power-cut c1; interrupt s1; move c1 c3; wait 1.85; start c3; wipe s1; start s1"),
+    (
+        "passed",
+        "form s1 c1 join-name; save s1; silence s1; restore s2; join s2 c1; await; start s1; wait 40; kill s2; wait 20",
+    ),
     // Strangers
     (
         "passed",
