@@ -43,7 +43,8 @@ def judge(procedure: Procedure, reader: Reader) -> list[str]:
         expect(not crashes, ", ".join(f"{host} exited with {code}" for host, code in crashes))
     except (ProcedureError, TimeoutError, subprocess.TimeoutExpired) as error:
         return [f"FAILED: {error}", *[""] * 5]
-    is_harmful = outcome.lost or outcome.has_two_holders or not outcome.is_lock_kept
+    has_lost_lock = outcome.has_two_holders or not outcome.is_lock_kept
+    is_harmful = outcome.lost or (has_lost_lock and not procedure.may_lose_lock)
     counts = (outcome.acknowledged, outcome.lost, outcome.discarded, int(outcome.has_two_holders))
     return ["HARMFUL" if is_harmful else "yes", *map(str, counts), f"{outcome.pause_seconds:.1f} s"]
 

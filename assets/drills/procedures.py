@@ -75,14 +75,19 @@ class Procedure:
     # Whether the procedure restarts the client. The manual then promises only the locks of sessions without node
     # checks.
     restarts_client: bool
+    # Whether the manual announces that locks may be lost.
+    may_lose_lock: bool
 
 
 PROCEDURES: list[Procedure] = []
 
 
-def procedure(*sections: str, is_quick: bool = True, restarts_client: bool = False) -> Callable[[Script], Script]:
+def procedure(
+    *sections: str, is_quick: bool = True, restarts_client: bool = False, may_lose_lock: bool = False
+) -> Callable[[Script], Script]:
     def register(run: Script) -> Script:
-        PROCEDURES.append(Procedure(run.__name__.replace("_", "-"), run, sections, is_quick, restarts_client))
+        name = run.__name__.replace("_", "-")
+        PROCEDURES.append(Procedure(name, run, sections, is_quick, restarts_client, may_lose_lock))
         return run
 
     return register
@@ -444,14 +449,14 @@ def recover_quorum(reader: Reader) -> None:
     expect(reader.cluster.raft_voters("n1") == {"n1"}, "a lost server has a vote")
 
 
-@procedure(SECURE, restarts_client=True)
+@procedure(SECURE, restarts_client=True, may_lose_lock=True)
 def secure(reader: Reader) -> None:
     form_unprotected(reader)
     reader.follow(SECURE)
     expect_secured(reader)
 
 
-@procedure(restarts_client=True)
+@procedure(restarts_client=True, may_lose_lock=True)
 def secure_auto_encrypt(reader: Reader) -> None:
     form_unprotected(reader)
     reader.quote(AUTO_ENCRYPT, "agent secure init")

@@ -132,8 +132,12 @@ fn bootstrap_again(run: &mut Run, host: &str, line: &str) {
     }
 }
 
-fn recover_with_peers(run: &mut Run, host: &str, _: &str) {
+fn recover_with_peers(run: &mut Run, host: &str, line: &str) {
     let servers = run.site.servers(datacenter_of(host));
+    if servers.iter().all(|server| keys_on_disk(&data_dir(server)).is_empty()) {
+        // There is nothing to recover.
+        return bootstrap_again(run, host, line);
+    }
     servers.iter().for_each(|server| run.halt(server, Signal::TERM));
     run.write_peers(&Vec::from_iter(servers.iter().map(String::as_str)));
     servers.iter().for_each(|server| run.start(server));
