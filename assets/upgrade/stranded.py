@@ -30,6 +30,7 @@ def follows_after_upgrade(old: str, new: str) -> str | None:
         cluster.form()
         for name in SERVERS:
             cluster.stop(name)
+            del cluster.processes[name]
             shutil.rmtree(cluster.directory / name)
         start_only_server(old)
         time.sleep(OBSERVED_S)

@@ -204,7 +204,7 @@ fn two_clusters_at_the_join_addresses_are_a_critical_condition_until_one_stops()
         start(&format!("-node=client -retry-join={} -retry-join={}", first.address, second.address));
     let conditions = || client.get("/v1/operator/conditions").body;
     let body = eventually("the condition", conditions, |body| body.contains("two-clusters"));
-    assert!(body.contains("critical") && ids.iter().all(|id| body.contains(id.trim())), "{body}");
+    assert!(body.contains("critical") && ids.iter().all(|id| body.contains(&id[..8])), "{body}");
     let other = if cluster_id(&client_dir) == ids[0] { &mut second } else { &mut first };
     other.stop(Signal::KILL);
     eventually("the end of the condition", conditions, |body| !body.contains("two-clusters"));

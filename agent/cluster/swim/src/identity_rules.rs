@@ -79,6 +79,7 @@ pub(super) fn decide(evidence: Evidence) -> Decision {
     match evidence.agent {
         // Rule 1
         Agent::Server { is_lone_founder } if !is_lone_founder || other.is_dev != evidence.is_dev => Decision::Stay,
+        Agent::Server { .. } if other.route < Route::JoinAddress && other.servers == 1 => Decision::Wait,
         Agent::Server { .. } if is_meant && other.has_leader => Decision::Join,
         Agent::Server { .. } => Decision::Wait,
         // Rule 2
@@ -118,6 +119,7 @@ mod tests {
         (FOUNDER, "at-address", Join),
         (FOUNDER, "operator", Join),
         (FOUNDER, "no-addresses", Join),
+        (FOUNDER, "no-addresses one", Wait),
         (FOUNDER, "at-address leaderless late", Wait),
         (FOUNDER, "late", Wait),
         (FOUNDER, "operator dev", Stay),
