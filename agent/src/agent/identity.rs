@@ -54,7 +54,8 @@ pub(super) fn follow(
     tasks: &Tasks,
 ) {
     tasks.spawn_until_end("identity files", record(lan.identity(), config.data_dir.clone()));
-    let (is_server, elects_itself) = (config.server, config.elects_itself());
+    let is_server = config.server;
+    let elects_itself = config.elects_itself();
     let waiting = move |identity: &Identity| advice_for_waiting(identity, is_server, elects_itself);
     tasks.spawn_until_end("identity advice", advise(lan.identity(), Kind::JoinFailed, waiting));
     tasks.spawn_until_end("identity advice", advise(lan.identity(), Kind::TwoClusters, advice_for_two_clusters));

@@ -70,7 +70,8 @@ pub(super) async fn restart(
             tracing::error!(target: "agent", %error, "failed to repeat a registration");
         }
     }
-    let (mut members, started_over) = (running.lan.members(), start.started_over.clone());
+    let mut members = running.lan.members();
+    let started_over = start.started_over.clone();
     running.workers.spawn_until_end("start over", async move {
         if members.wait_for(|members| members.len() > 1).await.is_ok() {
             started_over.send_replace(());

@@ -50,7 +50,7 @@ pub(super) enum Route {
     Operator,
 }
 
-/// Of the decisions about several clusters, the one that is declared last counts.
+/// The variant that is declared last wins among the decisions about several clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Decision {
     #[default]
