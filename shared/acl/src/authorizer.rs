@@ -3,10 +3,11 @@
 //! A rule for the exact name counts before those for prefixes, and a longer prefix before a shorter one. Of several rules
 //! with the same name, `deny` wins, then the greatest access.
 
+use std::cmp::max_by_key;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::sync::Arc;
 
-use super::rules::NamedRule;
+use super::compiled::{CompiledRules, NamedRules, Table, precedence};
 use super::{Access, Denial, Holder, Resource, Rules, Scope};
 
 /// The answer where no rule matches: `acl.default_policy`.
@@ -44,14 +45,11 @@ impl DownPolicy {
     }
 }
 
-/// The combined rules of a token. It is immutable, and checking a permission takes no longer with a thousand policies
-/// than with one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The combined rules of a token. It is immutable. Two are equal if they have the same rules, in whichever layers.
+#[derive(Clone, Debug)]
 pub struct Authorizer {
-    /// The rules for each kind of resource, in the order of [`Resource`].
-    named: [NamedRules; Resource::ALL.len()],
-    /// The access that the rules grant to each scope, in the order of [`Scope`].
-    scopes: [Option<Access>; Scope::ALL.len()],
+    /// The rules, in layers that other tokens may share. Their order has no meaning, and a check visits each.
+    layers: Box<[Arc<CompiledRules>]>,
     default: DefaultPolicy,
     /// Whether the token may read all resources of a kind, in the order of [`Resource`]. Computed once, because every
     /// read of a list asks.
@@ -69,38 +67,33 @@ pub struct TokenInfo {
     pub create_time: i64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct NamedRules {
-    exact: BTreeMap<String, Access>,
-    prefixes: BTreeMap<String, Access>,
+impl PartialEq for Authorizer {
+    fn eq(&self, other: &Self) -> bool {
+        let merged = |token: &Self| CompiledRules::merge(&token.layers);
+        (self.default, &self.holder, &self.token) == (other.default, &other.holder, &other.token)
+            && (self.layers == other.layers || merged(self) == merged(other))
+    }
 }
+
+impl Eq for Authorizer {}
 
 impl Authorizer {
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, default: DefaultPolicy) -> Self {
-        let mut all = Self {
-            named: Default::default(),
-            scopes: Default::default(),
-            default,
-            reads_all: Default::default(),
-            holder: Holder::Unnamed,
-            token: None,
-        };
-        for rules in rules {
-            for rule in &rules.named {
-                all.named[rule.resource as usize].insert(rule);
-            }
-            for (scope, access) in &rules.scopes {
-                let combined = &mut all.scopes[*scope as usize];
-                *combined = Some(combine(*combined, *access));
-            }
-        }
+        Self::of_layers(vec![Arc::new(CompiledRules::new(rules))], default)
+    }
+
+    /// Decides as if the rules of all layers were compiled together.
+    pub fn of_layers(layers: Vec<Arc<CompiledRules>>, default: DefaultPolicy) -> Self {
+        let layers = layers.into_boxed_slice();
+        let mut all = Self { layers, default, reads_all: Default::default(), holder: Holder::Unnamed, token: None };
         all.reads_all = Resource::ALL.map(|resource| all.allows_all_below(resource, "", Access::Read));
         all
     }
 
     /// An authorizer that allows everything, including the management of ACLs.
     pub fn unrestricted() -> Self {
-        Self { scopes: [Some(Access::Write); Scope::ALL.len()], ..Self::new([], DefaultPolicy::Allow) }
+        let scopes = Scope::ALL.map(|scope| (scope, Access::Write)).to_vec();
+        Self::new([&Rules { named: Vec::new(), scopes }], DefaultPolicy::Allow)
     }
 
     #[must_use]
@@ -143,15 +136,21 @@ impl Authorizer {
 
     /// Whether the token has this access to the resource with this name.
     pub fn allows(&self, resource: Resource, name: &str, access: Access) -> bool {
-        self.is_enough(self.named[resource as usize].access_to(name), access)
+        let exact = self.access_in(resource, |rules| &rules.exact, name);
+        self.is_enough(exact.or_else(|| self.access_by_prefix(resource, name)), access)
     }
 
     /// Whether the token has this access to every resource whose name starts with `prefix`.
     pub fn allows_all_below(&self, resource: Resource, prefix: &str, access: Access) -> bool {
-        let rules = &self.named[resource as usize];
-        self.is_enough(longest_prefix(&rules.prefixes, prefix), access)
-            && below(&rules.exact, prefix).all(|granted| self.is_enough(Some(granted), access))
-            && below(&rules.prefixes, prefix).all(|granted| self.is_enough(Some(granted), access))
+        let all_suffice = |table: fn(&NamedRules) -> &Table| {
+            // A rule that grants too little may be raised by one of the same name in another layer.
+            self.named(resource).flat_map(|rules| table(rules).below(prefix)).all(|(name, granted)| {
+                self.is_enough(Some(granted), access) || self.is_enough(self.access_in(resource, table, name), access)
+            })
+        };
+        self.is_enough(self.access_by_prefix(resource, prefix), access)
+            && all_suffice(|rules| &rules.exact)
+            && all_suffice(|rules| &rules.prefixes)
     }
 
     /// Whether the token may read every resource of a kind.
@@ -161,7 +160,7 @@ impl Authorizer {
 
     /// Whether the token has this access to the keyring, the operator's endpoints or access control itself.
     pub fn allows_scope(&self, scope: Scope, access: Access) -> bool {
-        match (self.scopes[scope as usize], scope) {
+        match (self.rule_of(scope), scope) {
             // Consul: the default policy never opens access control itself.
             (None, Scope::Acl) => false,
             (granted, _) => self.is_enough(granted, access),
@@ -171,16 +170,31 @@ impl Authorizer {
     /// The rules for a kind of resource in the form of Consul before 1.4, where every name is a prefix. A rule for an
     /// exact name therefore becomes a prefix rule.
     pub fn as_prefixes(&self, resource: Resource) -> BTreeMap<&str, Access> {
-        let rules = &self.named[resource as usize];
         let mut all = BTreeMap::new();
-        for (name, access) in rules.prefixes.iter().chain(&rules.exact) {
-            all.insert(name.as_str(), combine(all.get(name.as_str()).copied(), *access));
+        for (name, access) in self.named(resource).flat_map(|rules| rules.prefixes.iter().chain(rules.exact.iter())) {
+            let combined = all.entry(name).or_insert(access);
+            *combined = max_by_key(*combined, access, precedence);
         }
         all
     }
 
     pub fn rule_of(&self, scope: Scope) -> Option<Access> {
-        self.scopes[scope as usize]
+        self.layers.iter().filter_map(|layer| layer.scopes[scope as usize]).max_by_key(precedence)
+    }
+
+    fn named(&self, resource: Resource) -> impl Iterator<Item = &NamedRules> {
+        self.layers.iter().map(move |layer| &layer.named[resource as usize])
+    }
+
+    /// The access that the rules with this name grant, in one table of each layer.
+    fn access_in(&self, resource: Resource, table: fn(&NamedRules) -> &Table, name: &str) -> Option<Access> {
+        self.named(resource).filter_map(|rules| table(rules).get(name)).max_by_key(precedence)
+    }
+
+    /// The access that the rules for the longest prefix of `name` grant.
+    fn access_by_prefix(&self, resource: Resource, name: &str) -> Option<Access> {
+        let longest = self.named(resource).filter_map(|rules| rules.prefixes.longest_prefix(name));
+        longest.max_by_key(|(prefix, access)| (prefix.len(), precedence(access))).map(|(_, access)| access)
     }
 
     fn is_enough(&self, granted: Option<Access>, access: Access) -> bool {
@@ -188,47 +202,6 @@ impl Authorizer {
             Some(granted) => granted != Access::Deny && granted >= access,
             None => self.default == DefaultPolicy::Allow,
         }
-    }
-}
-
-impl NamedRules {
-    fn insert(&mut self, rule: &NamedRule) {
-        let rules = if rule.is_prefix { &mut self.prefixes } else { &mut self.exact };
-        let combined = combine(rules.get(&rule.name).copied(), rule.access);
-        rules.insert(rule.name.clone(), combined);
-    }
-
-    fn access_to(&self, name: &str) -> Option<Access> {
-        self.exact.get(name).copied().or_else(|| longest_prefix(&self.prefixes, name))
-    }
-}
-
-fn combine(before: Option<Access>, access: Access) -> Access {
-    match before {
-        Some(Access::Deny) => Access::Deny,
-        Some(before) if access != Access::Deny => before.max(access),
-        _ => access,
-    }
-}
-
-/// The rules for names that start with `prefix`.
-fn below<'a>(rules: &'a BTreeMap<String, Access>, prefix: &'a str) -> impl Iterator<Item = Access> + 'a {
-    let from = (Bound::Included(prefix), Bound::Unbounded);
-    rules.range::<str, _>(from).take_while(move |(name, _)| name.starts_with(prefix)).map(|(_, access)| *access)
-}
-
-/// The value of the longest key that `name` starts with.
-fn longest_prefix(rules: &BTreeMap<String, Access>, name: &str) -> Option<Access> {
-    let mut end = name;
-    loop {
-        let (prefix, access) = rules.range::<str, _>((Bound::Unbounded, Bound::Included(end))).next_back()?;
-        if end.starts_with(prefix.as_str()) {
-            return Some(*access);
-        }
-        // Any other key that is a prefix of `name` sorts before the key just found, so it ends within the part that the
-        // two have in common. The search continues with that part.
-        let common = end.bytes().zip(prefix.bytes()).take_while(|(a, b)| a == b).count();
-        end = &end[..end.floor_char_boundary(common)];
     }
 }
 
@@ -314,13 +287,31 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_longest_prefix_is_found(
-            prefixes in prop::collection::btree_map("[abé]{0,4}", prop_oneof![Just(Access::Read), Just(Access::Write)], 0..12),
-            name in "[abcé]{0,6}",
+        fn layers_decide_as_their_rules_together(
+            texts in prop::collection::vec(
+                r#"(key(_prefix)? "[ab]{0,2}" \{ policy = "(deny|read|list|write)" \}\n){0,5}(acl = "(deny|read|write)")?"#,
+                0..4,
+            ),
+            name in "[ab]{0,3}",
+            default in prop_oneof![Just(DefaultPolicy::Allow), Just(DefaultPolicy::Deny)],
         ) {
-            let longest = prefixes.iter().filter(|(prefix, _)| name.starts_with(prefix.as_str()));
-            let longest = longest.max_by_key(|(prefix, _)| prefix.len()).map(|(_, access)| *access);
-            prop_assert_eq!(longest_prefix(&prefixes, &name), longest);
+            let rules: Vec<_> = texts.iter().map(|text| Rules::parse_stored(text).unwrap()).collect();
+            let layers = rules.iter().map(|rules| Arc::new(CompiledRules::new([rules])));
+            let layered = Authorizer::of_layers(layers.collect(), default);
+            let together = Authorizer::new(&rules, default);
+            for access in [Access::Read, Access::List, Access::Write] {
+                let verdicts = |token: &Authorizer| [
+                    token.allows(Resource::Key, &name, access),
+                    token.allows_all_below(Resource::Key, &name, access),
+                    token.allows_scope(Scope::Acl, access),
+                    token.reads_all(Resource::Key),
+                ];
+                prop_assert_eq!(verdicts(&layered), verdicts(&together));
+            }
+            prop_assert_eq!(layered.as_prefixes(Resource::Key), together.as_prefixes(Resource::Key));
+            prop_assert_eq!(&layered, &together);
+            let more = Authorizer::new(rules.iter().chain([&Rules::of_node("one")]), default);
+            prop_assert_ne!(&layered, &more);
         }
     }
 }

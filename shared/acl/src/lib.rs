@@ -1,10 +1,11 @@
-//! ACLs as pure functions: `rules` parses the text of a policy, and `authorizer` combines the rules of a token and
-//! decides what the token may do.
+//! ACLs as pure functions: `rules` parses the text of a policy, `compiled` sorts rules into tables, and `authorizer`
+//! decides by them what a token may do.
 //!
 //! The package knows no requests and no storage, so that the agent enforces permissions and the console explains them
 //! with the same code.
 
 mod authorizer;
+mod compiled;
 mod denial;
 mod permission;
 mod permission_text;
@@ -16,6 +17,7 @@ mod translate;
 mod validation;
 
 pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy, TokenInfo};
+pub use self::compiled::CompiledRules;
 pub use self::denial::{Denial, Holder};
 pub use self::permission::{MatchingRule, Permission};
 pub use self::permission_text::Quoting;
