@@ -19,6 +19,8 @@ FORMERS_RETURN = (
 )
 WIPE_IN_TURN = "; ".join(f"stop {it}; wipe {it}; start {it}; catch-up {it}; wait 2" for it in ("s1", "s2", "s3"))
 IN_USE = "form s1 c1 fixed-ids; lock c1; register c1"
+# s2 founds a cluster, and starts over when s1 returns. It takes writes for another 100 ms after that decision.
+LATE_WRITE = "form s1; kill s1; add s2; late-write s2 {seconds}; start s1; await late-write"
 
 CASES = {
     "silent-servers": f"{THREE}; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await",
@@ -33,6 +35,9 @@ CASES = {
     "only-server-renamed": "form s1 c1 join-all; kill s1; reinstall s2; await",
     "three-as-one": f"{THREE} join-all; stop s1 s2 s3; reinstall s1; await",
     "three-as-one-with-join": f"{THREE} join-all; stop s1 s2 s3; reinstall s1; join s1 c1; await",
+    "three-as-one-as-advised": (
+        f"{THREE} join-all no-recovery-token; stop s1 s2 s3; reinstall s1; join-as-advised c1; await clients"
+    ),
     "renamed-after-a-crash": f"{THREE} join-all; kill s1 s2 s3; reinstall s4 s5 s6; await",
     "client-to-other-datacenter": f"{THREE} t1; stop c1; move c1 d1; start d1; await clients",
     "client-of-a-former-lab": (
@@ -59,6 +64,7 @@ CASES = {
     "wiped-bootstrap-server-without-joins": (
         f"{THREE} bootstrap no-join; kill s1 s2 s3 c1; wipe s1; start s1 c1; wait 8; {OTHERS_RETURN}"
     ),
+    **{f"late-write-{ms}ms": LATE_WRITE.format(seconds=ms / 1000) for ms in (0, 100, 150, 300, 1000)},
     "wiped-only-server": "form s1 c1 dead-join; stop s1 c1; wipe s1; start s1; create-tokens s1; start c1; await",
     "wiped-in-turn": f"{THREE} fixed-ids; {WIPE_IN_TURN}; await",
     "only-server-with-overlap": "form s1 c1; add s2; wait 5; stop s1; retire s1; await",

@@ -88,6 +88,18 @@ def service(site: Site) -> Probe:
     return is_listed
 
 
+def late_write(site: Site) -> Probe:
+    """The server has the late key if it has acknowledged that, and otherwise the data of the cluster that was first."""
+
+    def has_data() -> bool:
+        if not site.late_write:
+            return False
+        host, is_acknowledged = site.late_write
+        return bool(site.value(host, "kv/late?consistent" if is_acknowledged else "kv/mark?consistent"))
+
+    return has_data
+
+
 GOALS = {
     "clients": Goal(clients, 2),
     "servers": Goal(servers, 1),
@@ -96,4 +108,5 @@ GOALS = {
     "stale": Goal(stale, 20),
     "lock": Goal(lock, 5),
     "service": Goal(service, 5),
+    "late-write": Goal(late_write, 10),
 }

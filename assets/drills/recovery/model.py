@@ -11,8 +11,8 @@ PRIMARY, SECONDARY = "fra", "sin"
 # The first letter of a host's name gives its datacenter. An x is a server that does not belong to the cluster.
 DATACENTERS = {"s": PRIMARY, "c": PRIMARY, "x": PRIMARY, "t": SECONDARY, "d": SECONDARY}
 HOST = re.compile(r"[scxtd]\d+")
-OPTIONS = ("fixed-ids", "bootstrap", "consul", "firewall", "no-join", "dead-join", "join-all")
-GOALS = ("clients", "servers", "federation", "stale", "lock", "service", "merged")
+OPTIONS = ("fixed-ids", "bootstrap", "consul", "firewall", "no-join", "dead-join", "join-all", "no-recovery-token")
+GOALS = ("clients", "servers", "federation", "stale", "lock", "service", "merged", "late-write")
 
 
 class InvalidStepError(Exception):
@@ -343,6 +343,11 @@ def wait(_world: World, step: Step) -> None:
     require(len(step.words) == 1 and re.fullmatch(r"\d+(\.\d+)?", step.words[0]), "it needs seconds")
 
 
+def late_write(world: World, step: Step) -> None:
+    lock(world, step)
+    wait(world, Step("wait", step.words[1:]))
+
+
 def await_goals(world: World, step: Step) -> None:
     require(set(step.words) <= set(GOALS), f"the goals are {', '.join(GOALS)}")
     if "servers" in goals_of(world, step):
@@ -389,6 +394,8 @@ OPERATIONS: dict[str, Operation] = {
     "join": join,
     "join-once": join,
     "join-wan": join,
+    "join-as-advised": lock,
+    "late-write": late_write,
     "lock": lock,
     "register": lock,
     "create-tokens": lock,

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -13,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from lab.credentials import RULES, secret
+from lab.credentials import RULES, TOKEN, secret
 from lab.launcher import STOP_LIMIT_S, Settings
 
 from .goals import GOALS, reachable
@@ -27,6 +28,9 @@ FORM_LIMIT_S = 120
 # An agent that gives no answer about itself for this long hangs.
 HANG_S = 30
 INTERRUPTED = threading.Event()
+JOIN_ADVICE = re.compile(r"run the command join on (.+?), with the address of this agent")
+# What Quorate and Consul log when a server meets s1.
+MET_S1 = re.compile(r"shut out a server of another cluster|EventMemberJoin: s1 ")
 
 T = TypeVar("T")
 
@@ -412,6 +416,56 @@ class Performance:
 
     def do_join_wan(self, step: Step, agents: Sequence[Agent]) -> None:
         self.insist_on_join(step, agents, "?wan=1")
+
+    def do_join_as_advised(self, step: Step, agents: Sequence[Agent]) -> None:
+        """Runs the command that the client's log advises, once. A client that finds a leader first needs none."""
+        [client] = agents
+
+        def advice() -> re.Match[str] | None:
+            return JOIN_ADVICE.search(self.site.log(client.host))
+
+        self.retry(str(step), lambda: advice() or self.site.leader_of(client.host))
+        if not (advised := advice()):
+            return
+        named = set(re.findall(r"[\w.]+", advised[1]))
+        server = next((it for it in self.world.servers() if named & {it.node_name, self.site.address(it.host)}), None)
+        if not server:
+            raise ObstacleError(f"the advice names no server: {advised[0]}")
+        argv = [self.site.program(server), "join", f"-token={secret('operator')}", self.site.address(client.host)]
+        done = self.site.run(self.site.places[server.host], *argv)
+        self.note(f"{advised[0]}: {done.stdout}{done.stderr}".strip())
+        if done.returncode:
+            raise ObstacleError(f"the advised join fails: {' '.join(done.stderr.split())}")
+
+    def do_late_write(self, step: Step, agents: Sequence[Agent]) -> None:
+        """Sends the head of a PUT now, and its body the given seconds after the server has met s1, and s1 leads."""
+        host = agents[0].host
+        insist(f"{host} leads", lambda: self.site.value(host, "acl/token/self"), self.limit_s)
+        connection = self.site.lab.connect(self.site.places[host], 8500, HANG_S)
+        head = f"PUT /v1/kv/late HTTP/1.1\r\nHost: {host}\r\nX-Consul-Token: {TOKEN}\r\nContent-Length: 1\r\n\r\n"
+        connection.sendall(head.encode())
+
+        def elections() -> int:
+            return self.site.log("s1").count("New leader elected")
+
+        elections_before = elections()
+
+        def send_body() -> None:
+            with connection:
+                while elections() == elections_before or not MET_S1.search(self.site.log(host)):
+                    if self.ended.wait(0.002):
+                        return
+                time.sleep(float(step.words[1]))
+                try:
+                    connection.sendall(b"1")
+                    answer = connection.makefile("rb").readline().decode().strip()
+                except OSError as error:
+                    answer = str(error)
+            self.note(f"the late write gets: {answer or 'no response'}")
+            self.site.late_write = (host, answer.startswith("HTTP/1.1 200"))
+
+        self.threads.append(threading.Thread(target=send_body))
+        self.threads[-1].start()
 
     def do_lock(self, _step: Step, agents: Sequence[Agent]) -> None:
         host = agents[0].host

@@ -31,6 +31,8 @@ class Site(Testbed):
         super().__init__(f"recovery{next(LAB_NUMBERS)}", agent, "", is_open=steps[0].verb != "form")
         self.consul = consul
         self.world = World()
+        # The host that has got the step `late-write`, and whether it has acknowledged the write.
+        self.late_write: tuple[str, bool] | None = None
         hosts = dict.fromkeys(host for step in steps for host in step.hosts)
         self.places = {host: f"n{number}" for number, host in enumerate(hosts, 1)}
         self.host_count = len(hosts)
@@ -90,7 +92,7 @@ class Site(Testbed):
         tokens = {
             # Nodes change their names, so the agents share a token for all nodes.
             "agent": secret("operator"),
-            "agent_master": RECOVERY_TOKEN,
+            "agent_master": None if "no-recovery-token" in self.world.options else RECOVERY_TOKEN,
             "master": TOKEN if is_primary_server else None,
             "replication": secret("replication") if is_secondary_server else None,
         }
