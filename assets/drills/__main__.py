@@ -35,6 +35,7 @@ from .doctor import doctor
 from .faults import FAULTS, Fault
 from .hiccups import run as hiccups
 from .installation import Installation
+from .limits import run as limits
 from .reader import ProcedureError
 from .recovery import run as recovery
 from .reported_faults import REPORTED_FAULTS
@@ -48,6 +49,7 @@ DRILLS = (
     "faults",
     "healthy",
     "hiccups",
+    "limits",
     "manual",
     "migrate",
     "recovery",
@@ -222,10 +224,10 @@ def main() -> bool:
         "--times", type=int, help="console, migrate, rehearsal, strangers: runs of each (4); hiccups (3); recovery (1)"
     )
     parser.add_argument("--at", choices=list(ROUTES), help="console: only this route")
-    parser.add_argument("--quick", action="store_true", help="console, hiccups, manual: only the drills of .ci/run")
+    parser.add_argument("--quick", action="store_true", help="console, hiccups, limits, manual: as in .ci/run")
     parser.add_argument("--pause", type=float, default=0, help="manual: seconds between the steps of a procedure")
     parser.add_argument("--limit", type=float, default=100, help="recovery: seconds to wait for a recovery")
-    parser.add_argument("--out", type=Path, help="hiccups, recovery, soak: keep the logs of each run in this directory")
+    parser.add_argument("--out", type=Path, help="hiccups, limits, recovery, soak: keep the logs in this directory")
     args = parser.parse_intermixed_args()
     args.times = args.times or {"hiccups": 3, "recovery": 1}.get(args.drill, 4)
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -233,7 +235,7 @@ def main() -> bool:
     programs.require("ip", "ss", "openssl")
     if args.drill == "soak":
         return soak.run(args.agent or programs.built("agent"), args.console or programs.built("console"), args)
-    if args.drill not in ("hiccups", "recovery", "strangers"):
+    if args.drill not in ("hiccups", "limits", "recovery", "strangers"):
         programs.require("haproxy", "ssh", "sshd")
     programs.require(
         *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
@@ -247,6 +249,9 @@ def main() -> bool:
     if args.drill == "hiccups":
         programs.require("nft", "strace", "setsid")
         return hiccups.run(agents, args)
+    if args.drill == "limits":
+        programs.require("nft", "tc")
+        return limits.run(agents, args)
     console = args.console or programs.built("console")
 
     def maker(kind: str) -> Maker:

@@ -67,9 +67,7 @@ class Scene:
 
 
 def name_servers(scene: Scene) -> None:
-    file = scene.cluster.directory / "resolv.conf"
-    file.write_text(f"nameserver {SILENT}\n" * 3)
-    scene.wrapper = ["sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(file)]
+    scene.wrapper = scene.cluster.with_name_servers([SILENT] * 3)
     scene.add_checks("by-name", [{"http": f"http://app-{it}.example/", "timeout": "1s"} for it in range(120)])
 
 

@@ -2,9 +2,12 @@
 
 import contextlib
 import itertools
+import re
 import socket
 import sys
 import time
+
+A_RECORD = re.compile(rb"\x00\x01\x00\x01.{4}\x00\x04(.{4})", re.S)
 
 
 def query(name: str) -> bytes:

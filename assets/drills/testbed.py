@@ -230,10 +230,19 @@ class Testbed(Cluster):
             lines += [f"rule add to {address(it)} {' '.join(selector)} table 9" for it in targets if it != source]
             ip("-n", self.lab.namespace(source), batch=lines)
 
+    def with_name_servers(self, addresses: Sequence[str]) -> list[str]:
+        """Returns a wrapper for `start`, under which `/etc/resolv.conf` names these servers."""
+        file = self.directory / "resolv.conf"
+        file.write_text("".join(f"nameserver {it}\n" for it in addresses))
+        return ["sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(file)]
+
+    def listens_at(self, host: str, port: int) -> bool:
+        return bool(self.run(host, "ss", "-Hltn", f"sport = {port}").stdout)
+
     def serve(self, name: str, host: str, port: int, argv: Sequence[str]) -> None:
         def is_listening() -> bool:
             self.check_running(name)
-            return bool(self.run(host, "ss", "-Hltn", f"sport = {port}").stdout)
+            return self.listens_at(host, port)
 
         self.spawn(name, host, argv)
         until(f"{name} listens", is_listening)

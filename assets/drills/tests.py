@@ -1,4 +1,4 @@
-"""Tests of the steps and the judge of the recovery drill, and of the judge of hiccups. They need no agent."""
+"""Tests of the steps of the recovery drill, and of the judges of recovery, hiccups and limits. They need no agent."""
 
 import unittest
 from collections import Counter
@@ -7,6 +7,10 @@ from typing import Any
 
 from drills import pages
 from drills.hiccups.judge import Outcome, worse_columns
+from drills.limits import judge as limits
+from drills.limits.phases import HEALTHY
+from drills.limits.plan import CHECKS, DOMAIN_DNS, KINDS, READS
+from drills.limits.run import complaints
 from drills.recovery import goals, model
 from drills.recovery.cases import CASES, OPERATOR_CASES
 from drills.recovery.judge import REASONS, TOLERANCE_S, Checkpoint, Exit, Record, judge
@@ -120,3 +124,29 @@ class Hiccups(unittest.TestCase):
         for changes, expected in cases:
             ours = [self.USUAL, replace(self.USUAL, **changes)]
             self.assertEqual(worse_columns(ours, [self.USUAL] * 2), expected, changes)
+
+
+class Limits(unittest.TestCase):
+    @staticmethod
+    def outcome(kind: str = READS, failed: int = 0) -> limits.Outcome:
+        tallies = {it: limits.Tally(1000, {"no answer": failed if it == kind else 0}) for it in KINDS}
+        return limits.Outcome(tallies, (0, 0, 0))
+
+    def test_only_kinds_that_consul_answers_are_judged_and_only_dns_has_a_tolerance(self) -> None:
+        for kind, ours, theirs, is_worse in [
+            (READS, 0, 0, False),
+            (READS, 1, 0, True),
+            (CHECKS, 1, 0, True),
+            (READS, 50, 50, False),
+            (READS, 51, 50, True),
+            (READS, 1000, 51, False),
+            (DOMAIN_DNS, 10, 0, False),
+            (DOMAIN_DNS, 11, 0, True),
+        ]:
+            found = complaints("a fault", {"Quorate": self.outcome(kind, ours), "Consul": self.outcome(kind, theirs)})
+            self.assertEqual(found, [f"WORSE: {kind}"] if is_worse else [], (kind, ours, theirs))
+
+    def test_drill_fails_if_it_could_compare_nothing(self) -> None:
+        for consul, expected in (None, "was not measured"), (self.outcome(READS, 1000), "does not answer reads"):
+            found = complaints(HEALTHY, {"Quorate": self.outcome(), "Consul": consul})
+            self.assertEqual(found, [f"FAILED: Consul {expected}"])

@@ -10,6 +10,7 @@ from pathlib import Path
 from lab.hosts import address
 from lab.launcher import wait_for
 
+from ..testbed import Testbed
 from ..trials import expect
 from .site import SERVICE_PORT, Site
 
@@ -31,9 +32,15 @@ def lasting(seconds: float) -> Iterator[None]:
     time.sleep(max(0, end - time.monotonic()))
 
 
-def process_status(site: Site, host: str, field: str) -> str:
+def process_status(site: Testbed, host: str, field: str) -> str:
     lines = Path(f"/proc/{site.processes[host].pid}/status").read_text().splitlines()
     return next(it.split()[1] for it in lines if it.startswith(f"{field}:"))
+
+
+def run_checked(site: Testbed, host: str, *argv: str) -> str:
+    done = site.run(host, *argv)
+    expect(done.returncode == 0, f"{argv[0]} has failed", done)
+    return done.stdout
 
 
 def pause(site: Site, host: str, seconds: float) -> None:
@@ -64,9 +71,7 @@ def reject(site: Site, host: str, hook: str) -> None:
     """Lets the host's firewall reject all packets of a hook, several times, since few rejections meet a probe."""
 
     def nft(command: str) -> str:
-        done = site.run(host, "nft", command)
-        expect(done.returncode == 0, "nft has failed", done)
-        return done.stdout
+        return run_checked(site, host, "nft", command)
 
     nft(FIREWALL.format(hook=hook, interface=INTERFACES[hook]))
     for _ in range(REJECTIONS):

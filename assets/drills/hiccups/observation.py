@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import re
 import socket
 import threading
 import time
@@ -17,7 +16,7 @@ from lab.cluster import until
 from lab.credentials import secret
 from lab.hosts import address
 
-from ..resolver import query
+from ..resolver import A_RECORD, query
 from ..trials import expect
 from .judge import Outcome
 from .site import SERVICE, Site
@@ -29,7 +28,6 @@ WRITE_LIMIT_S, QUERY_LIMIT_S = 20, 5
 CALM_S = 5
 # An OPT record for 4,096 bytes. Without it an answer has only three instances.
 EDNS = bytes.fromhex("00 0029 1000 00000000 0000")
-A_RECORD = re.compile(rb"\x00\x01\x00\x01.{4}\x00\x04(.{4})", re.S)
 
 T = TypeVar("T")
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from lab.http_client import StatusError
 from lab.launcher import ExitedError
 
+from ..testbed import Testbed
 from ..trials import WrongError, drain
 from .events import EVENTS, Event
 from .judge import COLUMNS, Outcome, cells, worse_columns
@@ -45,7 +46,7 @@ def measure(site: Site, event: Event) -> Outcome:
     return seen.outcome(figure_s)
 
 
-def keep_logs(site: Site, directory: Path) -> None:
+def keep_logs(site: Testbed, directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     for name in site.processes:
         shutil.copy(site.log_file(name), directory)

@@ -1,0 +1,94 @@
+"""HTTP and DNS for thousands of open requests on one thread. Each failure is one of `FAILURES`."""
+
+import asyncio
+import contextlib
+import http.client
+import itertools
+from collections.abc import AsyncIterator
+from typing import Self
+
+from lab.http_client import StatusError
+
+from ..resolver import A_RECORD, query
+from .neighbours import roomy_udp_socket
+from .plan import LOOPBACK
+
+# The limit of the C library.
+QUERY_LIMIT_S = 5
+
+
+class WrongAnswerError(Exception):
+    """An answer reports success, or a DNS error, and lacks what was asked for."""
+
+
+FAILURES = (OSError, EOFError, WrongAnswerError)
+
+
+async def read_message(reader: asyncio.StreamReader) -> tuple[str, dict[str, str], bytes]:
+    """Returns the first line, the headers in lower case, and the body of a request or a response."""
+    first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
+    headers = {name: value.strip() for name, _, value in (it.lower().partition(":") for it in lines)}
+    if headers.get("transfer-encoding") != "chunked":
+        return first, headers, await reader.readexactly(int(headers.get("content-length", 0)))
+    chunks = []
+    while length := int(await reader.readuntil(b"\r\n"), 16):
+        chunks.append((await reader.readexactly(length + 2))[:-2])
+    await reader.readexactly(2)
+    return first, headers, b"".join(chunks)
+
+
+class Connection:
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, token: str) -> None:
+        self.reader = reader
+        self.writer = writer
+        self.token = token
+        # The X-Consul-Index of the last response.
+        self.index = 0
+
+    @classmethod
+    @contextlib.asynccontextmanager
+    async def open(cls, token: str) -> AsyncIterator[Self]:
+        reader, writer = await asyncio.open_connection(LOOPBACK, 8500)
+        with contextlib.closing(writer):
+            yield cls(reader, writer, token)
+
+    async def request(self, method: str, path: str, body: str = "") -> bytes:
+        """Requests a path below /v1, and returns the body of a response with status 200."""
+        head = f"{method} /v1/{path} HTTP/1.1\r\nHost: {LOOPBACK}\r\nX-Consul-Token: {self.token}\r\n"
+        self.writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        first, headers, answer = await read_message(self.reader)
+        status = int(first.split()[1])
+        if status != http.client.OK:
+            raise StatusError(method, status, answer)
+        self.index = int(headers.get("x-consul-index", 0))
+        return answer
+
+
+class Resolver(asyncio.DatagramProtocol):
+    transport: asyncio.DatagramTransport
+
+    def __init__(self) -> None:
+        self.ids = itertools.cycle(range(1 << 16))
+        self.waiting: dict[bytes, asyncio.Future[bytes]] = {}
+
+    async def connect(self) -> None:
+        loop = asyncio.get_running_loop()
+        self.transport, _ = await loop.create_datagram_endpoint(lambda: self, sock=roomy_udp_socket())
+
+    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+        waiting = self.waiting.get(data[:2])
+        if waiting and not waiting.done():
+            waiting.set_result(data)
+
+    async def resolve(self, name: str) -> None:
+        """Sends one query, and raises unless the answer has an address."""
+        query_id = next(self.ids).to_bytes(2)
+        self.waiting[query_id] = asyncio.get_running_loop().create_future()
+        self.transport.sendto(query_id + query(name)[2:], (LOOPBACK, 8600))
+        try:
+            async with asyncio.timeout(QUERY_LIMIT_S):
+                answer = await self.waiting[query_id]
+        finally:
+            del self.waiting[query_id]
+        if not A_RECORD.search(answer):
+            raise WrongAnswerError(f"RCODE {answer[3] & 15} without an address")
