@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
-use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
+use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxLink};
+use agent_runtime::bulk;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use bytes::{Bytes, BytesMut};
@@ -54,11 +55,12 @@ pub(super) async fn serve(
     let _guard = ended.clone().drop_guard();
     let _gauge = Decrement(open_connections);
     let memory = Arc::new(Semaphore::new(STEPS_MAX));
+    let link = Arc::new(YamuxLink::default());
     // The yamux session answers pings, and closes the connection if the peer leaves a ping unanswered for 30 seconds.
-    let mut session = Session::new_server(stream, Config::default());
+    let mut session = Session::new_server(link.transport(stream), Config::default());
     while let Some(stream) = session.next().await {
         let stream = match stream {
-            Ok(stream) => YamuxStream(stream),
+            Ok(stream) => link.stream(stream),
             Err(error) => {
                 tracing::debug!(target: "agent.server.rpc", %peer, %error, "connection closed");
                 return match error.kind() {
@@ -76,9 +78,10 @@ pub(super) async fn serve(
         };
         let context = Arc::clone(context);
         let memory = Arc::clone(&memory);
+        let link = Arc::clone(&link);
         let ended = ended.clone();
         tasks.spawn("consul rpc stream", async move {
-            ended.run_until_cancelled(serve_stream(stream, peer, &context, &memory)).await;
+            ended.run_until_cancelled(serve_stream(stream, &link, peer, &context, &memory)).await;
             drop(permit);
         });
     }
@@ -102,6 +105,7 @@ struct Header {
 /// Answers one call after the other, until the client ends the stream.
 pub(super) async fn serve_stream(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    link: &YamuxLink,
     peer: SocketAddr,
     context: &Context,
     memory: &Arc<Semaphore>,
@@ -113,7 +117,8 @@ pub(super) async fn serve_stream(
             Ok(None) => break,
             Err(error) => return error.count(),
         };
-        if !answer(&mut stream, peer, context, call, None).await {
+        let Some(reply) = answer(peer, context, call, None).await else { return };
+        if !link.send(&mut stream, reply).await {
             return;
         }
     }
@@ -131,25 +136,28 @@ pub(super) async fn serve_stranger(
     let no_memory = Arc::new(Semaphore::new(0));
     let call = timeout(IDLE_MAX, read_call(&mut stream, &mut received, &no_memory)).await;
     match call.unwrap_or(Err(ReadError::Stalled)) {
-        Ok(Some(call)) => drop(answer(&mut stream, peer, context, call, Some(AUTO_ENCRYPT_SIGN)).await),
+        Ok(Some(call)) => {
+            if let Some(mut reply) = answer(peer, context, call, Some(AUTO_ENCRYPT_SIGN)).await {
+                agent_rpc::flush(&mut stream, &mut reply).await;
+            }
+        }
         Ok(None) => {}
         Err(error) => error.count(),
     }
     let _ = timeout(IDLE_MAX, stream.shutdown()).await;
 }
 
-/// Answers one call. If `only` is set, every other method is reported as unknown. Returns whether the stream can carry
-/// another call.
+/// Returns the reply to one call, or None if its header is invalid. If `only` is set, every other method is reported as
+/// unknown.
 async fn answer(
-    stream: &mut (impl AsyncWrite + Unpin),
     peer: SocketAddr,
     context: &Context,
     (header, arguments, permits): Call,
     only: Option<&str>,
-) -> bool {
+) -> Option<BytesMut> {
     let Ok(Header { service_method: method, seq }) = decode(&header) else {
         ReadError::Garbage.count();
-        return false;
+        return None;
     };
     drop(header);
     metrics::counter!("consul.rpc.request").increment(1);
@@ -181,8 +189,8 @@ async fn answer(
     };
     let header = StructWriter::default().field("Error", &error).field("Seq", &seq).field("ServiceMethod", &method);
     let mut bytes = BytesMut::from(&*header.finish());
-    bytes.extend_from_slice(&body);
-    agent_rpc::flush(stream, &mut bytes).await
+    bulk::run_now(body.len(), || bytes.extend_from_slice(&body));
+    Some(bytes)
 }
 
 type Call = (Bytes, Bytes, Vec<OwnedSemaphorePermit>);

@@ -21,24 +21,27 @@ use shared_time::Moment;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
-use tokio_util::codec::{Encoder, FramedRead};
-use tokio_util::sync::CancellationToken;
+use tokio_util::codec::FramedRead;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::stream::{ReadHalf, Stream, WriteHalf};
-use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_TAGGED, WireError, hello, read_welcome};
+use super::liveness::{Liveness, Watched};
+use super::outbox::{Outbox, WRITE_BYTES, write_frames};
+use super::stream::{Halves, ReadHalf, Stream};
+use super::wire::{
+    Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_INTERLEAVED, VERSION_TAGGED, WireError, hello, read_welcome,
+};
 use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent, legacy};
 
 /// The most calls in flight on one connection. Further ones fail without being sent.
 pub(super) const IN_FLIGHT_MAX: usize = 4_096;
-/// Frames queued for the writer. A full queue delays the callers.
-const QUEUE_LENGTH: usize = 256;
-/// Bytes collected for one write.
-const WRITE_BYTES: usize = 256 << 10;
-/// The connection is closed when the peer reads nothing for this long.
+/// A peer that reads nothing for this long is given up, and so is one that sends nothing while a call is overdue.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
+/// The most bytes that the kernel holds before it sends them. A small frame cannot overtake those.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 32 << 10;
 /// TCP keepalive: the idle time before the first probe, and the interval of further ones.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
@@ -69,47 +72,39 @@ pub struct Connection {
 struct Inner {
     address: SocketAddr,
     is_encrypted: bool,
-    is_legacy: bool,
+    version: u8,
     priority: Priority,
-    out: mpsc::Sender<Outgoing>,
     shared: Arc<Shared>,
     next: AtomicU64,
+    _closes: DropGuard,
 }
 
 struct Shared {
     pending: Mutex<PendingCalls>,
+    has_frames: Notify,
+    liveness: Arc<Liveness>,
     closed: CancellationToken,
 }
 
-#[derive(Default)]
 struct PendingCalls {
     calls: BTreeMap<u64, PendingCall>,
-    /// Calls that were sent and then given up, and whose cancellation is still to be sent.
-    cancelled: Vec<u64>,
+    outbox: Outbox<()>,
+    /// The latest `sent_at` of the calls that were answered.
+    latest_answered: Option<Instant>,
     is_closed: bool,
 }
 
 struct PendingCall {
     outcome: oneshot::Sender<CallOutcome>,
-    /// The request may have been sent.
-    sent: bool,
+    /// Set when the request begins to leave.
+    sent_at: Option<Instant>,
 }
 
 enum CallOutcome {
     Reply(Bytes),
     Refused(Refusal),
+    Expired { sent: bool },
     Closed { sent: bool },
-}
-
-enum Outgoing {
-    Request {
-        id: u64,
-        service: Service,
-        deadline: Moment,
-        payload: Bytes,
-    },
-    /// Wakes the writer for [`PendingCalls::cancelled`].
-    Cancel,
 }
 
 impl Connection {
@@ -120,7 +115,6 @@ impl Connection {
         (source, tls): (Option<IpAddr>, Option<RpcClient>),
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
-        let is_encrypted = tls.is_some();
         let (socket, within) = connect(address, source, tls.as_ref(), calls).await?;
         let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
         let negotiated = negotiated.map_err(|_| DialError::TimedOut(within))?;
@@ -130,23 +124,41 @@ impl Connection {
             Err(_) => {}
         }
         let (stream, version) = negotiated?;
-        let is_legacy = version < VERSION_TAGGED;
-        let (out, frames) = mpsc::channel(QUEUE_LENGTH);
-        let shared = Arc::new(Shared { pending: Mutex::default(), closed: CancellationToken::new() });
-        let (read, write) = stream.into_split();
+        Ok(Self::start(address, stream.into_split(), version, priority, tasks))
+    }
+
+    /// Starts the task of a connection after its handshakes.
+    pub(super) fn start(address: SocketAddr, halves: Halves, version: u8, priority: Priority, tasks: &Tasks) -> Self {
+        let Halves { read, write, is_encrypted } = halves;
+        let pending = PendingCalls {
+            calls: BTreeMap::new(),
+            outbox: Outbox::new(version),
+            latest_answered: None,
+            is_closed: false,
+        };
+        let shared = Arc::new(Shared {
+            pending: Mutex::new(pending),
+            has_frames: Notify::new(),
+            liveness: Arc::default(),
+            closed: CancellationToken::new(),
+        });
+        let read = Box::new(Watched::new(read, Arc::clone(&shared.liveness)));
+        let write = Box::new(Watched::new(write, Arc::clone(&shared.liveness)));
         let token = tasks.token();
         let calls = Arc::clone(&shared);
         tasks.spawn("rpc client connection", async move {
+            let expects_more = || priority != Priority::Urgent && calls.lock().calls.len() > 1;
             tokio::select! {
                 () = read_frames(read, &calls) => {}
-                () = write_frames(write, frames, &calls, priority) => {}
+                () = write_frames(write, &calls.has_frames, expects_more, |bytes| calls.fill(bytes)) => {}
+                () = calls.closed.cancelled() => {}
                 () = token.cancelled() => {}
             }
             calls.close();
         });
-        Ok(Self {
-            inner: Arc::new(Inner { address, is_encrypted, is_legacy, priority, out, shared, next: AtomicU64::new(1) }),
-        })
+        let _closes = shared.closed.clone().drop_guard();
+        let next = AtomicU64::new(1);
+        Self { inner: Arc::new(Inner { address, is_encrypted, version, priority, shared, next, _closes }) }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -159,7 +171,7 @@ impl Connection {
 
     /// Whether the peer runs an earlier version, which reads only the positional encoding, without field names.
     pub fn is_legacy(&self) -> bool {
-        self.inner.is_legacy
+        self.inner.version < VERSION_TAGGED
     }
 
     pub fn priority(&self) -> Priority {
@@ -170,12 +182,18 @@ impl Connection {
         self.inner.shared.closed.is_cancelled()
     }
 
+    /// The time since the last sign of life of the peer.
+    pub(super) fn silence(&self) -> Duration {
+        self.inner.shared.liveness.silence()
+    }
+
     /// Returns once the connection has ended at either end.
     pub async fn closed(&self) {
         self.inner.shared.closed.cancelled().await;
     }
 
-    /// Sends a request and returns the response, unless the deadline passes before.
+    /// Sends a request and returns the response. The handler has the time until `deadline`; the time on the link is
+    /// added while the peer is heard.
     pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
         if !self.is_legacy() {
             return self.send(service, payload, deadline).await;
@@ -191,55 +209,62 @@ impl Connection {
         if payload.len() > FRAME_BYTES_MAX {
             return Err(never(Unsent::TooLarge(payload.len())));
         }
+        let within = deadline.since(clock::now());
+        if within.is_zero() {
+            return Err(never(Unsent::Deadline));
+        }
+        let left_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX).max(1);
         let id = inner.next.fetch_add(1, Ordering::Relaxed);
-        let outcome = inner.shared.register(id).map_err(never)?;
-        let guard = CallGuard { inner, id };
-        let response = async {
-            let request = Outgoing::Request { id, service, deadline, payload };
-            // When the writer has ended, every pending call has its outcome already.
-            let _ = inner.out.send(request).await;
-            outcome.await
-        };
-        match timeout(deadline.since(clock::now()), response).await {
-            Ok(Ok(CallOutcome::Reply(payload))) => Ok(payload),
-            Ok(Ok(CallOutcome::Refused(refusal))) => Err(Error::Refused { address, refusal }),
-            Ok(Ok(CallOutcome::Closed { sent: true })) => Err(Error::Closed(address)),
-            Ok(Ok(CallOutcome::Closed { sent: false }) | Err(_)) => Err(never(Unsent::Closed)),
-            Err(_) => {
-                if guard.was_sent() {
-                    Err(Error::TimedOut(address))
-                } else {
-                    Err(never(Unsent::Deadline))
-                }
+        let request = Frame::Request { id, service: service as u8, left_ms, payload };
+        let mut outcome = inner.shared.register(request).map_err(never)?;
+        let _guard = CallGuard { shared: &inner.shared, id };
+        let start = Instant::now();
+        let mut expiry = start + within;
+        let outcome = loop {
+            match timeout_at(expiry, &mut outcome).await {
+                Ok(outcome) => break outcome,
+                Err(_) => expiry = inner.expiry(id, start, within),
             }
+            if expiry <= Instant::now() {
+                inner.shared.give_up(id);
+                break outcome.await;
+            }
+        };
+        match outcome {
+            Ok(CallOutcome::Reply(payload)) => Ok(payload),
+            Ok(CallOutcome::Refused(refusal)) => Err(Error::Refused { address, refusal }),
+            Ok(CallOutcome::Expired { sent: true }) => Err(Error::TimedOut(address)),
+            Ok(CallOutcome::Expired { sent: false }) => Err(never(Unsent::Deadline)),
+            Ok(CallOutcome::Closed { sent: true }) => Err(Error::Closed(address)),
+            Ok(CallOutcome::Closed { sent: false }) | Err(_) => Err(never(Unsent::Closed)),
         }
     }
 }
 
-/// Removes a pending call when dropped.
+impl Inner {
+    /// The end of a call, as far as is known now.
+    fn expiry(&self, id: u64, start: Instant, within: Duration) -> Instant {
+        let pending = self.shared.lock();
+        let sent_at = pending.calls.get(&id).and_then(|call| call.sent_at);
+        // An earlier version drops a late handler without a notice. It replies in order, so no reply is on its way once
+        // it has answered a request from after the time limit.
+        let is_passed_over = sent_at.is_some_and(|at| pending.latest_answered > Some(at + within));
+        if self.version < VERSION_INTERLEAVED && is_passed_over {
+            return start;
+        }
+        self.shared.liveness.expiry(sent_at.unwrap_or(start), within)
+    }
+}
+
+/// Gives a pending call up when dropped.
 struct CallGuard<'l> {
-    inner: &'l Inner,
+    shared: &'l Shared,
     id: u64,
-}
-
-impl CallGuard<'_> {
-    /// Removes the call, and returns whether its request may have been sent.
-    fn was_sent(&self) -> bool {
-        let mut pending = self.inner.shared.lock();
-        let sent = pending.calls.remove(&self.id).is_some_and(|call| call.sent);
-        if sent {
-            pending.cancelled.push(self.id);
-            drop(pending);
-            // With a full queue the writer is busy, and sends cancellations after its next write.
-            let _ = self.inner.out.try_send(Outgoing::Cancel);
-        }
-        sent
-    }
 }
 
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        self.was_sent();
+        self.shared.give_up(self.id);
     }
 }
 
@@ -248,7 +273,7 @@ impl Shared {
         self.pending.lock()
     }
 
-    fn register(&self, id: u64) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
+    fn register(&self, request: Frame) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
         let mut pending = self.lock();
         if pending.is_closed {
             return Err(Unsent::Closed);
@@ -258,27 +283,52 @@ impl Shared {
             return Err(Unsent::TooMany(IN_FLIGHT_MAX));
         }
         let (sender, outcome) = oneshot::channel();
-        pending.calls.insert(id, PendingCall { outcome: sender, sent: false });
+        pending.calls.insert(request.id(), PendingCall { outcome: sender, sent_at: None });
+        pending.outbox.push(request, ());
+        drop(pending);
+        self.has_frames.notify_one();
         Ok(outcome)
     }
 
+    fn fill(&self, bytes: &mut BytesMut) {
+        let now = Instant::now();
+        let PendingCalls { calls, outbox, .. } = &mut *self.lock();
+        outbox.fill(bytes, |id| {
+            if let Some(call) = calls.get_mut(&id) {
+                call.sent_at = Some(now);
+            }
+        });
+    }
+
     fn complete(&self, id: u64, outcome: CallOutcome) {
+        let mut pending = self.lock();
         // The call is missing if its caller has given up.
-        if let Some(call) = self.lock().calls.remove(&id) {
+        if let Some(call) = pending.calls.remove(&id) {
+            pending.latest_answered = pending.latest_answered.max(call.sent_at);
             let _ = call.outcome.send(outcome);
         }
     }
 
-    /// Marks a call as sent. False when the caller has given up, so that the request need not be sent.
-    fn mark_sent(&self, id: u64) -> bool {
-        self.lock().calls.get_mut(&id).map(|call| call.sent = true).is_some()
+    /// Ends a call that has no outcome yet: withdraws its request, or cancels it if it has begun to leave.
+    fn give_up(&self, id: u64) {
+        let mut pending = self.lock();
+        let Some(call) = pending.calls.remove(&id) else { return };
+        let sent = call.sent_at.is_some();
+        if sent {
+            pending.outbox.push(Frame::Cancel { id }, ());
+            self.has_frames.notify_one();
+        } else {
+            pending.outbox.withdraw(id);
+        }
+        let _ = call.outcome.send(CallOutcome::Expired { sent });
     }
 
     fn close(&self) {
         let mut pending = self.lock();
         pending.is_closed = true;
-        for call in std::mem::take(&mut pending.calls).into_values() {
-            let _ = call.outcome.send(CallOutcome::Closed { sent: call.sent });
+        for (id, call) in std::mem::take(&mut pending.calls) {
+            pending.outbox.withdraw(id);
+            let _ = call.outcome.send(CallOutcome::Closed { sent: call.sent_at.is_some() });
         }
         drop(pending);
         self.closed.cancel();
@@ -367,9 +417,12 @@ async fn negotiate(socket: TcpStream, priority: Priority, tls: Option<RpcClient>
     Ok((stream, read_welcome(welcome).map_err(DialError::Protocol)?))
 }
 
-/// Socket options of both ends: no delay, and detection of a vanished peer.
+/// Socket options of both ends: no delay, a short queue, and detection of a vanished peer.
 pub(super) fn set_socket_options(stream: &TcpStream, calls: Calls) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
+    // A kernel without this option only delays small frames.
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
     sockets::set_user_timeout(stream, if calls == Calls::Repeatable { RECONNECT_AFTER } else { UNACKNOWLEDGED_MAX })
@@ -382,6 +435,7 @@ async fn read_frames(read: ReadHalf, shared: &Shared) {
         match frame {
             Ok(Frame::Reply { id, payload }) => shared.complete(id, CallOutcome::Reply(payload)),
             Ok(Frame::Refusal { id, refusal }) => shared.complete(id, CallOutcome::Refused(refusal)),
+            Ok(Frame::Expired { id }) => shared.complete(id, CallOutcome::Expired { sent: true }),
             // The peer's process ended without closing the TLS session, or the network failed.
             Err(WireError::Io(_)) => return,
             Ok(Frame::Request { .. } | Frame::Cancel { .. }) | Err(_) => {
@@ -390,51 +444,6 @@ async fn read_frames(read: ReadHalf, shared: &Shared) {
             }
         }
     }
-}
-
-/// Writes requests until the last clone of the connection is dropped or the peer stops reading.
-async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared, priority: Priority) {
-    let mut bytes = BytesMut::new();
-    while let Some(first) = frames.recv().await {
-        let is_busy = shared.lock().calls.len() > 1;
-        if is_busy && priority != Priority::Urgent {
-            // Yielding lets all callers that are ready share one write. tokio would otherwise run this task again after
-            // each of them.
-            tokio::task::yield_now().await;
-        }
-        let mut next = Some(first);
-        while let Some(frame) = next {
-            if !encode(frame, shared, &mut bytes) {
-                return;
-            }
-            next = if bytes.len() < WRITE_BYTES { frames.try_recv().ok() } else { None };
-        }
-        // Sends the cancellations that could not wake the writer because its queue was full.
-        if !encode_cancelled(shared, &mut bytes) || !flush(&mut write, &mut bytes).await {
-            return;
-        }
-    }
-}
-
-fn encode_cancelled(shared: &Shared, bytes: &mut BytesMut) -> bool {
-    let cancelled = std::mem::take(&mut shared.lock().cancelled);
-    cancelled.into_iter().all(|id| Codec::client().encode(Frame::Cancel { id }, bytes).is_ok())
-}
-
-fn encode(frame: Outgoing, shared: &Shared, bytes: &mut BytesMut) -> bool {
-    let frame = match frame {
-        Outgoing::Request { id, service, deadline, payload } => {
-            let left = deadline.since(clock::now());
-            // The deadline has passed or the caller has given up: the request is never sent.
-            if left.is_zero() || !shared.mark_sent(id) {
-                return true;
-            }
-            let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
-            Frame::Request { id, service: service as u8, left_ms, payload }
-        }
-        Outgoing::Cancel => return encode_cancelled(shared, bytes),
-    };
-    Codec::client().encode(frame, bytes).is_ok()
 }
 
 /// Writes and flushes all of `bytes`. False when the connection has ended or the peer reads nothing for [`STALL_MAX`].

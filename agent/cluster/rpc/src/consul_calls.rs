@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -27,7 +28,8 @@ use super::connection::{Calls, dial_error, flush, open_stream};
 use super::msgpack::{Scan, StructWriter, decode};
 use super::server::CONSUL_TLS;
 use super::stream::Stream;
-use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxStream};
+use super::wire::{make_room, take_message};
+use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxLink, YamuxStream};
 
 /// After a failed dial, calls fail at once for this long.
 const BACKOFF: Duration = Duration::from_millis(500);
@@ -38,6 +40,8 @@ const SIGNING_TIME_MAX: Duration = Duration::from_secs(15);
 pub const AUTO_ENCRYPT_SIGN: &str = "AutoEncrypt.Sign";
 /// The first byte of a connection for calls without yamux, which only HashiCorp's servers accept.
 const UNMULTIPLEXED: u8 = 0;
+/// The size limit of an answer, which is kept in memory as a whole.
+const ANSWER_BYTES_MAX: usize = 2 << 30;
 /// Room for the next bytes of an answer.
 const READ_BYTES: usize = 4 << 10;
 
@@ -90,8 +94,9 @@ impl Slot {
 
 /// A yamux connection to a server. Clones share it, and it closes with the last of them.
 #[derive(Clone)]
-struct Connection {
+pub(super) struct Connection {
     control: Control,
+    link: Arc<YamuxLink>,
     closed: CancellationToken,
     is_encrypted: bool,
     opened_at: Moment,
@@ -101,6 +106,68 @@ struct Connection {
     _in_use: Arc<DropGuard>,
 }
 
+impl Connection {
+    /// Starts the session of a connection after its first byte.
+    pub(super) fn start(stream: Box<dyn ByteStream>, is_encrypted: bool, tasks: &Tasks) -> Self {
+        let link = Arc::new(YamuxLink::default());
+        // The yamux session answers pings, and closes the connection if the peer leaves its pings unanswered for 30
+        // seconds.
+        let mut session = Session::new_client(link.transport(stream), Config::default());
+        let control = session.control();
+        let closed = CancellationToken::new();
+        let unused = CancellationToken::new();
+        let _in_use = Arc::new(unused.clone().drop_guard());
+        let stop = tasks.token();
+        let ended = closed.clone();
+        tasks.spawn("consul rpc connection", async move {
+            tokio::select! {
+                // Servers open no streams, so this loop only drives the session until it ends.
+                () = async { while let Some(Ok(_)) = session.next().await {} } => {}
+                () = unused.cancelled() => {}
+                () = stop.cancelled() => {}
+            }
+            ended.cancel();
+        });
+        let opened_at = clock::now();
+        let has_answered = Arc::default();
+        Self { control, link, closed, is_encrypted, opened_at, has_answered, _in_use }
+    }
+
+    /// None: the connection has ended.
+    pub(super) async fn open_stream(&self) -> Option<YamuxStream> {
+        Some(self.link.stream(self.control.clone().open_stream().await.ok()?))
+    }
+
+    /// Makes a call on a new stream. The server has `within` for its answer, and more while it is heard.
+    pub(super) async fn call(
+        &self,
+        address: SocketAddr,
+        mut stream: YamuxStream,
+        request: BytesMut,
+        within: Duration,
+        bytes_max: usize,
+    ) -> Result<ConsulAnswer, Error> {
+        let liveness = &self.link.liveness;
+        let exchange = async {
+            let sending = self.closed.run_until_cancelled(self.link.send(&mut stream, request));
+            if liveness.timeout(within, sending).await.ok_or(Error::TimedOut(address))? != Some(true) {
+                return Err(Error::Closed(address));
+            }
+            liveness
+                .timeout(within, read_answer(address, &mut stream, bytes_max))
+                .await
+                .ok_or(Error::TimedOut(address))?
+        };
+        let answer = exchange.await;
+        // Without a shutdown the stream is reset, which frees the rest of the answer at the server.
+        if !matches!(answer, Err(Error::AnswerTooLarge { .. })) {
+            let _ = stream.shutdown().await;
+        }
+        self.has_answered.fetch_or(answer.is_ok(), Ordering::Relaxed);
+        answer
+    }
+}
+
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Header {
@@ -108,7 +175,8 @@ struct Header {
 }
 
 impl Pool {
-    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`. `arguments` are MessagePack.
+    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`, which is extended while the server
+    /// is heard. `arguments` are MessagePack.
     pub fn call_consul<'a>(
         &'a self,
         (address, calls): Key,
@@ -150,15 +218,12 @@ impl Pool {
     ) -> Result<ConsulAnswer, Error> {
         let never = |reason| Error::NeverSent { address, reason };
         let deadline = clock::now() + within;
-        let (mut stream, connection) = match timeout(within, self.open_consul_stream((address, calls))).await {
+        let (stream, connection) = match timeout(within, self.open_consul_stream((address, calls))).await {
             Ok(opened) => opened.map_err(never)?,
             Err(_) => return Err(never(Unsent::Deadline)),
         };
-        let answer = timeout(deadline.since(clock::now()), exchange(&mut stream, method, arguments)).await;
-        let _ = stream.shutdown().await;
-        let answer = answer.map_err(|_| Error::TimedOut(address))?.ok_or(Error::Closed(address))?;
-        connection.has_answered.store(true, Ordering::Relaxed);
-        Ok(answer)
+        let within = deadline.since(clock::now());
+        connection.call(address, stream, request(method, arguments), within, ANSWER_BYTES_MAX).await
     }
 
     /// Calls `AutoEncrypt.Sign` on a server of either program, on a connection of its own.
@@ -185,10 +250,7 @@ impl Pool {
                     Calls::Repeatable,
                 )
                 .await;
-                let mut stream = opened.map_err(undialled)?.into_whole();
-                let answer = exchange(&mut stream, AUTO_ENCRYPT_SIGN, arguments).await;
-                let _ = stream.shutdown().await;
-                answer.ok_or(Error::Closed(address))
+                call_alone(address, opened.map_err(undialled)?, request(AUTO_ENCRYPT_SIGN, arguments)).await
             };
             timeout(SIGNING_TIME_MAX, call).await.unwrap_or(Err(Error::TimedOut(address)))
         })
@@ -199,11 +261,8 @@ impl Pool {
         Box::pin(async move {
             // The server would log an error if a yamux session closed with frames still on their way.
             let opened = self.open_consul((address, Calls::Repeatable), UNMULTIPLEXED).await;
-            let mut stream =
-                opened.map_err(|why| Error::NeverSent { address, reason: Unsent::Dial(why) })?.into_whole();
-            let answer = exchange(&mut stream, "Status.Ping", StructWriter::default().finish()).await;
-            let _ = stream.shutdown().await;
-            answer.map(drop).ok_or(Error::Closed(address))
+            let stream = opened.map_err(|why| Error::NeverSent { address, reason: Unsent::Dial(why) })?;
+            call_alone(address, stream, request("Status.Ping", StructWriter::default().finish())).await.map(drop)
         })
     }
 
@@ -242,12 +301,12 @@ impl Pool {
     async fn open_consul_stream(&self, key: Key) -> Result<(YamuxStream, Connection), Unsent> {
         let mut is_retry = false;
         loop {
-            let mut connection = self.consul_connection(key).await.map_err(Unsent::Dial)?;
-            match connection.control.open_stream().await {
-                Ok(stream) => return Ok((YamuxStream(stream), connection)),
+            let connection = self.consul_connection(key).await.map_err(Unsent::Dial)?;
+            match connection.open_stream().await {
+                Some(stream) => return Ok((stream, connection)),
                 // The pooled connection had ended while it was idle, so the call is retried once on a new connection.
-                Err(_) if !is_retry => is_retry = true,
-                Err(_) => return Err(Unsent::Closed),
+                None if !is_retry => is_retry = true,
+                None => return Err(Unsent::Closed),
             }
             connection.closed.cancel();
         }
@@ -300,74 +359,80 @@ impl Pool {
     }
 
     async fn dial_consul(&self, key: Key) -> Result<Connection, DialError> {
-        let tasks = &self.inner.tasks;
         let stream = self.open_consul(key, ConsulProtocol::Multiplexed as u8).await?;
         let is_encrypted = matches!(stream, Stream::Tls(_));
-        // The yamux session answers pings, and closes the connection if the peer leaves its pings unanswered for 30
-        // seconds.
-        let mut session = Session::new_client(stream.into_whole(), Config::default());
-        let control = session.control();
-        let closed = CancellationToken::new();
-        let unused = CancellationToken::new();
-        let _in_use = Arc::new(unused.clone().drop_guard());
-        let stop = tasks.token();
-        let ended = closed.clone();
-        tasks.spawn("consul rpc connection", async move {
-            tokio::select! {
-                // Servers open no streams, so this loop only drives the session until it ends.
-                () = async { while let Some(Ok(_)) = session.next().await {} } => {}
-                () = unused.cancelled() => {}
-                () = stop.cancelled() => {}
-            }
-            ended.cancel();
-        });
-        let opened_at = clock::now();
-        let has_answered = Arc::default();
-        Ok(Connection { control, closed, is_encrypted, opened_at, has_answered, _in_use })
+        Ok(Connection::start(stream.into_whole(), is_encrypted, &self.inner.tasks))
     }
 }
 
-/// Sends a call and returns its answer. None: the connection ended, or what arrived is no answer.
-async fn exchange(stream: &mut impl ByteStream, method: &str, arguments: Vec<u8>) -> Option<ConsulAnswer> {
+pub(super) fn request(method: &str, arguments: Vec<u8>) -> BytesMut {
     let header = StructWriter::default().field("ServiceMethod", method).field("Seq", &1).finish();
-    let mut request = BytesMut::from(&*header);
-    request.extend_from_slice(&arguments);
-    drop(arguments);
-    if !flush(stream, &mut request).await {
-        return None;
+    Bytes::from([header, arguments].concat()).into()
+}
+
+/// Makes the only call of a connection without yamux.
+async fn call_alone(address: SocketAddr, stream: Stream, mut request: BytesMut) -> Result<ConsulAnswer, Error> {
+    let mut stream = stream.into_whole();
+    if !flush(&mut stream, &mut request).await {
+        return Err(Error::Closed(address));
     }
-    drop(request);
+    let answer = read_answer(address, &mut stream, FRAME_BYTES_MAX).await;
+    let _ = stream.shutdown().await;
+    answer
+}
+
+async fn read_answer(
+    address: SocketAddr,
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes_max: usize,
+) -> Result<ConsulAnswer, Error> {
+    let failed = |error| match error {
+        ReadError::TooLarge => Error::AnswerTooLarge { address, bytes_max },
+        ReadError::Broken => Error::Closed(address),
+    };
     let mut received = BytesMut::new();
-    let header = read_message(stream, &mut received).await?;
-    let body = read_message(stream, &mut received).await?;
-    match decode(&header) {
-        Ok(Header { error }) => Some(ConsulAnswer { error, body }),
-        Err(_) => {
-            metrics::counter!("quorate.rpc.garbage").increment(1);
-            None
-        }
-    }
+    let header = read_up_to(stream, &mut received, bytes_max).await.map_err(failed)?;
+    let body = read_up_to(stream, &mut received, bytes_max).await.map_err(failed)?;
+    let Ok(Header { error }) = decode(&header) else {
+        metrics::counter!("quorate.rpc.garbage").increment(1);
+        return Err(Error::Closed(address));
+    };
+    Ok(ConsulAnswer { error, body })
+}
+
+enum ReadError {
+    TooLarge,
+    /// The stream ended, or sent invalid MessagePack.
+    Broken,
 }
 
 /// Reads a message of up to [`FRAME_BYTES_MAX`]. None: the connection ended, or sent invalid MessagePack.
 pub async fn read_message(stream: &mut (impl AsyncRead + Unpin), received: &mut BytesMut) -> Option<Bytes> {
+    read_up_to(stream, received, FRAME_BYTES_MAX).await.ok()
+}
+
+async fn read_up_to(
+    stream: &mut (impl AsyncRead + Unpin),
+    received: &mut BytesMut,
+    bytes_max: usize,
+) -> Result<Bytes, ReadError> {
     let mut scan = Scan::default();
     loop {
         match scan.end(received) {
-            Ok(Some(length)) => return Some(super::wire::take_message(received, length)),
-            Ok(None) if received.len() <= FRAME_BYTES_MAX => {}
+            Ok(Some(length)) => return Ok(take_message(received, length)),
+            Ok(None) if received.len() <= bytes_max => {}
             Ok(None) => {
                 metrics::counter!("quorate.rpc.over_limit").increment(1);
-                return None;
+                return Err(ReadError::TooLarge);
             }
             Err(_) => {
                 metrics::counter!("quorate.rpc.garbage").increment(1);
-                return None;
+                return Err(ReadError::Broken);
             }
         }
-        received.reserve(READ_BYTES);
+        make_room(received, READ_BYTES);
         if !matches!(stream.read_buf(received).await, Ok(1..)) {
-            return None;
+            return Err(ReadError::Broken);
         }
     }
 }

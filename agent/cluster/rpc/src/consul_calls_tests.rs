@@ -1,6 +1,7 @@
 //! Calls to a server that answers, refuses, stalls, ends the connection or sends something else.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::tasks::Tasks;
@@ -11,13 +12,14 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_yamux::{Config, Session, StreamHandle};
 
-use super::msgpack::{Json, StructWriter, decode};
-use super::{Calls, ConsulAnswer, Error, Pool, Unsent, read_message};
+use super::msgpack::{Json, StructWriter, decode, encode};
+use super::{Calls, ConsulAnswer, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxLink, read_message};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Answers a call as its method demands, and returns whether the client ended the stream in order.
-async fn answer(mut stream: StreamHandle) -> bool {
+async fn answer(stream: StreamHandle) -> bool {
+    let mut stream = Arc::new(YamuxLink::default()).stream(stream);
     let mut received = Default::default();
     let header = read_message(&mut stream, &mut received).await.expect("a header");
     read_message(&mut stream, &mut received).await.expect("arguments");
@@ -29,6 +31,10 @@ async fn answer(mut stream: StreamHandle) -> bool {
     let bytes = match header["ServiceMethod"].as_str().expect("a method") {
         "Test.Answer" => reply(""),
         "Test.Refuse" => reply("Must provide node"),
+        "Test.Large" => {
+            let body = encode(&bytes::Bytes::from(vec![0; FRAME_BYTES_MAX + (8 << 20)]));
+            [StructWriter::default().finish(), body].concat()
+        }
         "Test.Garbage" => vec![0xc1; 20],
         "Test.End" => return true,
         "Test.Late" => {
@@ -124,5 +130,15 @@ async fn a_call_of_several_windows_does_not_wait_for_a_timer() {
     let arguments = StructWriter::default().field("Value", &"x".repeat(1 << 20)).finish();
     let answer = pool.call_consul((address, Calls::Repeatable), "Test.Answer", arguments, PATIENCE).await;
     assert!(answer.is_ok(), "{answer:?}");
+    assert!(tasks.end(PATIENCE).await, "a task did not end");
+}
+
+#[tokio::test]
+async fn an_answer_may_be_larger_than_a_request() {
+    let tasks = Tasks::new();
+    let (address, _streams) = serve(&tasks).await;
+    let pool = Pool::new(None, &tasks);
+    let answer = pool.call_consul((address, Calls::Repeatable), "Test.Large", vec![0x80], PATIENCE).await;
+    assert!(answer.expect("an answer").body.len() > FRAME_BYTES_MAX);
     assert!(tasks.end(PATIENCE).await, "a task did not end");
 }

@@ -1,4 +1,4 @@
-//! Remote procedure calls between agents on port 8300: multiplexed over a few connections, each with a deadline.
+//! Remote procedure calls between agents on port 8300: multiplexed over a few connections, each with a time limit.
 //!
 //! The first byte of a connection names its protocol. Consul uses 0 to 9, and the connections of its agents go to a
 //! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The agent starts [`serve`] with a handler for each [`Service`],
@@ -11,10 +11,14 @@ mod consul_calls;
 #[cfg(test)]
 mod consul_calls_tests;
 mod legacy;
+mod liveness;
 pub mod msgpack;
+mod outbox;
 pub mod payload;
 mod pool;
 mod server;
+#[cfg(test)]
+mod slow_link_tests;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -35,7 +39,7 @@ pub use self::pool::{LONG_CALLS_MAX, Pool};
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;
 pub use self::wire::{FRAME_BYTES_MAX, WelcomeError};
-pub use self::yamux_stream::YamuxStream;
+pub use self::yamux_stream::{YamuxLink, YamuxStream};
 
 /// The services that an agent offers to others. The numbers are part of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,7 +88,7 @@ pub struct Call {
     pub peer: SocketAddr,
     /// The peer's certificate is that of a server, or the settings do not tell servers from clients.
     pub may_be_server: bool,
-    /// At this time the caller gives up, and the handler is dropped.
+    /// At this time the handler is dropped, and the call times out.
     pub deadline: Moment,
     pub payload: Bytes,
 }
@@ -182,9 +186,12 @@ pub enum Error {
     /// The request was sent, and the connection ended before its response. The outcome is unknown.
     #[error("the connection to {0} was lost before the response")]
     Closed(SocketAddr),
-    /// The request was sent, and the deadline passed before its response. The outcome is unknown.
+    /// The request was sent, and its handler took too long or the peer fell silent. The outcome is unknown.
     #[error("no response from {0} in time")]
     TimedOut(SocketAddr),
+    /// The request was executed, and its answer by Consul's RPC is too large to be kept in memory.
+    #[error("the answer of {address} exceeds the limit of {} MiB", bytes_max >> 20)]
+    AnswerTooLarge { address: SocketAddr, bytes_max: usize },
     /// The agent refused the request.
     #[error("{address} refused: {refusal}")]
     Refused { address: SocketAddr, refusal: Refusal },

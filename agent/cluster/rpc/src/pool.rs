@@ -160,6 +160,12 @@ impl Pool {
         self.inner.certificates.is_waiting()
     }
 
+    /// Whether the agent at `address` has given a sign of life within this time, on any connection.
+    pub fn has_heard(&self, address: SocketAddr, within: Duration) -> bool {
+        let is_heard = |slot: &Slot| matches!(slot, Slot::Up(it) if !it.is_closed() && it.silence() < within);
+        self.lock().iter().any(|(key, slot)| key.0 == address && is_heard(slot))
+    }
+
     /// Lets the next call to each address dial, even if the last dial has just failed.
     pub fn reset_backoff(&self) {
         self.lock().retain(|_, slot| matches!(slot, Slot::Up(_)));
@@ -190,7 +196,7 @@ impl Pool {
         (is_always || takes_tls).then_some(client)
     }
 
-    /// Calls `service` at `address`, with a time limit of `within`.
+    /// Calls `service` at `address`, with a time limit of `within` as in [`Connection::call`].
     pub async fn call(
         &self,
         address: SocketAddr,
@@ -215,8 +221,8 @@ impl Pool {
         self.call_over((address, Priority::Bulk, 1 + long.connection), service, payload, within).await
     }
 
-    /// Like [`Pool::call`], for a response that may be large. Such calls have a separate connection, because a response
-    /// is a single frame, and delays all other responses on its connection.
+    /// Like [`Pool::call`], for a response that may be large. Such calls have a separate connection, because a server
+    /// before 0.7.0 sends a response as a single frame, which delays all other responses on its connection.
     pub async fn call_large(
         &self,
         address: SocketAddr,

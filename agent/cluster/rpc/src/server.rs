@@ -10,23 +10,22 @@ use std::time::Duration;
 
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
-use agent_runtime::log_throttle::LogThrottle;
-use agent_runtime::scope::PerAgent;
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{bulk, clock, sockets};
+use agent_runtime::{clock, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, MutexGuard};
 use shared_api::conditions::Kind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
-use tokio_util::codec::{Encoder, FramedRead};
+use tokio_util::codec::FramedRead;
 
-use super::connection::{Calls, IN_FLIGHT_MAX, flush, set_socket_options};
-use super::stream::{self, ReadHalf, Stream, WriteHalf};
+use super::connection::{Calls, IN_FLIGHT_MAX, set_socket_options};
+use super::outbox::{Outbox, write_frames};
+use super::stream::{self, Halves, ReadHalf, Stream};
 use super::wire::{self, Codec, Frame, PROTOCOL, WireError};
 use super::{
     Call, ConsulConnection, ConsulHandler, ConsulProtocol, FRAME_BYTES_MAX, Handler, HandlerResult, Handlers, Limits,
@@ -44,9 +43,6 @@ const CONNECTIONS_MAX: usize = 65_536;
 const REQUESTS_PER_ADDRESS_MAX: usize = 4 * IN_FLIGHT_MAX;
 /// The total size of the requests in progress on one connection. Beyond it the next request is not read.
 const REQUEST_KIB_MAX: usize = (FRAME_BYTES_MAX >> 10) + 1_024;
-/// Responses queued for the writer. A full queue delays the handlers.
-const QUEUE_LENGTH: usize = 256;
-const WRITE_BYTES: usize = 256 << 10;
 
 /// The first byte of HashiCorp's agents before a TLS handshake.
 pub(super) const CONSUL_TLS: u8 = 3;
@@ -62,26 +58,15 @@ pub fn serve(
     tasks: &Tasks,
 ) -> ConnectionLimit {
     let token = tasks.token();
-    let connections_per_address = ConnectionLimit::new(limits.connections_per_address_max);
-    let server = Arc::new(Server {
-        handlers: handlers.into_iter().collect(),
-        consul,
-        limits,
-        certificates,
-        handshakes: Semaphore::new(HANDSHAKES_MAX),
-        connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-        handshakes_per_address: ConnectionLimit::new(HANDSHAKES_PER_ADDRESS_MAX),
-        connections_per_address: connections_per_address.clone(),
-        requests_per_address: ConnectionLimit::new(REQUESTS_PER_ADDRESS_MAX),
-        tasks: tasks.clone(),
-    });
+    let server = Arc::new(Server::new(handlers, consul, limits, certificates, tasks));
+    let connections_per_address = server.connections_per_address.clone();
     tasks.spawn("rpc", async move {
         token.run_until_cancelled(accept(listener, server)).await;
     });
     connections_per_address
 }
 
-struct Server {
+pub(super) struct Server {
     handlers: Vec<(Service, Handler)>,
     consul: Option<ConsulHandler>,
     limits: Limits,
@@ -92,6 +77,29 @@ struct Server {
     connections_per_address: ConnectionLimit,
     requests_per_address: ConnectionLimit,
     tasks: Tasks,
+}
+
+impl Server {
+    pub(super) fn new(
+        handlers: Handlers,
+        consul: Option<ConsulHandler>,
+        limits: Limits,
+        certificates: Certificates,
+        tasks: &Tasks,
+    ) -> Self {
+        Self {
+            handlers,
+            consul,
+            limits,
+            certificates,
+            handshakes: Semaphore::new(HANDSHAKES_MAX),
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            handshakes_per_address: ConnectionLimit::new(HANDSHAKES_PER_ADDRESS_MAX),
+            connections_per_address: ConnectionLimit::new(limits.connections_per_address_max),
+            requests_per_address: ConnectionLimit::new(REQUESTS_PER_ADDRESS_MAX),
+            tasks: tasks.clone(),
+        }
+    }
 }
 
 async fn accept(listener: TcpListener, server: Arc<Server>) {
@@ -108,10 +116,7 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             let evidence = || format!("connections to the RPC port are closed at the limit {limit}");
             conditions::hold(Kind::ConnectionLimit, &peer.ip().to_string(), REFUSAL_TIME, evidence);
-            static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-            if THROTTLE.admits() {
-                tracing::error!(name: EXPLAINED, target: "agent.server.rpc", %peer, limit, "connection closed: too many connections");
-            }
+            tracing::error!(name: EXPLAINED, target: "agent.server.rpc", %peer, limit, "connection closed: too many connections");
             continue;
         };
         let token = server.tasks.token();
@@ -142,12 +147,12 @@ enum Opened {
     Consul(ConsulConnection),
 }
 
-struct AgentConnection {
-    stream: Stream,
-    version: u8,
-    priority: Priority,
+pub(super) struct AgentConnection {
+    pub(super) halves: Halves,
+    pub(super) version: u8,
+    pub(super) priority: Priority,
     /// Whether the peer may send the messages that only servers send.
-    is_server: bool,
+    pub(super) is_server: bool,
 }
 
 /// Performs the handshakes of TLS, if the peer begins with it, and of this protocol. None when one fails.
@@ -183,7 +188,7 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
     }
     let (version, priority) = negotiate(byte, stream.bytes(), peer, must_use_tls).await?;
     let is_server = certificates.may_be_server(stream.peer_certificates());
-    Some(Opened::Agent(AgentConnection { stream, version, priority, is_server }))
+    Some(Opened::Agent(AgentConnection { halves: stream.into_split(), version, priority, is_server }))
 }
 
 fn refuse_plain(peer: SocketAddr) {
@@ -204,10 +209,7 @@ async fn negotiate(
 ) -> Option<(u8, Priority)> {
     if byte != PROTOCOL {
         metrics::counter!("quorate.rpc.unknown_protocol").increment(1);
-        static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-        if THROTTLE.admits() {
-            tracing::error!(target: "agent.server.rpc", byte, %peer, "unrecognized RPC byte");
-        }
+        tracing::error!(target: "agent.server.rpc", byte, %peer, "unrecognized RPC byte");
         return None;
     }
     let mut hello = [0; wire::HELLO_BYTES - 1];
@@ -247,7 +249,8 @@ struct ServerConnection {
     is_encrypted: bool,
     /// Whether the peer may send the messages that only servers send.
     is_server: bool,
-    responses: mpsc::Sender<Frame>,
+    responses: Mutex<Outbox<Permits>>,
+    has_responses: Notify,
     /// Limits the memory of the requests in progress, with one permit for each KiB.
     memory: Arc<Semaphore>,
     /// The requests in progress, by ID. Dropping an entry cancels the request's handler.
@@ -256,26 +259,33 @@ struct ServerConnection {
     refused_total: metrics::Counter,
 }
 
-async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Server) {
-    let AgentConnection { stream, version, priority, is_server } = opened;
-    let (responses, queued) = mpsc::channel(QUEUE_LENGTH);
+/// The permits of a request. Its response keeps them while it waits for the writer, which limits that queue.
+struct Permits {
+    _memory: Arc<OwnedSemaphorePermit>,
+    _of_address: Option<ConnectionPermit>,
+}
+
+pub(super) async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Server) {
+    let AgentConnection { halves: Halves { read, write, is_encrypted }, version, priority, is_server } = opened;
     let connection = Arc::new(ServerConnection {
         peer,
         version,
         priority,
-        is_encrypted: matches!(stream, Stream::Tls(_)),
+        is_encrypted,
         is_server,
-        responses,
+        responses: Mutex::new(Outbox::new(version)),
+        has_responses: Notify::new(),
         memory: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
         requests: Mutex::default(),
         requests_total: metrics::counter!("consul.rpc.request"),
         refused_total: metrics::counter!("consul.rpc.request_error"),
     });
     let _guard = ConnectionGuard::new(&connection);
-    let (read, write) = stream.into_split();
+    let expects_more = || priority != Priority::Urgent && !connection.lock().is_empty();
+    let fill = |bytes: &mut _| connection.responses.lock().fill(bytes, drop);
     tokio::select! {
         () = read_frames(read, server, &connection) => {}
-        () = write_frames(write, queued, &connection) => {}
+        () = write_frames(write, &connection.has_responses, expects_more, fill) => {}
     }
 }
 
@@ -311,25 +321,23 @@ async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerCon
                 // Backpressure: a peer that sends faster than its requests complete has to wait here.
                 let Ok(memory) = Arc::clone(&connection.memory).acquire_many_owned(kib).await else { return };
                 let time_left = Duration::from_millis(u64::from(left_ms));
-                let request = IncomingRequest { id, service, time_left, payload, memory };
+                let memory = Arc::new(memory);
+                let request = IncomingRequest { id, service, time_left, payload, memory: Arc::clone(&memory) };
                 if let Err(code) = start_request(server, connection, request) {
-                    connection.refused_total.increment(1);
                     let refusal = Refusal::new(code, format!("service {service}"));
-                    if connection.responses.send(Frame::Refusal { id, refusal }).await.is_err() {
-                        return;
-                    }
+                    connection.respond(Frame::Refusal { id, refusal }, Permits { _memory: memory, _of_address: None });
                 }
             }
-            Ok(Frame::Cancel { id }) => drop(connection.lock().remove(&id)),
+            Ok(Frame::Cancel { id }) => {
+                connection.lock().remove(&id);
+                connection.responses.lock().withdraw(id);
+            }
             // The peer's process ended without closing the TLS session, or the network failed.
             Err(WireError::Io(_)) => return,
-            Ok(Frame::Reply { .. } | Frame::Refusal { .. }) | Err(_) => {
+            Ok(Frame::Reply { .. } | Frame::Refusal { .. } | Frame::Expired { .. }) | Err(_) => {
                 metrics::counter!("quorate.rpc.garbage").increment(1);
                 let peer = connection.peer;
-                static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-                if THROTTLE.admits() {
-                    tracing::error!(target: "agent.server.rpc", %peer, "connection closed: invalid frame");
-                }
+                tracing::error!(target: "agent.server.rpc", %peer, "connection closed: invalid frame");
                 return;
             }
         }
@@ -341,7 +349,7 @@ struct IncomingRequest {
     service: u8,
     time_left: Duration,
     payload: Bytes,
-    memory: OwnedSemaphorePermit,
+    memory: Arc<OwnedSemaphorePermit>,
 }
 
 /// Starts the handler of a request in a task, or returns the reason for a refusal.
@@ -387,7 +395,8 @@ fn start_request(
     let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
     let is_legacy = connection.version < wire::VERSION_TAGGED;
     let response = if is_legacy { legacy::answer(handler, call).boxed() } else { handler(call) };
-    let request = run_request(Arc::clone(connection), id, response, cancelled, time_left, (memory, permit));
+    let permits = Permits { _memory: memory, _of_address: Some(permit) };
+    let request = run_request(Arc::clone(connection), id, response, cancelled, time_left, permits);
     server.tasks.spawn("rpc request", request);
     Ok(())
 }
@@ -398,10 +407,10 @@ async fn run_request(
     response: impl Future<Output = HandlerResult> + Send,
     cancelled: oneshot::Receiver<()>,
     time_left: Duration,
-    _permits: (OwnedSemaphorePermit, ConnectionPermit),
+    permits: Permits,
 ) {
     let response = tokio::select! {
-        response = timeout(time_left, response) => response.ok(),
+        response = timeout(time_left, response) => Some(response),
         // The peer cancelled the request, or the connection ended.
         _ = cancelled => None,
     };
@@ -409,45 +418,28 @@ async fn run_request(
     let bytes_max = if connection.version < wire::VERSION_TAGGED { FRAME_BYTES_MAX } else { wire::REPLY_BYTES_MAX };
     let frame = match response {
         None => return,
-        Some(Ok(payload)) if payload.len() <= bytes_max => Frame::Reply { id, payload },
-        Some(Ok(payload)) => {
+        Some(Err(_)) if connection.version < wire::VERSION_INTERLEAVED => return,
+        Some(Err(_)) => Frame::Expired { id },
+        Some(Ok(Ok(payload))) if payload.len() <= bytes_max => Frame::Reply { id, payload },
+        Some(Ok(Ok(payload))) => {
             let text = format!("{} bytes, a frame has at most {bytes_max}", payload.len());
             Frame::Refusal { id, refusal: Refusal::new(RefusalCode::TooLarge, text) }
         }
-        Some(Err(refusal)) => Frame::Refusal { id, refusal },
+        Some(Ok(Err(refusal))) => Frame::Refusal { id, refusal },
     };
-    if matches!(frame, Frame::Refusal { .. }) {
-        connection.refused_total.increment(1);
-    }
-    // Sending fails only when the connection has ended.
-    let _ = connection.responses.send(frame).await;
+    connection.respond(frame, permits);
 }
 
 impl ServerConnection {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<()>>> {
         self.requests.lock()
     }
-}
 
-/// Writes responses until the connection ends or the peer stops reading.
-async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>, connection: &ServerConnection) {
-    let mut bytes = BytesMut::new();
-    while let Some(first) = frames.recv().await {
-        let is_busy = !connection.lock().is_empty();
-        if is_busy && connection.priority != Priority::Urgent {
-            // Yielding lets all handlers that are ready share one write.
-            tokio::task::yield_now().await;
+    fn respond(&self, frame: Frame, permits: Permits) {
+        if matches!(frame, Frame::Refusal { .. }) {
+            self.refused_total.increment(1);
         }
-        let mut next = Some(first);
-        while let Some(frame) = next {
-            let weight = if let Frame::Reply { payload, .. } = &frame { payload.len() } else { 0 };
-            if bulk::run_now(weight, || Codec::server().encode(frame, &mut bytes)).is_err() {
-                return;
-            }
-            next = if bytes.len() < WRITE_BYTES { frames.try_recv().ok() } else { None };
-        }
-        if !flush(&mut write, &mut bytes).await {
-            return;
-        }
+        self.responses.lock().push(frame, permits);
+        self.has_responses.notify_one();
     }
 }

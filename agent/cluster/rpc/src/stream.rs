@@ -19,6 +19,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Bytes for T {}
 pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
+pub(super) struct Halves {
+    pub(super) read: ReadHalf,
+    pub(super) write: WriteHalf,
+    pub(super) is_encrypted: bool,
+}
+
 impl Stream {
     /// The stream itself, for the messages that precede the first frame.
     pub(super) fn bytes(&mut self) -> &mut dyn Bytes {
@@ -43,15 +49,15 @@ impl Stream {
         }
     }
 
-    pub(super) fn into_split(self) -> (ReadHalf, WriteHalf) {
+    pub(super) fn into_split(self) -> Halves {
         match self {
             Self::Plain(stream) => {
                 let (read, write) = stream.into_split();
-                (Box::new(read), Box::new(write))
+                Halves { read: Box::new(read), write: Box::new(write), is_encrypted: false }
             }
             Self::Tls(stream) => {
                 let (read, write) = tokio::io::split(stream);
-                (Box::new(read), Box::new(write))
+                Halves { read: Box::new(read), write: Box::new(write), is_encrypted: true }
             }
         }
     }

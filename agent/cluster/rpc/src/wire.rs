@@ -7,11 +7,14 @@
 //!   reply    payload
 //!   refusal  code u8 | text
 //!   cancel   empty: the caller has given up
+//!   part     the next bytes of a large frame; the id is its lane (since version 3)
+//!   expired  empty: the time of the request has passed, and its handler was dropped (since version 3)
 //! ```
 
 use agent_runtime::bulk;
+use bytes::buf::Chain;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use tokio_util::codec::{Decoder, Encoder};
+use tokio_util::codec::Decoder;
 
 use super::{Priority, Refusal, RefusalCode};
 
@@ -20,7 +23,9 @@ pub(super) const PROTOCOL: u8 = 0x40;
 pub(super) const VERSION_LOWEST: u8 = 1;
 /// The first version whose payloads are tagged.
 pub(super) const VERSION_TAGGED: u8 = 2;
-pub(super) const VERSION_HIGHEST: u8 = 2;
+/// The first version with parts, and with a notice for a request that expires.
+pub(super) const VERSION_INTERLEAVED: u8 = 3;
+pub(super) const VERSION_HIGHEST: u8 = 3;
 pub(super) const HELLO_BYTES: usize = 4;
 
 /// The largest payload of a request, and of a reply in version 1. Holds the largest command of the Raft log.
@@ -35,6 +40,12 @@ const REFUSAL_TEXT_BYTES_MAX: usize = 1_024;
 /// The most memory reserved for a frame before its bytes arrive, since the length may be forged.
 const RESERVED_BYTES_MAX: usize = 256 << 10;
 
+/// A longer frame is sent in parts of this size.
+pub(super) const PART_BYTES: usize = 16 << 10;
+pub(super) const LANES: usize = 10;
+/// The longest frame of the first lane. Each further lane takes four times as much, and the last one all others.
+const FIRST_LANE_BYTES: usize = 1 << 10;
+
 /// A read buffer is kept for the next message unless it has held a larger one than this.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 const NEW_BUFFER_BYTES: usize = 8 << 10;
@@ -43,6 +54,8 @@ const REQUEST: u8 = 0;
 const REPLY: u8 = 1;
 const REFUSAL: u8 = 2;
 const CANCEL: u8 = 3;
+const PART: u8 = 4;
+const EXPIRED: u8 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
@@ -50,6 +63,12 @@ pub(super) enum Frame {
     Reply { id: u64, payload: Bytes },
     Refusal { id: u64, refusal: Refusal },
     Cancel { id: u64 },
+    Expired { id: u64 },
+}
+
+/// The lane of a frame of this length.
+pub(super) fn lane_of(length: usize) -> usize {
+    (0..LANES).find(|lane| length <= FIRST_LANE_BYTES << (2 * lane)).unwrap_or(LANES - 1)
 }
 
 /// An invalid frame. The connection must be closed, since the start of the next frame is unknown.
@@ -61,6 +80,8 @@ pub(super) enum WireError {
     Kind(u8),
     #[error("incomplete frame")]
     Short,
+    #[error("a part does not fit its lane")]
+    Lane,
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
@@ -68,17 +89,36 @@ pub(super) enum WireError {
 #[derive(Debug)]
 pub(super) struct Codec {
     payload_bytes_max: usize,
+    /// The frame of each lane whose parts are arriving.
+    lanes: [BytesMut; LANES],
 }
 
 impl Codec {
     /// The codec that reads requests.
     pub(super) fn server() -> Self {
-        Self { payload_bytes_max: FRAME_BYTES_MAX }
+        Self { payload_bytes_max: FRAME_BYTES_MAX, lanes: Default::default() }
     }
 
     /// The codec that reads replies.
     pub(super) fn client() -> Self {
-        Self { payload_bytes_max: REPLY_BYTES_MAX }
+        Self { payload_bytes_max: REPLY_BYTES_MAX, lanes: Default::default() }
+    }
+
+    /// Adds a part to its lane, and returns the frame that it completes.
+    fn assemble(&mut self, mut part: Bytes) -> Result<Option<Frame>, WireError> {
+        part.advance(1);
+        let lane = usize::try_from(part.get_u64()).map_err(|_| WireError::Lane)?;
+        let bytes = self.lanes.get_mut(lane).ok_or(WireError::Lane)?;
+        bytes.extend_from_slice(&part);
+        let Some(length) = announced_length(bytes, self.payload_bytes_max)? else { return Ok(None) };
+        // With one frame of each lane, all incomplete frames take little more memory than the largest.
+        if lane_of(length) != lane || bytes.len() > 4 + length {
+            return Err(WireError::Lane);
+        }
+        if !is_complete(bytes, length) {
+            return Ok(None);
+        }
+        frame(std::mem::take(bytes).freeze().slice(4..)).map(Some)
     }
 }
 
@@ -87,20 +127,40 @@ impl Decoder for Codec {
     type Error = WireError;
 
     fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Frame>, WireError> {
-        let Some(mut length) = bytes.get(..4) else { return Ok(None) };
-        let length = length.get_u32() as usize;
-        if !(HEAD_BYTES_MIN..=self.payload_bytes_max + HEAD_BYTES_MAX).contains(&length) {
-            return Err(WireError::Length(length));
+        while let Some(length) = announced_length(bytes, self.payload_bytes_max)?
+            && is_complete(bytes, length)
+        {
+            bytes.advance(4);
+            let message = take_message(bytes, length);
+            let whole = if message[0] == PART { self.assemble(message)? } else { Some(frame(message)?) };
+            if whole.is_some() {
+                return Ok(whole);
+            }
         }
-        if bytes.len() < 4 + length {
-            let more = (4 + length - bytes.len()).min(RESERVED_BYTES_MAX);
-            let copied = if bytes.capacity() - bytes.len() < more { bytes.len() } else { 0 };
-            bulk::run_now(copied, || bytes.reserve(more));
-            return Ok(None);
-        }
-        bytes.advance(4);
-        frame(take_message(bytes, length)).map(Some)
+        Ok(None)
     }
+}
+
+fn announced_length(bytes: &[u8], payload_bytes_max: usize) -> Result<Option<usize>, WireError> {
+    let Some(mut length) = bytes.get(..4) else { return Ok(None) };
+    let length = length.get_u32() as usize;
+    if !(HEAD_BYTES_MIN..=payload_bytes_max + HEAD_BYTES_MAX).contains(&length) {
+        return Err(WireError::Length(length));
+    }
+    Ok(Some(length))
+}
+
+/// Whether the frame of this length has arrived. If not, makes room for more of it.
+fn is_complete(bytes: &mut BytesMut, length: usize) -> bool {
+    let missing = (4 + length).saturating_sub(bytes.len());
+    make_room(bytes, missing.min(RESERVED_BYTES_MAX));
+    missing == 0
+}
+
+/// Reserves `more` in a read buffer, which may have to copy a large one.
+pub(super) fn make_room(bytes: &mut BytesMut, more: usize) {
+    let copied = if bytes.capacity() - bytes.len() < more { bytes.len() } else { 0 };
+    bulk::run_now(copied, || bytes.reserve(more));
 }
 
 /// Takes a message from the front of a connection's read buffer. After a large one the buffer is replaced, since it
@@ -132,43 +192,86 @@ fn frame(mut bytes: Bytes) -> Result<Frame, WireError> {
             Ok(Frame::Refusal { id, refusal: Refusal::new(code, String::from_utf8_lossy(&bytes)) })
         }
         CANCEL => Ok(Frame::Cancel { id }),
+        EXPIRED => Ok(Frame::Expired { id }),
         other => Err(WireError::Kind(other)),
     }
 }
 
-impl Encoder<Frame> for Codec {
+impl Frame {
+    pub(super) fn id(&self) -> u64 {
+        let (Self::Request { id, .. }
+        | Self::Reply { id, .. }
+        | Self::Refusal { id, .. }
+        | Self::Cancel { id }
+        | Self::Expired { id }) = self;
+        *id
+    }
+
+    /// The length as the frame announces it.
+    pub(super) fn length(&self) -> usize {
+        match self {
+            Self::Request { payload, .. } => HEAD_BYTES_MAX + payload.len(),
+            Self::Reply { payload, .. } => HEAD_BYTES_MIN + payload.len(),
+            Self::Refusal { refusal, .. } => HEAD_BYTES_MIN + 1 + refusal.text.len().min(REFUSAL_TEXT_BYTES_MAX),
+            Self::Cancel { .. } | Self::Expired { .. } => HEAD_BYTES_MIN,
+        }
+    }
+
+    pub(super) fn write(self, into: &mut BytesMut) {
+        let payload = self.write_up_to_payload(into);
+        into.put_slice(&payload);
+    }
+
+    /// Encodes the frame without copying its payload.
+    pub(super) fn into_bytes(self) -> Chain<Bytes, Bytes> {
+        let mut head = BytesMut::new();
+        let payload = self.write_up_to_payload(&mut head);
+        head.freeze().chain(payload)
+    }
+
+    fn write_up_to_payload(self, into: &mut BytesMut) -> Bytes {
+        let length = self.length();
+        match self {
+            Self::Request { id, service, left_ms, payload } => {
+                write_head(length, REQUEST, id, into);
+                into.put_u8(service);
+                into.put_u32(left_ms);
+                return payload;
+            }
+            Self::Reply { id, payload } => {
+                write_head(length, REPLY, id, into);
+                return payload;
+            }
+            Self::Refusal { id, refusal } => {
+                write_head(length, REFUSAL, id, into);
+                into.put_u8(byte_of(refusal.code));
+                into.put(refusal.text.as_bytes().take(REFUSAL_TEXT_BYTES_MAX));
+            }
+            Self::Cancel { id } => write_head(length, CANCEL, id, into),
+            Self::Expired { id } => write_head(length, EXPIRED, id, into),
+        }
+        Bytes::new()
+    }
+}
+
+/// Begins a part that carries `bytes` of a frame.
+pub(super) fn write_part_head(lane: usize, bytes: usize, into: &mut BytesMut) {
+    write_head(HEAD_BYTES_MIN + bytes, PART, lane as u64, into);
+}
+
+/// Senders refuse a payload long before its length would overflow.
+fn write_head(length: usize, kind: u8, id: u64, into: &mut BytesMut) {
+    into.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    into.put_u8(kind);
+    into.put_u64(id);
+}
+
+#[cfg(test)]
+impl tokio_util::codec::Encoder<Frame> for Codec {
     type Error = WireError;
 
     fn encode(&mut self, frame: Frame, into: &mut BytesMut) -> Result<(), WireError> {
-        let head = |into: &mut BytesMut, kind: u8, id: u64, rest: usize| {
-            let length = HEAD_BYTES_MIN + rest;
-            let prefix = u32::try_from(length).map_err(|_| WireError::Length(length))?;
-            into.reserve(4 + length);
-            into.put_u32(prefix);
-            into.put_u8(kind);
-            into.put_u64(id);
-            Ok::<(), WireError>(())
-        };
-        match frame {
-            Frame::Request { id, service, left_ms, payload } => {
-                head(into, REQUEST, id, 5 + payload.len())?;
-                into.put_u8(service);
-                into.put_u32(left_ms);
-                into.put_slice(&payload);
-            }
-            Frame::Reply { id, payload } => {
-                head(into, REPLY, id, payload.len())?;
-                into.put_slice(&payload);
-            }
-            Frame::Refusal { id, refusal } => {
-                let text = refusal.text.as_bytes();
-                let text = &text[..text.len().min(REFUSAL_TEXT_BYTES_MAX)];
-                head(into, REFUSAL, id, 1 + text.len())?;
-                into.put_u8(byte_of(refusal.code));
-                into.put_slice(text);
-            }
-            Frame::Cancel { id } => head(into, CANCEL, id, 0)?,
-        }
+        frame.write(into);
         Ok(())
     }
 }
@@ -246,7 +349,7 @@ mod tests {
     #[track_caller]
     fn check_golden(frame: Frame, golden: &[u8]) {
         let mut bytes = BytesMut::new();
-        Codec::server().encode(frame.clone(), &mut bytes).expect("encoded");
+        frame.clone().write(&mut bytes);
         assert_eq!(&bytes[..], golden);
         assert_eq!(Codec::server().decode(&mut bytes).expect("decoded"), Some(frame));
         assert!(bytes.is_empty());
@@ -263,6 +366,26 @@ mod tests {
         let refusal = Refusal::new(RefusalCode::Busy, "no");
         check_golden(Frame::Refusal { id: 7, refusal }, b"\0\0\0\x0c\x02\0\0\0\0\0\0\0\x07\x02no");
         check_golden(Frame::Cancel { id: 7 }, b"\0\0\0\x09\x03\0\0\0\0\0\0\0\x07");
+        check_golden(Frame::Expired { id: 7 }, b"\0\0\0\x09\x05\0\0\0\0\0\0\0\x07");
+    }
+
+    #[test]
+    fn parts_form_one_frame_of_their_lane() {
+        let check = |lane: u8, parts: &[&[u8]], expected: &str| {
+            let mut bytes = BytesMut::new();
+            for part in parts {
+                bytes.extend([0, 0, 0, 9 + part.len() as u8, 4, 0, 0, 0, 0, 0, 0, 0, lane]);
+                bytes.extend_from_slice(part);
+            }
+            assert_eq!(format!("{:?}", Codec::server().decode(&mut bytes)), expected, "{lane}: {parts:?}");
+        };
+        check(0, &[b"\0\0", b"\0\x09\x03\0\0\0", b"\0\0\0\0\x07"], "Ok(Some(Cancel { id: 7 }))");
+        check(5, &[b"\0\x10\0\0"], "Ok(None)");
+        check(4, &[b"\0\x10\0\0"], "Err(Lane)");
+        check(10, &[b""], "Err(Lane)");
+        check(0, &[b"\0\0\0\x09\x03\0\0\0\0\0\0\0\x07!"], "Err(Lane)");
+        check(0, &[b"\0\0\0\x09\x04\0\0\0\0\0\0\0\0"], "Err(Kind(4))");
+        check(9, &[b"\x08\0\0\0"], "Err(Length(134217728))");
     }
 
     #[test]
@@ -277,10 +400,11 @@ mod tests {
 
     #[test]
     fn a_hello_negotiates_the_highest_common_version() {
-        assert_eq!(hello(Priority::Bulk), [0x40, 1, 2, 1]);
-        assert_eq!(read_hello([1, 9, 0]), Some((2, Priority::Urgent)));
+        assert_eq!(hello(Priority::Bulk), [0x40, 1, 3, 1]);
+        assert_eq!(read_hello([1, 9, 0]), Some((3, Priority::Urgent)));
+        assert_eq!(read_hello([1, 2, 0]), Some((2, Priority::Urgent)));
         assert_eq!(read_hello([1, 1, 0]), Some((1, Priority::Urgent)));
-        assert_eq!(read_hello([3, 9, 0]), None);
+        assert_eq!(read_hello([4, 9, 0]), None);
         assert_eq!(read_hello([1, 1, 9]), None);
         assert_eq!(read_hello([9, 1, 0]), None);
         assert_eq!(read_welcome(welcome(1)), Ok(1));
@@ -315,7 +439,7 @@ mod tests {
             framed.put_slice(&bytes);
             if let Ok(Some(frame)) = Codec::server().decode(&mut framed) {
                 let mut again = BytesMut::new();
-                Codec::server().encode(frame.clone(), &mut again).expect("encoded");
+                frame.clone().write(&mut again);
                 prop_assert_eq!(Codec::server().decode(&mut again).expect("decoded"), Some(frame));
             }
         }

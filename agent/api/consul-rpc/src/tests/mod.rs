@@ -201,7 +201,8 @@ async fn answers_that_nobody_reads_end_the_stream() {
     let fixture = Fixture::new().await;
     let (mut client, stream) = tokio::io::duplex(256);
     let memory = Arc::new(Semaphore::new(0));
-    let served = connection::serve_stream(stream, ([127, 0, 0, 1], 1).into(), &fixture.context, &memory);
+    let link = agent_rpc::YamuxLink::default();
+    let served = connection::serve_stream(stream, &link, ([127, 0, 0, 1], 1).into(), &fixture.context, &memory);
     let calls = async { while client.write_all(&bytes(PING)).await.is_ok() {} };
     tokio::join!(served, calls);
     fixture.server.end().await;

@@ -40,6 +40,11 @@ impl AttemptError {
         }
     }
 
+    /// Whether the attempt has reached no server, or its answer was lost. An error that a server has passed on is an answer.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        matches!(self.error(), Error::Unreachable(_) | Error::NoServers)
+    }
+
     /// Whether another server has answered `No cluster leader`.
     pub(crate) fn is_leaderless_server(&self) -> bool {
         matches!(self, Self::NotApplied(Error::Remote(error)) if matches!(error.origin(), Error::NoLeader))
@@ -50,7 +55,9 @@ impl AttemptError {
 pub(crate) fn classify_rpc_error(error: CallError) -> AttemptError {
     let reported = Error::Unreachable(error.to_string());
     match &error {
-        CallError::NeverSent { reason: Unsent::TooLarge(_), .. } => AttemptError::Permanent(reported),
+        CallError::NeverSent { reason: Unsent::TooLarge(_), .. } | CallError::AnswerTooLarge { .. } => {
+            AttemptError::Permanent(reported)
+        }
         CallError::NeverSent { .. } => AttemptError::NotApplied(reported),
         CallError::Closed(_) | CallError::TimedOut(_) => AttemptError::MaybeApplied(reported),
         CallError::Refused { refusal, .. } => match refusal.code {

@@ -1,11 +1,15 @@
 //! Carries calls of Consul's RPC to one server.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use agent_rpc::msgpack::EMPTY;
 use agent_rpc::{ByteStream, Calls, ConsulAnswer, DialError};
 use futures_util::future::BoxFuture;
+use tokio::time::sleep;
 
+use crate::requests::NETWORK_TIME_MAX;
 use crate::requests::consul::Transport;
 
 pub(crate) struct ConsulTransport<'a> {
@@ -14,6 +18,18 @@ pub(crate) struct ConsulTransport<'a> {
     pub(crate) calls: Calls,
     /// The time limit of each call.
     pub(crate) within: Duration,
+}
+
+impl ConsulTransport<'_> {
+    /// Pings the server from the time `after` on, so that calls to it go on while it lives. A server that relays a call
+    /// sends nothing until it has the whole answer, and has a time limit of its own.
+    pub(crate) async fn keep_heard(&self, after: Duration) -> Infallible {
+        sleep(after).await;
+        loop {
+            let _ = self.call("Status.Ping", EMPTY.to_vec()).await;
+            sleep(NETWORK_TIME_MAX).await;
+        }
+    }
 }
 
 impl Transport for ConsulTransport<'_> {

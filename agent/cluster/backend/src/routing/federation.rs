@@ -19,17 +19,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::requests::consul::{Caller, Server};
 use crate::requests::{AnsweredBy, AttemptError, Error};
+use crate::routing::blocking_limit::BlockingLimit;
 use crate::routing::consul_transport::ConsulTransport;
 use crate::routing::exchange::Exchange;
 use crate::routing::route::{DATACENTER_UNREACHABLE, Destination};
-use crate::routing::router::Router;
+use crate::routing::router::{Router, Waiter};
 use crate::routing::server_pool::hold_time_max;
-use crate::server::watches::Waiter;
 
 /// The limits on calls in progress to one datacenter. `BLOCKING_MAX` applies to the blocking queries of callers, and
 /// separately to those of agent caches. `CALLS_MAX` applies to all other calls.
 const BLOCKING_MAX: usize = 4_096;
 const CALLS_MAX: usize = 1_024;
+const OVER_LIMIT: &str = "quorate.federation.over_limit";
 /// If a call is given up after its server has been silent for this long, the next call goes to another server.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
@@ -42,8 +43,8 @@ pub(crate) struct Federation {
 struct Link {
     /// Selects the server that gets all calls until it fails.
     preferred: AtomicUsize,
-    blocking: Arc<Semaphore>,
-    cache_refreshes: Arc<Semaphore>,
+    blocking: BlockingLimit,
+    cache_refreshes: BlockingLimit,
     calls: Arc<Semaphore>,
 }
 
@@ -77,8 +78,8 @@ impl Federation {
         let preferred = || AtomicUsize::new(uuid::Uuid::new_v4().as_bytes()[0].into());
         let new = || Link {
             preferred: preferred(),
-            blocking: Arc::new(Semaphore::new(BLOCKING_MAX)),
-            cache_refreshes: Arc::new(Semaphore::new(BLOCKING_MAX)),
+            blocking: BlockingLimit::new(BLOCKING_MAX, OVER_LIMIT),
+            cache_refreshes: BlockingLimit::new(BLOCKING_MAX, OVER_LIMIT),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
         };
         Arc::clone(links.entry(datacenter.to_owned()).or_insert_with(|| Arc::new(new())))
@@ -124,8 +125,9 @@ pub(crate) struct CrossDcCall<'a> {
     /// The position in `servers` of the first one to try.
     first: usize,
     is_blocking: bool,
-    /// The link to the datacenter, with the permit of this call. None on a client, whose own servers relay the request.
-    link: Option<(Arc<Link>, OwnedSemaphorePermit)>,
+    /// The link to the datacenter, with the permit of a call that does not block. None on a client, whose own servers
+    /// relay the request.
+    link: Option<(Arc<Link>, Option<OwnedSemaphorePermit>)>,
 }
 
 impl<'a> CrossDcCall<'a> {
@@ -138,17 +140,20 @@ impl<'a> CrossDcCall<'a> {
         let federation = router.federation().ok_or(Error::NoPath)?;
         let servers = federation.servers(datacenter)?;
         let link = federation.link(datacenter);
-        let (permits, refusal) = match router.waiter {
-            _ if !is_blocking => (&link.calls, Error::RateExceeded),
-            Waiter::Cache => (&link.cache_refreshes, Error::TooManyWaiting(BLOCKING_MAX)),
-            Waiter::Caller | Waiter::Feed => (&link.blocking, Error::RateExceeded),
-        };
-        let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
-            metrics::counter!("quorate.federation.over_limit").increment(1);
-            refusal
+        let permit = (!is_blocking).then(|| Arc::clone(&link.calls).try_acquire_owned()).transpose().map_err(|_| {
+            metrics::counter!(OVER_LIMIT).increment(1);
+            Error::RateExceeded
         })?;
         let first = link.preferred.load(Ordering::Relaxed);
         Ok(Box::new(Self { router, datacenter, token, servers, first, is_blocking, link: Some((link, permit)) }))
+    }
+
+    /// None on a client, since the server that relays its queries applies the limit.
+    pub(super) fn blocking_limit(&self) -> Option<&BlockingLimit> {
+        self.link.as_ref().map(|(link, _)| match self.router.waiter {
+            Waiter::Caller => &link.blocking,
+            Waiter::Cache => &link.cache_refreshes,
+        })
     }
 
     pub(crate) fn destination(&self) -> Destination {
@@ -165,7 +170,8 @@ impl<'a> CrossDcCall<'a> {
         let position = self.first + failures;
         let address = self.servers[position % self.servers.len()];
         let link = self.link.as_ref().map(|(link, _)| &**link);
-        let mut within = router.servers().response_time_max(exchange, &router.options);
+        let relay_time = router.servers().response_time_max(exchange, &router.options);
+        let mut within = relay_time;
         if link.is_none() {
             // A client waits longer than the server that relays its request, so that the server reports a time-out
             // first.
@@ -188,6 +194,7 @@ impl<'a> CrossDcCall<'a> {
         let _watchdog = Watchdog { link: watched, next, silent_at: clock::now() + SILENCE_MAX };
         let result = tokio::select! {
             result = exchange.execute_by_consul_rpc(&server, &router.options) => result,
+            never = transport.keep_heard(relay_time), if link.is_none() => match never {},
             () = lost => Err(AttemptError::MaybeApplied(Error::Unreachable(DATACENTER_UNREACHABLE.to_owned()))),
         };
         if let Err(AttemptError::NotApplied(error) | AttemptError::MaybeApplied(error)) = &result {

@@ -91,8 +91,10 @@ async fn probe(servers: &ServerPool, own: SocketAddr) -> bool {
     }
 }
 
-/// Returns the first other server that answers, once `own` has had more than twice its time.
+/// Returns the first other server that answers, once `own` has had more than twice its time. None if `own` is heard
+/// meanwhile: its replies then fill the link, and the ping may be lost among them.
 async fn much_quicker_server(servers: &ServerPool, own: SocketAddr) -> Option<SocketAddr> {
+    let pinged_at = clock::now();
     sleep(PATIENCE).await;
     let start = clock::now();
     let others = servers.addresses_for(CALL_FORMAT).into_iter().filter(|address| *address != own);
@@ -101,7 +103,7 @@ async fn much_quicker_server(servers: &ServerPool, own: SocketAddr) -> Option<So
     while let Some(answer) = answers.next().await {
         if answer.is_some() {
             sleep(clock::now().since(start)).await;
-            return answer;
+            return answer.filter(|_| !servers.connections().has_heard(own, clock::now().since(pinged_at)));
         }
     }
     None
