@@ -2,6 +2,7 @@
 //! passed in, or through a `TokenReader`.
 
 pub mod agent_tokens;
+mod compiler;
 pub(crate) mod identity;
 pub(crate) mod primary;
 pub(crate) mod resolver;

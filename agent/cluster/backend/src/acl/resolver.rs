@@ -3,7 +3,7 @@
 //! A server reads its own state, and caches the result until the ACLs change; while it is behind, it asks the leader. A
 //! client asks a server, caches the answer for a time, and goes by `acl.down_policy` when no server answers.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,12 +18,14 @@ use lru::LruCache;
 use metrics::Histogram;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules, TokenInfo};
+use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Rules};
 use shared_time::{Moment, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use crate::acl::agent_tokens::AgentTokens;
+use crate::acl::compiler::{Compiler, Fingerprint};
 use crate::acl::primary::Primary;
 use crate::requests::calls::Read;
 use crate::requests::calls::acl::ResolveToken;
@@ -33,11 +35,9 @@ use crate::requests::{Error, NETWORK_TIME_MAX, UNRESOLVED};
 pub const ANONYMOUS_SECRET: &str = "anonymous";
 const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt), and cannot resolve tokens: \
     give it a token that may write its node with `acl set-agent-token agent`";
-/// The most tokens in the cache. Beyond it, the least recently used one is evicted.
-const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not 0");
-/// The description of a token is cut to this length, because each recorded write and each line of the audit log repeats
-/// it.
-const DESCRIPTION_CHARS_MAX: usize = 256;
+/// The most tokens in the cache. Beyond it, the least recently used one is evicted. A token takes about 1 KB beside the
+/// rules that it shares. Consul keeps 1,024 on a client, and 10,240 on a server.
+const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("not 0");
 /// How long a request on a client waits for the servers to resolve its token. A server may have to ask the leader.
 const ANSWER_TIME_MAX: Duration = NETWORK_TIME_MAX.saturating_mul(2);
 /// How long a request waits for the servers if `extend-cache` has an earlier answer for its token. The wait can be
@@ -94,6 +94,7 @@ struct Inner {
     /// The permissions of the token that only this agent knows.
     of_agent: Arc<Authorizer>,
     unrestricted: Arc<Authorizer>,
+    compiler: Compiler,
     remembered: Mutex<Remembered>,
     latency: Histogram,
     /// The tokens of those who read events on this client.
@@ -109,6 +110,21 @@ struct Remembered {
     tokens: LruCache<[u8; 32], Known>,
     /// Set after no server has answered: the time at which a request asks the servers again.
     retry_at: Option<Moment>,
+    /// The tokens for which a request asks the servers now. Each channel closes when that request has its answer.
+    asked: HashMap<[u8; 32], watch::Receiver<()>>,
+}
+
+/// Keeps a token in [`Remembered::asked`] until it is dropped.
+struct Asking<'a> {
+    remembered: &'a Mutex<Remembered>,
+    key: [u8; 32],
+    _done: watch::Sender<()>,
+}
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        self.remembered.lock().asked.remove(&self.key);
+    }
 }
 
 impl Remembered {
@@ -123,7 +139,11 @@ impl Remembered {
 
 #[derive(Clone)]
 struct Known {
-    identity: Arc<AclIdentity>,
+    accessor: Uuid,
+    /// When the token expires, in microseconds.
+    expires_at: Option<i64>,
+    /// The fingerprint of the identity from which `authorizer` was compiled.
+    fingerprint: Fingerprint,
     authorizer: Arc<Authorizer>,
     valid: Valid,
 }
@@ -167,12 +187,13 @@ enum Lookup {
 
 impl Known {
     /// Compiles the rules, unless they are those of `before`: most changes of access control concern other tokens.
-    fn new(identity: Arc<AclIdentity>, before: Option<Self>, default: DefaultPolicy, valid: Valid) -> Self {
+    fn new(identity: &AclIdentity, before: Option<Self>, compiler: &Compiler, valid: Valid) -> Self {
+        let fingerprint = compiler.fingerprint(identity);
         let authorizer = match before {
-            Some(before) if before.identity == identity => before.authorizer,
-            _ => named_authorizer(&identity, default),
+            Some(before) if before.fingerprint == fingerprint => before.authorizer,
+            _ => compiler.compile(identity),
         };
-        Self { identity, authorizer, valid }
+        Self { accessor: identity.accessor, expires_at: identity.expires_at, fingerprint, authorizer, valid }
     }
 
     fn is_fresh(&self) -> bool {
@@ -180,40 +201,11 @@ impl Known {
     }
 
     fn authorizer(&self, now: WallTime) -> Result<Arc<Authorizer>, Error> {
-        match self.identity.expires_at {
+        match self.expires_at {
             Some(at) if at <= now.micros() => Err(Error::UNKNOWN_TOKEN),
             _ => Ok(Arc::clone(&self.authorizer)),
         }
     }
-}
-
-fn named_authorizer(identity: &AclIdentity, default: DefaultPolicy) -> Arc<Authorizer> {
-    let token = TokenInfo {
-        accessor: identity.accessor.to_string(),
-        description: identity.description.chars().take(DESCRIPTION_CHARS_MAX).collect(),
-        create_time: identity.create_time,
-    };
-    Arc::new(compile(identity, default).held_by(holder(identity)).described_as(token))
-}
-
-fn holder(identity: &AclIdentity) -> Holder {
-    if identity.accessor == ANONYMOUS_TOKEN {
-        Holder::Anonymous
-    } else {
-        Holder::Accessor(identity.accessor.to_string())
-    }
-}
-
-/// Combines the rules of a token. Rules that cannot be read deny everything, since they may have denied something.
-fn compile(identity: &AclIdentity, default: DefaultPolicy) -> Authorizer {
-    let policies: Result<Vec<_>, _> = identity.rules.iter().map(|text| Rules::parse_stored(text)).collect();
-    let Ok(mut rules) = policies else {
-        tracing::error!(target: "agent.acl", accessor = %identity.accessor, "the rules of a token are invalid: it may do nothing");
-        return Authorizer::new([], DefaultPolicy::Deny);
-    };
-    rules.extend(identity.service_identities.iter().map(|name| Rules::of_service(name)));
-    rules.extend(identity.node_identities.iter().map(|name| Rules::of_node(name)));
-    Authorizer::new(&rules, default)
 }
 
 /// Stands in for the anonymous token until the state has it. The first leader with ACLs creates that token, so while
@@ -241,7 +233,7 @@ impl AccessControl {
         datacenter: &str,
         tasks: &Tasks,
     ) -> Self {
-        let remembered = Remembered { tokens: LruCache::new(TOKENS_MAX), retry_at: None };
+        let remembered = Remembered { tokens: LruCache::sparse(TOKENS_MAX), retry_at: None, asked: HashMap::new() };
         Self(Arc::new(Inner {
             settings,
             node_name: node_name.to_owned(),
@@ -249,6 +241,7 @@ impl AccessControl {
             tokens,
             of_agent: Arc::new(Authorizer::new([&Rules::of_agent(node_name)], DefaultPolicy::Deny)),
             unrestricted: Arc::new(Authorizer::unrestricted()),
+            compiler: Compiler::new(settings.map_or(DefaultPolicy::Deny, |settings| settings.default_policy)),
             remembered: Mutex::new(remembered),
             latency: metrics::histogram!("consul.acl.ResolveToken"),
             reader_tokens: watch::Sender::default(),
@@ -310,7 +303,7 @@ impl AccessControl {
     /// The public ID of a token that was resolved before, as the log shows it.
     pub(crate) fn accessor(&self, secret: &str) -> String {
         let remembered = self.0.remembered.lock();
-        match remembered.tokens.peek(&digest(secret)).map(|known| known.identity.accessor) {
+        match remembered.tokens.peek(&digest(secret)).map(|known| known.accessor) {
             Some(ANONYMOUS_TOKEN) => "anonymous token".to_owned(),
             Some(accessor) => accessor.to_string(),
             None => String::new(),
@@ -330,13 +323,14 @@ impl AccessControl {
     }
 
     pub(crate) fn compile(&self, identity: &AclIdentity) -> Arc<Authorizer> {
-        let default = self.settings().map_or(DefaultPolicy::Deny, |settings| settings.default_policy);
-        named_authorizer(identity, default)
+        self.0.compiler.compile(identity)
     }
 
     /// Resolves a token by the state of this server. None: access control is off.
     pub(crate) fn resolve(&self, view: &Store, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
-        let Some(settings) = self.settings() else { return Ok(None) };
+        if self.settings().is_none() {
+            return Ok(None);
+        }
         let _timer = Timer::start(&self.0.latency);
         let key = digest(secret);
         let now = clock::wall();
@@ -356,7 +350,7 @@ impl AccessControl {
             let awaits_bootstrap = view.acl_bootstrap_index() == 0 && !view.is_new() && self.primary().is_none();
             return Err(if awaits_bootstrap { Error::not_bootstrapped() } else { Error::UNKNOWN_TOKEN });
         };
-        let known = Known::new(identity, before, settings.default_policy, valid);
+        let known = Known::new(&identity, before, &self.0.compiler, valid);
         let authorizer = known.authorizer(now);
         self.0.remembered.lock().put(key, known);
         authorizer.map(Some)
@@ -399,6 +393,11 @@ impl AccessControl {
                     return known.authorizer(clock::wall());
                 }
             }
+            let _asking = self.await_other_request(key).await;
+            let known = self.0.remembered.lock().tokens.get(&key).cloned();
+            if let Some(known) = known.as_ref().filter(|known| known.is_fresh()) {
+                return known.authorizer(clock::wall());
+            }
             let is_renewal = known.is_some() && settings.down_policy == DownPolicy::ExtendCache;
             let within = if is_renewal { RENEWAL_TIME_MAX } else { ANSWER_TIME_MAX };
             match (self.ask(reader, settings, secret, within).await, settings.down_policy, known) {
@@ -413,6 +412,26 @@ impl AccessControl {
                 (Lookup::Failed(error), _, None) => Err(error),
             }
         })
+    }
+
+    /// Waits for the request that asks the servers for this token, so that its answer is cached. If there is none, makes
+    /// later requests wait for this one. While no server answers, nobody waits.
+    async fn await_other_request(&self, key: [u8; 32]) -> Option<Asking<'_>> {
+        let mut other = {
+            let mut remembered = self.0.remembered.lock();
+            if remembered.retry_at.is_some() {
+                return None;
+            }
+            let Some(other) = remembered.asked.get(&key) else {
+                let (done, receiver) = watch::channel(());
+                remembered.asked.insert(key, receiver);
+                return Some(Asking { remembered: &self.0.remembered, key, _done: done });
+            };
+            other.clone()
+        };
+        // Nothing is ever sent, so the wait ends with the error of a closed channel.
+        let _ = other.changed().await;
+        None
     }
 
     /// Resolves a cached token again, in the background.
@@ -470,7 +489,7 @@ impl AccessControl {
     ) -> Result<Arc<Authorizer>, Error> {
         let until = Valid::Until(clock::now() + settings.ttl);
         let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
-        let known = identity.map(|identity| Known::new(identity, before, settings.default_policy, until));
+        let known = identity.map(|identity| Known::new(&identity, before, &self.0.compiler, until));
         let authorizer = known.as_ref().map_or(Err(Error::UNKNOWN_TOKEN), |known| known.authorizer(clock::wall()));
         let mut remembered = self.0.remembered.lock();
         remembered.retry_at = None;
@@ -484,32 +503,86 @@ impl AccessControl {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures_util::future::join_all;
     use shared_acl::{Access, Resource};
 
     use super::*;
 
-    fn known(rules: &str, expires_at: Option<i64>, before: Option<Known>) -> Known {
+    /// Servers that know every token, unless they are down.
+    #[derive(Clone, Default)]
+    struct Servers {
+        reads: Arc<AtomicUsize>,
+        are_down: bool,
+    }
+
+    impl TokenReader for Servers {
+        fn read_at_leader(&self, call: ResolveToken) -> TokenLookup<'_> {
+            self.read_at_servers(call)
+        }
+
+        fn read_at_servers(&self, _: ResolveToken) -> TokenLookup<'_> {
+            Box::pin(async {
+                self.reads.fetch_add(1, Ordering::Relaxed);
+                tokio::task::yield_now().await;
+                if self.are_down { Err(Error::NoServers) } else { Ok(Some(Arc::default())) }
+            })
+        }
+
+        fn knows_servers(&self) -> bool {
+            true
+        }
+
+        fn lacks_certificate(&self) -> bool {
+            false
+        }
+    }
+
+    fn access(default_policy: DefaultPolicy, ttl: Duration) -> AccessControl {
+        let settings = AccessSettings { default_policy, down_policy: DownPolicy::ExtendCache, ttl, needs_list: false };
+        let tokens = AgentTokens::new(&shared_acl::AclTokens::default());
+        AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new())
+    }
+
+    fn known(compiler: &Compiler, rules: &str, expires_at: Option<i64>, before: Option<Known>) -> Known {
         let identity = AclIdentity { rules: vec![rules.to_owned()], expires_at, ..AclIdentity::default() };
-        Known::new(Arc::new(identity), before, DefaultPolicy::Allow, Valid::At(1))
+        Known::new(&identity, before, compiler, Valid::At(1))
+    }
+
+    #[tokio::test]
+    async fn concurrent_requests_with_one_token_ask_the_servers_once_unless_nothing_is_cached() {
+        for (ttl, expected) in [(Duration::from_secs(3_600), 1), (Duration::ZERO, 100)] {
+            let access = access(DefaultPolicy::Deny, ttl);
+            let servers = Servers::default();
+            let answers = join_all((0..100).map(|_| access.resolve_by_servers(&servers, "secret"))).await;
+            assert!(answers.iter().all(Result::is_ok));
+            assert_eq!(servers.reads.load(Ordering::Relaxed), expected);
+            assert!(access.0.remembered.lock().asked.is_empty());
+        }
+    }
+
+    #[tokio::test]
+    async fn as_many_tokens_outlast_an_outage_as_on_a_server_of_consul() {
+        let access = access(DefaultPolicy::Deny, Duration::ZERO);
+        for servers in [Servers::default(), Servers { are_down: true, ..Servers::default() }] {
+            for number in 0..10_240 {
+                assert!(access.resolve_by_servers(&servers, &number.to_string()).await.is_ok(), "{number}");
+            }
+        }
     }
 
     #[test]
     fn rules_that_cannot_be_read_deny_everything() {
-        let token = known(r#"key "a" {"#, None, None).authorizer(WallTime::from_micros(0)).expect("a token");
+        let compiler = Compiler::new(DefaultPolicy::Allow);
+        let token = known(&compiler, r#"key "a" {"#, None, None).authorizer(WallTime::from_micros(0)).expect("a token");
         assert!(!token.allows(Resource::Key, "b", Access::Read));
     }
 
     #[test]
     fn without_the_anonymous_token_the_default_policy_decides() {
         for (default, expected) in [(DefaultPolicy::Allow, true), (DefaultPolicy::Deny, false)] {
-            let settings = AccessSettings {
-                default_policy: default,
-                down_policy: DownPolicy::ExtendCache,
-                ttl: Duration::from_secs(30),
-                needs_list: false,
-            };
-            let tokens = AgentTokens::new(&shared_acl::AclTokens::default());
-            let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());
+            let access = access(default, Duration::from_secs(30));
             let mut state = Store::default();
             assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound(_))), "a server without the state");
             state.apply(1, WallTime::from_micros(1), crate::testing::set("a", "b"));
@@ -521,16 +594,17 @@ mod tests {
 
     #[test]
     fn a_token_is_unknown_from_its_expiration_on() {
-        let known = known("", Some(5), None);
+        let known = known(&Compiler::new(DefaultPolicy::Allow), "", Some(5), None);
         assert!(known.authorizer(WallTime::from_micros(4)).is_ok());
         assert!(matches!(known.authorizer(WallTime::from_micros(5)), Err(Error::AclNotFound(_))));
     }
 
     #[test]
-    fn equal_rules_are_compiled_once() {
-        let first = known("", None, None);
-        let same = known("", None, Some(first.clone()));
-        let other = known(r#"operator = "read""#, None, Some(first.clone()));
+    fn a_token_keeps_its_authorizer_until_its_rules_change() {
+        let compiler = Compiler::new(DefaultPolicy::Allow);
+        let first = known(&compiler, "", None, None);
+        let same = known(&compiler, "", None, Some(first.clone()));
+        let other = known(&compiler, r#"operator = "read""#, None, Some(first.clone()));
         assert!(Arc::ptr_eq(&first.authorizer, &same.authorizer) && !Arc::ptr_eq(&first.authorizer, &other.authorizer));
     }
 }
