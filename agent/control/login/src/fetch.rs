@@ -16,8 +16,11 @@ const ANSWER_TIME_MAX: Duration = if cfg!(test) { Duration::from_secs(1) } else 
 /// The size limit of a provider's response. A set of a hundred keys with their certificates takes a third of it.
 const BODY_BYTES_MAX: usize = 1 << 20;
 const REDIRECTS_MAX: usize = 3;
-/// The most logins that may wait for the provider of one auth method.
-const WAITING_MAX: usize = 512;
+/// The most logins that ask the provider of one auth method at a time, each on a connection. Further ones wait.
+const ASKING_MAX: usize = 512;
+/// The most logins of one auth method that ask its provider or wait for their turn. They take at most half of the calls
+/// of a connection between agents, so that other requests pass while a provider hangs.
+const WAITING_MAX: usize = 2_048;
 
 /// Why a request to a provider failed. No text quotes the response, because anybody can cause these errors and read
 /// them.
@@ -55,6 +58,12 @@ impl FetchError {
 pub(super) struct Provider {
     pub(super) client: Client,
     waiting: Semaphore,
+    asking: Semaphore,
+}
+
+/// A login's turn to ask the provider, which ends when it is dropped.
+pub(super) struct Turn<'a> {
+    _permits: [SemaphorePermit<'a>; 2],
 }
 
 pub(super) fn url(text: &str) -> Result<Url, FetchError> {
@@ -100,16 +109,17 @@ impl Provider {
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
         let client = if is_loopback { builder.no_proxy() } else { builder }.build();
         let client = client.map_err(|error| FetchError::Unreachable(error.to_string()))?;
-        Ok(Self { client, waiting: Semaphore::new(WAITING_MAX) })
+        Ok(Self { client, waiting: Semaphore::new(WAITING_MAX), asking: Semaphore::new(ASKING_MAX) })
     }
 
-    /// Counts a login as waiting for the identity provider until the returned permit is dropped. Fails if too many are
-    /// waiting.
-    pub(super) fn begin_waiting(&self) -> Result<SemaphorePermit<'_>, FetchError> {
-        self.waiting.try_acquire().map_err(|_| {
+    /// Waits for a login's turn to ask the provider. Fails if too many are waiting.
+    pub(super) async fn turn(&self) -> Result<Turn<'_>, FetchError> {
+        let waiting = self.waiting.try_acquire().map_err(|_| {
             metrics::counter!("quorate.acl.login_over_limit").increment(1);
             FetchError::Busy
-        })
+        })?;
+        let asking = self.asking.acquire().await.map_err(|_| FetchError::Busy)?;
+        Ok(Turn { _permits: [waiting, asking] })
     }
 }
 
@@ -140,4 +150,24 @@ pub(super) async fn bytes(request: RequestBuilder) -> Result<Vec<u8>, FetchError
         Ok(body)
     };
     tokio::time::timeout(ANSWER_TIME_MAX, exchange).await.unwrap_or(Err(FetchError::TimedOut))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn logins_beyond_those_that_ask_the_provider_wait_for_their_turn() {
+        let provider = Provider::without_redirects(None).expect("a client");
+        let begin = || provider.turn().boxed();
+        let mut asking: Vec<_> = (0..ASKING_MAX).map(|_| begin().now_or_never().expect("no wait")).collect();
+        let mut waiting: Vec<_> = (ASKING_MAX..WAITING_MAX).map(|_| begin()).collect();
+        assert!(asking.iter().all(Result::is_ok));
+        assert!(waiting.iter_mut().all(|login| login.now_or_never().is_none()));
+        assert!(matches!(begin().now_or_never(), Some(Err(FetchError::Busy))));
+        asking.pop();
+        assert!(matches!((&mut waiting[0]).now_or_never(), Some(Ok(_))));
+    }
 }

@@ -63,7 +63,7 @@ impl KeySet {
     /// Fetches the keys again, or shares the result of a concurrent fetch that began after this call.
     pub(super) async fn refresh(&self) -> Result<(), FetchError> {
         let asked = clock::now();
-        let _waiting = self.provider.begin_waiting()?;
+        let _turn = self.provider.turn().await?;
         let mut last = self.last_fetch.lock().await;
         match &*last {
             Some((began, result)) if *began > asked => return result.clone(),

@@ -40,7 +40,7 @@ impl Kubernetes {
 
     pub(super) async fn verify(&self, token: &str) -> Result<Value, LoginError> {
         Jws::parse(token).ok_or(LoginError::Malformed)?;
-        let _waiting = self.provider.begin_waiting().map_err(LoginError::Lookup)?;
+        let _turn = self.provider.turn().await.map_err(LoginError::Lookup)?;
         let body =
             json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token.trim()}});
         let review = self.ask(&["apis", "authentication.k8s.io", "v1", "tokenreviews"], Some(&body)).await;

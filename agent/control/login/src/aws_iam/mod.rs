@@ -132,7 +132,7 @@ impl AwsIam {
     }
 
     pub(super) async fn verify(&self, token: &str) -> Result<Value, LoginError> {
-        let _waiting = self.sts.provider.begin_waiting().map_err(LoginError::Lookup)?;
+        let _turn = self.sts.provider.turn().await.map_err(LoginError::Lookup)?;
         let claims = timeout(LOGIN_TIME_MAX, self.claims(token)).await;
         claims.unwrap_or(Err(AwsError::TimedOut)).map_err(LoginError::Aws)
     }
