@@ -7,6 +7,7 @@ use std::sync::Arc;
 use agent_backend::Backend;
 use agent_checks::{Checks, LocalChecks, NodeChecks};
 use agent_config::check_definition::Check;
+use agent_local::state::LocalState;
 use agent_local::{CheckRunner, DefinitionError, Local};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{CheckStatus, NodeFields};
@@ -52,20 +53,20 @@ fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, worker
         docker_host: std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()),
         certificates: start.certificates.clone(),
         backend: backend.clone(),
-        local: LocalChecks {
-            changes: local.changes(),
-            read: Arc::new(move |service| {
-                (!reader.awaits_probe(service)).then(|| NodeChecks {
-                    services: reader.services().into_iter().map(|service| service.id).collect(),
-                    checks: reader.checks().into_iter().map(|(check, _)| check).collect(),
-                })
-            }),
-        },
+        local: LocalChecks { changes: local.changes(), read: Arc::new(move || reader.with_state(node_checks)) },
         report: Box::new(move |id, status, output| report.update_check(id, status, output)),
     };
     let checks = Checks::new(settings, workers);
     local.set_check_runner(Box::new(Runner(checks.clone())));
     checks
+}
+
+fn node_checks(state: &LocalState) -> Option<NodeChecks> {
+    Some(NodeChecks {
+        unprobed: state.unprobed_services()?,
+        services: state.services().keys().cloned().collect(),
+        checks: state.checks().values().cloned().collect(),
+    })
 }
 
 /// Lets `local` control the check runner.

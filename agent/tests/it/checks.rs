@@ -68,3 +68,22 @@ fn an_alias_turns_critical_when_its_node_cannot_be_read() {
     register(&agent, "other", &json!({"TTL": "1m"}), ROOT);
     await_result(&agent, "web", "critical", "Failure checking aliased node or service: ");
 }
+
+#[test]
+fn aliases_that_share_a_node_each_follow_their_own_service() {
+    simulate!();
+    let dir = scratch();
+    let agent = server_with_acls(dir.path());
+    for node in ["", "one"] {
+        let service = |name: &str| format!("{name}{node}");
+        let alias = |name: &str| format!("alias-{name}{node}");
+        for name in ["a", "b"] {
+            register(&agent, &service(name), &json!({"TTL": "1h", "Status": "passing"}), ROOT);
+            register(&agent, &alias(name), &json!({"AliasNode": node, "AliasService": service(name)}), ROOT);
+            await_result(&agent, &alias(name), "passing", "All checks passing.");
+        }
+        agent.put(&format!("/v1/agent/service/deregister/{}?{ROOT}", alias("a")), "");
+        agent.put(&format!("/v1/agent/check/warn/service:{}?note=slow&{ROOT}", service("b")), "");
+        await_result(&agent, &alias("b"), "warning", "failing: slow");
+    }
+}

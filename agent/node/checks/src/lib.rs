@@ -2,8 +2,9 @@
 //!
 //! `runner` has one task for each check, `probes` connect to the target, and `status` derives the check's status from
 //! the results. The definitions are those of `agent_config`. The agent connects reports to `agent_local`, which starts
-//! and stops the checks. Only alias checks read the catalog.
+//! and stops the checks. Only alias checks read the catalog, through `alias_feed`.
 
+mod alias_feed;
 mod probes;
 mod runner;
 pub mod status;
@@ -22,6 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::alias_feed::Feeds;
 pub use self::probes::alias::NodeChecks;
 use self::probes::clients::Clients;
 use self::status::{TtlTimer, truncate};
@@ -53,8 +55,8 @@ pub struct LocalChecks {
     pub read: ReadLocal,
 }
 
-/// Reads this node's services and checks for the alias of a service. `None` while that service's health is unknown.
-pub type ReadLocal = Arc<dyn Fn(&str) -> Option<NodeChecks> + Send + Sync>;
+/// Reads this node's services and checks for its aliases. `None` while the agent still registers those of its start.
+pub type ReadLocal = Arc<dyn Fn() -> Option<NodeChecks> + Send + Sync>;
 
 /// A handle of the running checks; clones share them.
 #[derive(Clone)]
@@ -63,6 +65,7 @@ pub struct Checks(Arc<Inner>);
 struct Inner {
     settings: Settings,
     clients: Clients,
+    feeds: Feeds,
     tasks: Tasks,
     running: Mutex<RunningChecks>,
 }
@@ -103,7 +106,7 @@ impl Checks {
     pub fn new(settings: Settings, tasks: &Tasks) -> Self {
         let running = Mutex::new(RunningChecks::default());
         let clients = Clients::new(settings.certificates.clone());
-        Self(Arc::new(Inner { settings, clients, tasks: tasks.clone(), running }))
+        Self(Arc::new(Inner { settings, clients, feeds: Feeds::default(), tasks: tasks.clone(), running }))
     }
 
     /// Starts a check, in place of the one with its ID. An urgent check has an early run before its first interval.

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use agent_backend::Backend;
 use agent_config::check_definition::{Check, Probe};
 use agent_runtime::clock;
 use agent_runtime::conditions::EXPLAINED;
@@ -14,17 +13,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::CheckTask;
 use super::probes::docker::Docker;
-use super::probes::{alias, connect, grpc, http, http2, script};
+use super::probes::{connect, grpc, http, http2, script};
 use super::status::{Decision, Thresholds, TtlTimer};
-
-/// The shortest pause after an alias check has failed to read another node from the catalog. A random time of up to the
-/// same length is added.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The least time between two results of an alias, however often its service changes.
-const ALIAS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+use super::{CheckTask, alias_feed};
 
 /// The time before the first early run, in which the agent opens its own ports: a check may use them.
 const EARLY_RUN_DELAY: Duration = Duration::from_secs(1);
@@ -45,11 +37,7 @@ pub(super) async fn run(
 ) {
     match (&probe, timer) {
         (Probe::Ttl { .. }, Some(timer)) => await_expiry(timer, &task).await,
-        (Probe::Alias { node, service }, _) if node.is_empty() => follow_local_alias(service, &task).await,
-        (Probe::Alias { node, service }, _) => {
-            let backend = task.inner.settings.backend.with_token(check.token.as_str());
-            follow_remote_alias(node, service, &backend, &task).await;
-        }
+        (Probe::Alias { node, service }, _) => alias_feed::follow(node, service, &check.token, &task).await,
         _ => probe_periodically(&check, &probe, early_run, &task).await,
     }
 }
@@ -125,57 +113,6 @@ async fn await_expiry(mut timer: watch::Receiver<TtlTimer>, task: &CheckTask) {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return,
             Err(_) => task.expire(),
-        }
-    }
-}
-
-async fn follow_local_alias(service: &str, task: &CheckTask) {
-    let local = &task.inner.settings.local;
-    let mut changes = local.changes.clone();
-    let mut last = None;
-    loop {
-        changes.borrow_and_update();
-        if let Some(result) = (local.read)(service).map(|checks| alias::status(&task.id, "", service, &checks))
-            && last.as_ref() != Some(&result)
-        {
-            last = Some(result.clone());
-            task.report(result.0, result.1);
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
-        sleep(ALIAS_INTERVAL_MIN).await;
-    }
-}
-
-async fn follow_remote_alias(node: &str, service: &str, backend: &Backend, task: &CheckTask) {
-    let mut rng = SmallRng::from_os_rng();
-    let mut index = 0;
-    let mut has_failed = false;
-    let mut last = None;
-    loop {
-        match alias::read_node(backend, node, index).await {
-            Ok((new_index, checks)) => {
-                index = new_index;
-                has_failed = false;
-                let result = alias::status(&task.id, node, service, &checks);
-                if last.as_ref() != Some(&result) {
-                    last = Some(result.clone());
-                    task.report(result.0, result.1);
-                }
-                sleep(ALIAS_INTERVAL_MIN).await;
-            }
-            Err(problem) => {
-                debug!(target: "agent", check = %task.id, error = %problem, "failed to read the aliased service, trying again");
-                // Consul: the alias turns critical only at the second failed read in a row.
-                if has_failed {
-                    last = None;
-                    task.report(CheckStatus::Critical, format!("Failure checking aliased node or service: {problem}"));
-                }
-                has_failed = true;
-                index = 0;
-                sleep(RETRY_INTERVAL + RETRY_INTERVAL.mul_f64(rng.random())).await;
-            }
         }
     }
 }

@@ -60,6 +60,7 @@ use self::group_commit::{CommitQueue, Outcome};
 use self::registry::Registry;
 pub use self::registry::{DefinitionError, RegistrationError};
 use self::shared_state::SharedState;
+use self::state::LocalState;
 use self::sync::Syncer;
 pub use self::sync_status::{SyncFailure, SyncStatus};
 
@@ -266,9 +267,9 @@ impl Local {
         state.checks().values().map(with_service).collect()
     }
 
-    /// Whether the health of a service, or of the node for an empty ID, is not known yet after the agent's start.
-    pub fn awaits_probe(&self, service_id: &str) -> bool {
-        self.0.shared.lock().awaits_probe(service_id)
+    /// Reads the state at one moment. `read` runs under the lock that check results need, so it must be brief.
+    pub fn with_state<T>(&self, read: impl FnOnce(&LocalState) -> T) -> T {
+        read(&self.0.shared.lock())
     }
 
     /// The names of the services that a registration with this ID replaces here or in the catalog, which looks IDs up

@@ -143,11 +143,12 @@ impl LocalState {
         !std::mem::take(&mut self.held).is_empty()
     }
 
-    /// Whether the health of a service, or of the node for an empty ID, is unknown because a probe has yet to run.
-    pub fn awaits_probe(&self, service_id: &str) -> bool {
-        let is_probe = |check: &CheckFields| self.check_info(&check.id).is_some_and(|info| info.interval.is_some());
-        let counts = |check: &CheckFields| check.service_id.is_empty() || check.service_id == service_id;
-        self.is_restoring || self.held_checks().any(|check| counts(check) && is_probe(check))
+    /// The IDs of the services whose health is unknown because a probe has yet to run; an empty ID stands for the node.
+    /// `None` while the agent is still registering what it starts with.
+    pub fn unprobed_services(&self) -> Option<BTreeSet<String>> {
+        let is_probe = |check: &&CheckFields| self.check_info(&check.id).is_some_and(|info| info.interval.is_some());
+        let services = self.held_checks().filter(is_probe).map(|check| check.service_id.clone());
+        (!self.is_restoring).then(|| services.collect())
     }
 
     /// Sets the token that writes the entry to the catalog and removes it from there.

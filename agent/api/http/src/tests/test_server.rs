@@ -91,7 +91,7 @@ fn register_service(backend: &Backend, tasks: &Tasks) -> (Local, Checks) {
         .expect("registered");
     local.update_check("service:w1", CheckStatus::Warning, text("hm"));
     let local_checks =
-        LocalChecks { changes: local.changes(), read: Arc::new(|_| Some(agent_checks::NodeChecks::default())) };
+        LocalChecks { changes: local.changes(), read: Arc::new(|| Some(agent_checks::NodeChecks::default())) };
     let report = local.clone();
     let settings = agent_checks::Settings {
         output_max: 4096,

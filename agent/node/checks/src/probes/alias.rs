@@ -1,5 +1,6 @@
 //! Alias checks: their status is the worst of the aliased service's checks and of those of its node.
 
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use agent_backend::calls::catalog::NodeInfo;
@@ -13,31 +14,64 @@ const WAIT: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, Default)]
 pub struct NodeChecks {
     /// The IDs of the services.
-    pub services: Vec<String>,
+    pub services: BTreeSet<String>,
     pub checks: Vec<CheckFields>,
+    /// The IDs of the services whose health is unknown because a probe has yet to run. An empty ID stands for the node.
+    pub unprobed: BTreeSet<String>,
 }
 
-/// Returns the status and output of the alias check `alias_id`, which follows `service` on `node`. An empty `node`
-/// means this node. With an empty `service`, only the checks of the node itself count.
-pub(crate) fn status(alias_id: &str, node: &str, service: &str, checks: &NodeChecks) -> (CheckStatus, String) {
-    if service.is_empty() && checks.services.is_empty() && checks.checks.is_empty() {
-        return (CheckStatus::Critical, format!("Node {node} could not be found, or has no services and no checks"));
+/// A node's checks, arranged so that no alias has to visit them all.
+pub(crate) struct Ranking {
+    /// The node's name; empty for this node.
+    name: String,
+    /// The checks are sorted by status, with the worst last.
+    node: NodeChecks,
+    /// The positions of each service's checks, in ascending order. Those of the node have the empty ID.
+    positions: HashMap<String, Vec<usize>>,
+}
+
+impl Ranking {
+    pub(crate) fn new(name: &str, mut node: NodeChecks) -> Self {
+        node.checks.sort_by_key(|check| check.status);
+        let mut positions: HashMap<String, Vec<usize>> = HashMap::new();
+        for (position, check) in node.checks.iter().enumerate() {
+            // Aliases that depend on each other would never recover. One that is a check of this node fails all of its
+            // services anyway.
+            let is_alias_of_this_node = name.is_empty() && check.service_id.is_empty() && check.kind == "alias";
+            if !is_alias_of_this_node {
+                positions.entry(check.service_id.clone()).or_default().push(position);
+            }
+        }
+        Self { name: name.to_owned(), node, positions }
     }
-    if !service.is_empty() && !checks.services.iter().any(|id| id == service) {
-        let output = format!("Service {service} could not be found on node {node}");
-        return (CheckStatus::Critical, output);
+
+    /// Whether the health of the service and of its node is known.
+    pub(crate) fn is_probed(&self, service: &str) -> bool {
+        !self.node.unprobed.contains(service) && !self.node.unprobed.contains("")
     }
-    let is_aliased = |check: &&CheckFields| {
-        let is_of_service_or_node = check.service_id.is_empty() || check.service_id == service;
-        // Aliases that depend on each other would never recover. One that is a check of this node fails all of its
-        // services anyway.
-        let may_depend_on_this = check.id == alias_id || (check.service_id.is_empty() && check.kind == "alias");
-        is_of_service_or_node && !(node.is_empty() && may_depend_on_this)
-    };
-    match checks.checks.iter().filter(is_aliased).max_by_key(|check| check.status) {
-        None => (CheckStatus::Passing, "No checks found.".to_owned()),
-        Some(worst) if worst.status == CheckStatus::Passing => (CheckStatus::Passing, "All checks passing.".to_owned()),
-        Some(worst) => (worst.status, format!("Aliased check {:?} failing: {}", worst.name, worst.output)),
+
+    /// Returns the status and output of the alias check `alias_id`, which follows `service`. With an empty `service`,
+    /// only the checks of the node itself count.
+    pub(crate) fn status(&self, alias_id: &str, service: &str) -> (CheckStatus, String) {
+        let Self { name, node: NodeChecks { services, checks, .. }, positions } = self;
+        if service.is_empty() && services.is_empty() && checks.is_empty() {
+            return (
+                CheckStatus::Critical,
+                format!("Node {name} could not be found, or has no services and no checks"),
+            );
+        }
+        if !service.is_empty() && !services.contains(service) {
+            return (CheckStatus::Critical, format!("Service {service} could not be found on node {name}"));
+        }
+        let is_this_alias = |position: usize| name.is_empty() && checks[position].id == alias_id;
+        let worst_of = |owner: &str| positions.get(owner)?.iter().copied().rfind(|position| !is_this_alias(*position));
+        match worst_of(service).max(worst_of("")).map(|position| &checks[position]) {
+            None => (CheckStatus::Passing, "No checks found.".to_owned()),
+            Some(worst) if worst.status == CheckStatus::Passing => {
+                (CheckStatus::Passing, "All checks passing.".to_owned())
+            }
+            Some(worst) => (worst.status, format!("Aliased check {:?} failing: {}", worst.name, worst.output)),
+        }
     }
 }
 
@@ -49,6 +83,7 @@ pub(crate) async fn read_node(backend: &Backend, node: &str, index: u64) -> Resu
     let checks = NodeChecks {
         services: found.services.iter().map(|service| service.fields.id.clone()).collect(),
         checks: found.checks.iter().map(|check| check.fields.clone()).collect(),
+        unprobed: BTreeSet::new(),
     };
     Ok((reply.index, checks))
 }
@@ -57,6 +92,14 @@ pub(crate) async fn read_node(backend: &Backend, node: &str, index: u64) -> Resu
 mod tests {
     use super::CheckStatus::{Critical, Passing, Warning};
     use super::*;
+
+    fn node(services: &[&str], checks: Vec<CheckFields>) -> NodeChecks {
+        NodeChecks { services: services.iter().map(|id| (*id).to_owned()).collect(), checks, ..NodeChecks::default() }
+    }
+
+    fn status(alias_id: &str, name: &str, service: &str, node: &NodeChecks) -> (CheckStatus, String) {
+        Ranking::new(name, node.clone()).status(alias_id, service)
+    }
 
     #[track_caller]
     fn check(given: &[(&str, &str, CheckStatus)], expected: (CheckStatus, &str)) {
@@ -68,7 +111,7 @@ mod tests {
             service_id: (*service).to_owned(),
             ..CheckFields::default()
         };
-        let checks = NodeChecks { services: vec!["w".to_owned()], checks: given.iter().map(made).collect() };
+        let checks = node(&["w"], given.iter().map(made).collect());
         let (status, output) = status("own", "", "w", &checks);
         assert_eq!((status, output.as_str()), expected, "{given:?}");
     }
@@ -80,6 +123,7 @@ mod tests {
         check(&[("a", "w", Warning), ("b", "w", Passing)], (Warning, "Aliased check \"n-a\" failing: why"));
         check(&[("a", "w", Warning), ("b", "", Critical)], (Critical, "Aliased check \"n-b\" failing: why"));
         check(&[("a", "other", Critical), ("own", "", Critical)], (Passing, "No checks found."));
+        check(&[("a", "w", Warning), ("own", "w", Critical)], (Warning, "Aliased check \"n-a\" failing: why"));
         let (status, output) = status("own", "two", "w", &NodeChecks::default());
         assert_eq!((status, output.as_str()), (Critical, "Service w could not be found on node two"));
     }
@@ -88,7 +132,7 @@ mod tests {
     fn two_aliases_of_a_node_do_not_keep_each_other_critical() {
         let other =
             CheckFields { id: "cache".to_owned(), kind: "alias".to_owned(), status: Critical, ..Default::default() };
-        let checks = NodeChecks { services: vec!["db".to_owned()], checks: vec![other] };
+        let checks = node(&["db"], vec![other]);
         assert_eq!(status("own", "", "db", &checks).0, Passing);
         assert_eq!(status("own", "two", "db", &checks).0, Critical);
     }
@@ -96,7 +140,7 @@ mod tests {
     #[test]
     fn an_alias_without_a_service_has_the_status_of_the_node() {
         let made = |service: &str, status| CheckFields { service_id: service.to_owned(), status, ..Default::default() };
-        let of = |checks| status("own", "two", "", &NodeChecks { services: Vec::new(), checks }).0;
+        let of = |checks| status("own", "two", "", &node(&[], checks)).0;
         assert_eq!(of(vec![made("", Passing), made("w", Critical)]), Passing);
         assert_eq!(of(vec![made("", Passing), made("", Critical)]), Critical);
         assert_eq!(of(Vec::new()), Critical);
