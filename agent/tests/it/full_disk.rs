@@ -11,7 +11,7 @@ use crate::support::{Agent, SmallDisk, eventually, own_address, scratch};
 
 /// The size of the test's values, of which a few fill a log segment of 64 MiB.
 const VALUE_BYTES: usize = 4 << 20;
-/// Space for one full log segment and a smaller one.
+/// Space for a first log segment that takes a few of these values.
 const DISK_MIB: u32 = 100;
 /// Space for everything that a cluster writes while this disk is full.
 const CLUSTER_DISK_MIB: u32 = 320;
@@ -36,10 +36,7 @@ fn launch(address: String, dir: &Path, mut arguments: Vec<String>, more: &[Strin
 fn a_server_on_a_full_disk_answers_reads_and_takes_writes_again_once_there_is_room() {
     let dir = scratch();
     let disk = SmallDisk::new(dir.path().join("disk"), DISK_MIB);
-    let arguments = arguments(dir.path(), &disk.path.join("data"), "one");
-    let mut agent = launch(own_address(), dir.path(), arguments, &["-bootstrap".to_owned()]);
-    agent.wait_for_http();
-    agent.wait_for_leader();
+    let mut agent = lone_server(dir.path(), &disk);
     assert_eq!(agent.put("/v1/kv/before", "1").body.trim(), "true");
     disk.fill();
     let mut written = 0;
@@ -126,11 +123,53 @@ fn a_leader_whose_disk_is_full_hands_over_and_catches_up_once_there_is_room() {
 #[ignore = "needs root"]
 fn a_new_server_names_the_space_that_its_log_needs() {
     let dir = scratch();
-    let disk = SmallDisk::new(dir.path().join("disk"), 40);
+    let disk = SmallDisk::new(dir.path().join("disk"), 1);
+    std::fs::write(disk.path.join("ballast"), vec![1; 900 << 10]).expect("a file");
     let arguments = arguments(dir.path(), &disk.path.join("data"), "one");
     let mut agent = launch(own_address(), dir.path(), arguments, &["-bootstrap".to_owned()]);
     let ended = agent.ended();
-    assert!(ended.code == Some(1) && ended.output.contains("takes 64 MiB of disk space"), "{ended:?}");
+    assert!(ended.code == Some(1) && ended.output.contains("takes 256 KiB of disk space"), "{ended:?}");
+}
+
+fn lone_server(dir: &Path, disk: &SmallDisk) -> Agent {
+    let agent = launch(own_address(), dir, arguments(dir, &disk.path.join("data"), "one"), &["-bootstrap".to_owned()]);
+    agent.wait_for_http();
+    agent.wait_for_leader();
+    agent
+}
+
+fn rewrite_key(agent: &Agent, value_bytes: usize, times: usize) {
+    let value = "v".repeat(value_bytes);
+    for write in 0..times {
+        let answer = agent.put("/v1/kv/key", &value);
+        assert_eq!(answer.body.trim(), "true", "write {write}: {answer:?}; log:\n{}", agent.log());
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_key_that_is_rewritten_does_not_fill_a_small_disk() {
+    for (disk_mib, value_bytes, times) in [(8, 15_000, 2_000), (100, 500_000, 600)] {
+        let dir = scratch();
+        let disk = SmallDisk::new(dir.path().join("disk"), disk_mib);
+        let mut agent = lone_server(dir.path(), &disk);
+        rewrite_key(&agent, value_bytes, times);
+        agent.put("/v1/kv/key", "last");
+        agent.stop(Signal::KILL);
+        agent.restart();
+        assert_eq!(agent.get("/v1/kv/key?raw").body, "last");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_server_whose_disk_was_filled_by_others_makes_room_in_its_log() {
+    let dir = scratch();
+    let disk = SmallDisk::new(dir.path().join("disk"), DISK_MIB);
+    let agent = lone_server(dir.path(), &disk);
+    rewrite_key(&agent, 100_000, 600);
+    disk.fill();
+    rewrite_key(&agent, 100_000, 1_500);
 }
 
 #[test]

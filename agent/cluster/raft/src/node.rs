@@ -55,8 +55,11 @@ use super::{
     send_notice,
 };
 
-/// Bytes of commands being replicated at once; further writers wait.
-const IN_FLIGHT_BYTES_MAX: u32 = 64 << 20;
+/// Bytes of commands being replicated at once; further writers wait. The log has to allocate this much ahead, and
+/// writes no more with one sync.
+const IN_FLIGHT_BYTES_MAX: u32 = 8 << 20;
+/// Writes wait this long after the disk has become full, since compaction or a new leader may help them.
+const FULL_DISK_GRACE: Duration = Duration::from_secs(2);
 
 /// A Raft server; clones share it.
 #[derive(Clone)]
@@ -265,7 +268,8 @@ impl Raft {
             if !inner.reconfiguration.has_lease() {
                 return Err(WriteError::NotLeader);
             }
-            let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
+            let size = command_size(&command);
+            let permit = inner.in_flight.acquire_many(size.min(IN_FLIGHT_BYTES_MAX)).await;
             let permit = permit.map_err(|_| WriteError::NotLeader)?;
             // A server in quarantine takes no writes, since a write's permission and outcome come from the leader's
             // state.
@@ -278,9 +282,7 @@ impl Raft {
                 return Err(WriteError::NoSpace(format!("{cause}; nothing was written")));
             }
             let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
-            if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
-                return Err(self.no_space(&reason));
-            }
+            self.until_space(u64::from(size).max(in_flight as u64)).await?;
             let restored_index = match command.bare() {
                 Command::Restore(
                     RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
@@ -318,7 +320,14 @@ impl Raft {
         })
     }
 
-    fn no_space(&self, NoSpace { reason, remedy }: &NoSpace) -> WriteError {
+    async fn until_space(&self, bytes: u64) -> Result<(), WriteError> {
+        let log = &self.inner.log;
+        let Err(full) = log.has_space(bytes, Duration::ZERO).await else { return Ok(()) };
+        let grace = (full.since + FULL_DISK_GRACE).since(clock::now());
+        log.has_space(bytes, grace).await.map_err(|full| self.no_space(&full))
+    }
+
+    fn no_space(&self, NoSpace { reason, remedy, .. }: &NoSpace) -> WriteError {
         if self.inner.state.borrow().role != Role::Leader {
             return WriteError::NotLeader;
         }

@@ -1,10 +1,12 @@
 //! Triggers snapshots, so that the log can be purged. As Consul: every `raft_snapshot_interval`, up to twice that, if
 //! `raft_snapshot_threshold` entries were applied since the last one. Beyond Consul, a log that grows fast gets one at
 //! once, which bounds it in memory and on disk. A snapshot that cannot be written is tried again.
+//! On a disk with little free space, it also takes snapshots and purges as `log::usage` decides.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use openraft::async_runtime::WatchReceiver as _;
 use rand::rngs::SmallRng;
@@ -14,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::OpenRaft;
-use super::log::LogStore;
+use super::log::{Coverage, LogStore};
 use super::snapshot::Snapshots;
 use crate::Retention;
 
@@ -27,6 +29,8 @@ const LOG_BYTES_MAX: u64 = 256 << 20;
 const LOG_BYTES_MAX_IN_MEMORY: u64 = 16 << 20;
 /// The shortest interval between two checks for a snapshot, however short the configured one is.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The pause before a snapshot that is to make room is triggered again, unless a segment was deleted meanwhile.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// When a snapshot is due.
 #[derive(Clone, Copy, Debug)]
@@ -76,11 +80,51 @@ impl Compaction {
     pub(crate) fn start(self, tasks: &Tasks) {
         let end = tasks.token();
         tasks.spawn("raft-snapshots", async move {
-            end.run_until_cancelled(self.run()).await;
+            end.run_until_cancelled(async { tokio::join!(self.run(), self.make_room()) }).await;
         });
     }
 
-    async fn run(self) {
+    /// Keeps the log smaller than the free space of its disk, until Raft has stopped. This overrides `trailing_logs`,
+    /// and the reach of the log to the older snapshot.
+    async fn make_room(&self) {
+        let mut usages = self.log.usage();
+        let mut state = self.state.clone();
+        let mut purged = None;
+        let mut last_attempt = None;
+        loop {
+            let usage = usages.borrow_and_update().clone();
+            let (snapshot, applied) = self.progress();
+            // An error of a trigger says that Raft has stopped, which `state` shows next.
+            if let Some(upto) = usage.purge_point(snapshot).filter(|upto| Some(*upto) > purged) {
+                purged = Some(upto);
+                let _ = self.core.trigger().purge_log(upto).await;
+            }
+            let attempt = (snapshot.last, usage.oldest());
+            let is_repeated = last_attempt.is_some_and(|(last, until)| last == attempt && clock::now() < until);
+            if usage.is_snapshot_due(snapshot, applied) && !is_repeated {
+                last_attempt = Some((attempt, clock::now() + RETRY_INTERVAL));
+                let _ = self.core.trigger().snapshot().await;
+            }
+            let changed = tokio::select! {
+                biased;
+                changed = state.changed() => changed,
+                changed = usages.changed() => changed,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The newest snapshot and the last applied index. They are openraft's, since `state` lags behind fast writes.
+    fn progress(&self) -> (Coverage, Option<u64>) {
+        let bytes = self.snapshots.newest().map_or(0, |body| body.size());
+        let metrics = self.core.metrics();
+        let metrics = metrics.borrow_watched();
+        (Coverage { last: metrics.snapshot.map(|id| id.index), bytes }, metrics.last_applied.map(|id| id.index))
+    }
+
+    async fn run(&self) {
         let mut retention = self.retention.clone();
         loop {
             let current = *retention.borrow_and_update();
@@ -118,13 +162,12 @@ impl Compaction {
     }
 
     fn growth(&self, state: &RaftState) -> Growth {
-        // openraft's own index is read too, since the one in `state` may lag behind a snapshot that was just installed.
-        let latest = self.core.metrics().borrow_watched().snapshot.as_ref().map_or(0, |id| id.index + 1);
-        let from = state.snapshot.max(latest);
+        let (snapshot, _) = self.progress();
+        let from = state.snapshot.max(snapshot.last.map_or(0, |last| last + 1));
         Growth {
             entries: state.applied.saturating_sub(from),
             log_bytes: self.log.bytes_from(from),
-            snapshot_bytes: self.snapshots.newest().map_or(0, |body| body.size()),
+            snapshot_bytes: snapshot.bytes,
         }
     }
 }

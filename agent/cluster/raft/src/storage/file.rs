@@ -32,6 +32,10 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn sync(&self) -> io::Result<()>;
     /// The directory's path, for messages.
     fn place(&self) -> String;
+    /// The free space of the file system, if it reports any size. A quota may allow less.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file. It can still be read after its name is removed.
@@ -133,6 +137,11 @@ impl Disk for RealDisk {
 
     fn place(&self) -> String {
         self.dir.display().to_string()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(&self.dir).ok()?;
+        (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 }
 

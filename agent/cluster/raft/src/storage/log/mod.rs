@@ -1,6 +1,6 @@
 //! openraft's log storage: entries, votes and the committed position as one chain of frames in preallocated segments,
 //! written by one thread with group commit.
-//! `recover` opens a log, `state` is the running log, `sync` writes it. `frame` and `index` are pure.
+//! `recover` opens a log, `state` is the running log, `sync` writes it. `frame`, `index` and `usage` are pure.
 
 #[cfg(test)]
 mod crash_tests;
@@ -16,6 +16,7 @@ mod state;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::fmt::Debug;
 use std::io;
@@ -36,12 +37,14 @@ use self::frame::{FRAME_BYTES, FrameHeader, Kind};
 pub(crate) use self::recover::{RecoverError, describe_missing};
 use self::state::{EntryLocation, State, Waiter};
 pub(crate) use self::sync::SLOW_AFTER;
+pub(crate) use self::usage::Coverage;
+use self::usage::Usage;
 use super::file::{Disk, read_exact_at};
 use super::record;
 use crate::latency::Latency;
 use crate::types::{Config, Entry, LogId, Payload, Stamp, Vote};
 
-/// The size of a segment on a real disk.
+/// The size of a segment on a disk with much free space.
 pub(crate) const SEGMENT_BYTES: u64 = 64 << 20;
 /// The size of a segment in memory, where small ones are freed sooner.
 pub(crate) const SEGMENT_BYTES_IN_MEMORY: u64 = 1 << 20;
@@ -72,10 +75,13 @@ pub(crate) struct NoSpace {
     pub(crate) reason: Arc<str>,
     /// The next step for the operator.
     pub(crate) remedy: &'static str,
+    /// When the log first could not grow.
+    pub(crate) since: Moment,
 }
 
 struct Shared {
     disk: Arc<dyn Disk>,
+    segment_bytes_max: u64,
     state: Mutex<State>,
     /// Wakes the sync thread.
     wakeup: Condvar,
@@ -85,6 +91,7 @@ struct Shared {
     appended: Notify,
     /// Why the log cannot grow; none while it can.
     no_space: watch::Sender<Option<NoSpace>>,
+    usage: watch::Sender<Usage>,
     /// The start of the disk operation in progress.
     busy_since: watch::Sender<Option<Moment>>,
     /// The times of the latest disk operations.
@@ -144,19 +151,22 @@ impl LogStore {
     /// [`LogStore::close`]. Also returns how many bytes of an unsynced tail were cut off.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
-        segment_bytes: u64,
+        segment_bytes_max: u64,
         is_expected: bool,
         on_failure: OnFailure,
     ) -> Result<(Self, u64), RecoverError> {
-        let recovered = recover::recover(&*disk, segment_bytes, is_expected)?;
+        let recovered = recover::recover(&*disk, segment_bytes_max, is_expected)?;
+        let segment_bytes = segment::preferred_size(disk.free_bytes(), segment_bytes_max);
         let cut_bytes = recovered.as_ref().map_or(0, |r| r.cut_bytes);
         let shared = Arc::new(Shared {
             disk,
+            segment_bytes_max,
             state: Mutex::new(State::new(recovered, segment_bytes)),
             wakeup: Condvar::new(),
             progress: Notify::new(),
             appended: Notify::new(),
             no_space: watch::Sender::new(None),
+            usage: watch::Sender::default(),
             busy_since: watch::Sender::new(None),
             latency: Mutex::default(),
             on_failure,
@@ -172,6 +182,11 @@ impl LogStore {
     /// Why the log cannot grow; none while it can.
     pub(crate) fn no_space(&self) -> watch::Receiver<Option<NoSpace>> {
         self.shared.no_space.subscribe()
+    }
+
+    /// The log's use of its disk. It is measured when the log's files change, and each second while they are written.
+    pub(crate) fn usage(&self) -> watch::Receiver<Usage> {
+        self.shared.usage.subscribe()
     }
 
     /// The start of the disk operation in progress.

@@ -13,7 +13,7 @@ use shared_time::WallTime;
 
 use super::frame::{self, Cursor, FRAME_BYTES, FrameHeader, HEAD_BYTES, Head, HeadError, Kind};
 use super::index::{EntryIndex, OutOfOrder, Slot};
-use super::segment::{Segment, smaller_sizes};
+use super::segment::{self, Segment, TAIL_BYTES};
 use crate::storage::file::{Disk, File, read_exact_at};
 use crate::storage::record;
 use crate::types::LogId;
@@ -51,8 +51,8 @@ enum FrameError {
     OutOfOrder(#[from] OutOfOrder),
 }
 
-/// Returns the log on `disk`, or none when there is no log yet, which is damage if one `is_expected`. Its segments have
-/// at least `segment_bytes`, or one of the smaller sizes if the disk had little space.
+/// Returns the log on `disk`, or none when there is no log yet, which is damage if one `is_expected`. `segment_bytes` is the
+/// size of a segment on a large disk.
 pub(crate) fn recover(
     disk: &dyn Disk,
     segment_bytes: u64,
@@ -152,13 +152,14 @@ impl Scan<'_> {
 
     /// The error for a segment that is too short. A segment has its full size before its first frame is written, so
     /// something else has truncated the file.
-    fn cut_short(&self, number: u64, offset: u64, size: u64, whole: u64) -> RecoverError {
+    fn cut_short(&self, number: u64, offset: u64, size: u64, frame_bytes: u64) -> RecoverError {
         let name = frame::segment_name(number);
         let place = self.disk.place();
+        let whole = (offset + frame_bytes + TAIL_BYTES).next_multiple_of(segment::BYTES_MIN.min(self.segment_bytes));
         RecoverError::Damaged(format!(
-            "the Raft log in {place} was truncated: {name} had {whole} bytes and has {size}, and the data after byte \
-             {offset} is lost, which may be acknowledged writes; nothing was changed. {WHAT_TO_DO}. A server without \
-             others can continue without the lost data after: truncate -s {whole} {place}/{name}"
+            "the Raft log in {place} was truncated: {name} has only {size} bytes, and the data after byte {offset} is \
+             lost, which may be acknowledged writes; nothing was changed. {WHAT_TO_DO}. A server without others can \
+             continue without the lost data after: truncate -s {whole} {place}/{name}"
         ))
     }
 
@@ -264,8 +265,8 @@ impl Scan<'_> {
         if offset == HEAD_BYTES as u64 {
             return Ok(End::Empty);
         }
-        if let Some(whole) = window.ends_early(chain.prev, offset, self.segment_bytes)? {
-            return Err(self.cut_short(head.number, offset, window.size, whole));
+        if let Some(frame_bytes) = window.ends_early(chain.prev, offset, self.segment_bytes)? {
+            return Err(self.cut_short(head.number, offset, window.size, frame_bytes));
         }
         Ok(if end == offset { End::Complete } else { End::Torn })
     }
@@ -397,7 +398,7 @@ impl Window {
         Ok(bytes.filter(|bytes| header.matches(salt, base + offset, bytes)).map(|bytes| (header, bytes)))
     }
 
-    /// Detects a truncated file, and returns the least size that the file must have had. A file counts as truncated if
+    /// Detects a truncated file, and returns the least size of the frame that was cut. A file counts as truncated if
     /// it ends inside the frame at `offset`, whose predecessor has the checksum `prev`, or so soon after `offset` that
     /// a frame may have begun there.
     fn ends_early(&mut self, prev: u32, offset: u64, segment_bytes: u64) -> io::Result<Option<u64>> {
@@ -405,12 +406,13 @@ impl Window {
         if let Some(head) = self.get(offset, FRAME_BYTES)? {
             let header = head.first_chunk().and_then(|head| FrameHeader::read(head, u64::MAX));
             let header = header.filter(|header| header.prev == prev && header.size() > rest);
-            return Ok(header.map(|header| segment_bytes.max(offset + header.size())));
+            return Ok(header.map(|header| header.size()));
         }
-        let is_whole = self.size >= segment_bytes || smaller_sizes(segment_bytes).any(|size| size == self.size);
+        // Releases before 0.7.0 filled a segment to its last byte, and wrote only these sizes.
+        let is_whole = self.size >= segment_bytes || (1..=4).any(|halvings| self.size == segment_bytes >> halvings);
         // A frame's 13th byte is its kind, which is never zero.
         let is_short = !is_whole && (rest < 16 || data_end(&*self.file, offset, self.size)? > offset);
-        Ok(is_short.then_some(segment_bytes))
+        Ok(is_short.then_some(FRAME_BYTES as u64))
     }
 
     /// Finds a valid frame between `offset` and `end` which proves that the bytes at `offset` had been synced.

@@ -9,7 +9,7 @@ use openraft::storage::RaftLogStorageExt as _;
 use super::tests::{SMALL_SEGMENT_BYTES, indexes, set};
 use super::*;
 use crate::storage::crash_disk::CrashDisk;
-use crate::storage::file::RealDisk;
+use crate::storage::file::{MemoryDisk, RealDisk};
 use crate::types::{ServerId, Vote};
 
 fn open(disk: Arc<dyn Disk>) -> Result<LogStore, RecoverError> {
@@ -82,6 +82,36 @@ async fn closing_a_log_does_not_wait_for_a_full_disk() {
     appended.await.expect_err("it has no space");
     log.close().await;
     assert!(reason.lock().contains("a small disk"));
+}
+
+#[tokio::test]
+async fn a_full_disk_shows_in_the_usage_and_a_purge_to_its_point_deletes_segments() {
+    let disk = CrashDisk::new(1);
+    let dir = disk.dir("a small disk", "log");
+    let mut log = open(Arc::clone(&dir) as _).expect("a log");
+    log.blocking_append((0..100).map(|index| set(1, index, 40)).collect::<Vec<_>>()).await.expect("appended");
+    disk.harm(|faults| faults.full = true);
+    let applied = Some(fill(&mut log, 100).await - 1);
+    let usage = log.usage().borrow().clone();
+    assert!(usage.is_snapshot_due(Coverage { last: None, bytes: 0 }, applied));
+    let upto = usage.purge_point(Coverage { last: applied, bytes: 0 }).expect("something to purge");
+    let files = dir.list().expect("names").len();
+    log.purge_now(LogId::new_term_index(1, upto)).await.expect("purged");
+    assert!(dir.list().expect("names").len() <= files.div_ceil(2));
+    log.close().await;
+}
+
+/// A segment of any size must not look truncated, also to earlier releases, which apply the same rule.
+#[tokio::test]
+async fn a_log_opens_wherever_its_entries_end_in_a_small_segment() {
+    for bytes in 3_600..4_000 {
+        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
+        let mut log = open(Arc::clone(&disk)).expect("a log");
+        log.blocking_append([set(1, 0, bytes)]).await.expect("appended");
+        log.close().await;
+        let recovered = recover::recover(&*disk, SEGMENT_BYTES, true).expect("opens").expect("is there");
+        assert_eq!(recovered.index.next(), 1);
+    }
 }
 
 /// The power fails right after a truncation returned, and before anything else is written.

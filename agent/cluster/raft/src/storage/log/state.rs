@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 use super::frame::{self, Cursor, FRAME_BYTES, Frame, HEAD_BYTES, Head, Kind};
 use super::index::{EntryIndex, Slot};
 use super::recover::Recovered;
-use super::segment::{Segment, smaller_sizes};
+use super::segment::{self, Segment, TAIL_BYTES};
+use super::usage::{Sealed, Usage};
 use crate::storage::file::File;
 use crate::storage::record;
 use crate::types::{Config, Entry, LogId, Stamp, Vote};
@@ -21,9 +22,6 @@ use crate::types::{Config, Entry, LogId, Stamp, Vote};
 /// Encoded bytes of recent entries that are kept decoded, for the state machine and replication, which read them at
 /// once.
 const CACHE_BYTES_MAX: u64 = 2 << 20;
-/// Bytes of the last segment that entries leave free while there is no next one. They are for votes and other small
-/// frames: enough for thousands of elections on a full disk.
-const RESERVE_BYTES: u64 = 1 << 20;
 
 /// A step of the sync thread. The order matters.
 pub(super) enum DiskStep {
@@ -56,7 +54,8 @@ pub(super) struct State {
     pub(super) index: EntryIndex,
     pub(super) segments: VecDeque<Segment>,
     pub(super) chain: Cursor,
-    segment_bytes: u64,
+    /// The preferred size of a new segment, which follows the free space.
+    pub(super) segment_bytes: u64,
     /// Size of the next segment if it is allocated already, else 0.
     pub(super) next_bytes: u64,
     /// The largest append that waits for space.
@@ -138,30 +137,31 @@ impl State {
         self.chain.position
     }
 
-    fn reserve(&self) -> u64 {
-        RESERVE_BYTES.min(self.segment_bytes / 4)
-    }
-
     /// Whether entries of `bytes` fit into the last or the next segment as they are allocated.
     pub(super) fn fits(&self, bytes: u64) -> bool {
-        let rest = self.segments.back().map_or(0, |s| (s.base + s.size).saturating_sub(self.chain.position));
-        !self.is_unallocated
-            && !self.is_out_of_space
-            && bytes.saturating_add(self.reserve()) <= rest.max(self.next_bytes)
+        let room = |last: &Segment| (last.base + last.size - segment::reserve(last.size)).saturating_sub(self.end());
+        let room_in_last = self.segments.back().map_or(0, room);
+        let room_in_next = self.next_bytes - segment::reserve(self.next_bytes);
+        !self.is_unallocated && !self.is_out_of_space && bytes <= room_in_last.max(room_in_next)
     }
 
-    /// The possible sizes of the next segment, the best first, if it is time to allocate it.
-    pub(super) fn next_segment_sizes(&self) -> Option<Vec<u64>> {
-        let ahead = if self.next_bytes == 0 { self.segment_bytes / 4 } else { 0 };
+    /// Whether it is time to allocate the next segment.
+    pub(super) fn needs_next_segment(&self) -> bool {
         // No further file is allocated while the last segment has no file, since that segment may still take the file
         // that was allocated ahead.
-        let is_last_there = self.segments.back().is_some_and(|segment| segment.file.is_some());
-        if !is_last_there || self.fits(self.requested_bytes.max(ahead)) {
-            return None;
-        }
-        let least = self.requested_bytes + self.reserve();
-        let smaller = smaller_sizes(self.segment_bytes).filter(|size| *size >= least);
-        Some(std::iter::once(self.segment_bytes.max(least)).chain(smaller).collect())
+        let Some(last) = self.segments.back().filter(|last| last.file.is_some()) else { return false };
+        let ahead = if self.next_bytes == 0 { last.size / 4 } else { 0 };
+        !self.fits(self.requested_bytes.max(ahead))
+    }
+
+    pub(super) fn usage(&self, free_bytes: Option<u64>) -> Usage {
+        // A segment whose entries were purged while it was the last one is deleted by the next purge.
+        let unpurged = self.index.purged().map_or(0, |id| id.index + 1);
+        let seal = |segment: &Segment| Sealed { bytes: segment.size, last: segment.last.unwrap_or(0).max(unpurged) };
+        let mut sealed: Vec<Sealed> = self.segments.iter().map(seal).collect();
+        sealed.pop();
+        let log_bytes = self.segments.iter().map(|segment| segment.size).sum::<u64>() + self.next_bytes;
+        Usage { free_bytes, log_bytes, sealed }
     }
 
     pub(super) fn append(&mut self, entry: Entry) -> io::Result<()> {
@@ -262,7 +262,7 @@ impl State {
     /// Appends a frame, in a new segment if it does not fit, and returns its position.
     fn append_frame(&mut self, kind: Kind, term: u64, index: u64, payload: &[u8]) -> u64 {
         let size = frame::frame_bytes(payload.len());
-        if self.segments.back().is_none_or(|s| self.chain.position + size > s.base + s.size) {
+        if self.segments.back().is_none_or(|s| self.chain.position + size + TAIL_BYTES > s.base + s.size) {
             self.start_segment(size);
         }
         self.push_frame(kind, term, index, payload)
@@ -291,7 +291,7 @@ impl State {
             number: self.segments.back().map_or(1, |s| s.number + 1),
             base: self.chain.position,
         };
-        let least = HEAD_BYTES as u64 + frame::frame_bytes(carried.len()) + size;
+        let least = HEAD_BYTES as u64 + frame::frame_bytes(carried.len()) + size + TAIL_BYTES;
         self.is_unallocated = self.next_bytes < least;
         let bytes = if self.is_unallocated { self.segment_bytes.max(least) } else { self.next_bytes };
         self.next_bytes = 0;

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use shared_time::Moment;
 
 use super::state::{DiskStep, State, Waiter};
-use super::{NoSpace, Shared, frame};
+use super::{NoSpace, Shared, frame, segment};
 use crate::storage::failed_disk_advice;
 use crate::storage::file::{File, is_no_space};
 
@@ -27,6 +27,8 @@ const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 
 /// The pause between two attempts to write to a full disk.
 const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the free space is measured while the log is written, since other files change it too.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation that takes this long is logged.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// The most bytes that are written and synced at once. A longer write is split, and each piece counts as a disk
@@ -163,7 +165,7 @@ pub(super) fn write_first(shared: &Shared) -> io::Result<()> {
         Ok(()) => {}
         Err(BatchError::Broken(error)) => return Err(error),
         Err(BatchError::NoSpace(error)) => {
-            let text = format!("a new log takes {} MiB of disk space, make room for it: {error}", bytes >> 20);
+            let text = format!("a new log takes {} KiB of disk space, make room for it: {error}", bytes >> 10);
             return Err(io::Error::new(error.kind(), text));
         }
     }
@@ -259,14 +261,16 @@ struct Writer<'a> {
     file: Option<(u64, Arc<dyn File>)>,
     /// The allocated next segment, with its size.
     next: Option<(Arc<dyn File>, u64)>,
-    /// When the disk last had no space; none once it has space again.
+    /// When the disk last had no space; none once it has space again, or a segment was deleted.
     no_space_at: Option<Moment>,
+    /// When the usage was published; none if the log's files have changed since.
+    measured_at: Option<Moment>,
 }
 
 impl<'a> Writer<'a> {
     fn new(shared: &'a Shared) -> Self {
         let sync_time = metrics::histogram!("quorate.raft.sync");
-        Self { shared, sync_time, file: None, next: None, no_space_at: None }
+        Self { shared, sync_time, file: None, next: None, no_space_at: None, measured_at: None }
     }
 
     fn write(&mut self, batch: &mut Batch) -> Result<(), BatchError> {
@@ -299,9 +303,23 @@ impl<'a> Writer<'a> {
                 // Each removal is synced before the next, so that the remaining segments are consecutive after any
                 // crash.
                 self.shared.disk.sync()?;
+                self.no_space_at = None;
+                self.measured_at = None;
             }
         }
+        if self.measured_at.is_none_or(|at| clock::now().since(at) >= MEASURE_INTERVAL) {
+            self.publish_usage(self.shared.disk.free_bytes());
+        }
         Ok(())
+    }
+
+    fn publish_usage(&mut self, free_bytes: Option<u64>) {
+        let mut state = lock(self.shared);
+        state.segment_bytes = segment::preferred_size(free_bytes, self.shared.segment_bytes_max);
+        let usage = state.usage(free_bytes);
+        drop(state);
+        self.shared.usage.send_replace(usage);
+        self.measured_at = Some(clock::now());
     }
 
     /// Writes zeros behind frames that have crossed a multiple of [`ZEROED_BYTES`], up to the next multiple.
@@ -333,6 +351,7 @@ impl<'a> Writer<'a> {
         self.shared.disk.sync()?;
         busy.renew();
         self.next = None;
+        self.measured_at = None;
         let mut state = lock(self.shared);
         state.is_unallocated = false;
         if let Some(segment) = state.segments.iter_mut().find(|s| s.number == number) {
@@ -357,16 +376,20 @@ impl<'a> Writer<'a> {
         Ok(file)
     }
 
-    /// Allocates the next segment with the first of `sizes` that there is space for.
-    fn allocate_largest(&mut self, sizes: &[u64]) -> io::Result<u64> {
+    /// Allocates the next segment for entries of `entry_bytes`, with the best size that there is space for.
+    fn allocate_next(&mut self, entry_bytes: u64) -> io::Result<()> {
         let _busy = Busy::begin(self.shared);
+        let preferred = segment::preferred_size(self.shared.disk.free_bytes(), self.shared.segment_bytes_max);
         let mut allocated = Err(io::ErrorKind::StorageFull.into());
-        for size in sizes {
-            allocated = self.allocate(*size).map(|_| *size);
+        for size in segment::sizes(preferred, entry_bytes) {
+            allocated = self.allocate(size).map(|_| lock(self.shared).next_bytes = size);
             if allocated.is_ok() {
                 break;
             }
         }
+        // The error counts more than the reported free space, which does not show a quota.
+        let is_full = allocated.as_ref().is_err_and(is_no_space);
+        self.publish_usage(if is_full { Some(0) } else { self.shared.disk.free_bytes() });
         allocated
     }
 
@@ -375,23 +398,21 @@ impl<'a> Writer<'a> {
         if self.no_space_at.is_some_and(|at| clock::now().since(at) < SPACE_RETRY_INTERVAL) {
             return;
         }
-        let (sizes, is_awaited) = {
+        let (is_due, requested_bytes) = {
             let mut state = lock(self.shared);
-            (state.next_segment_sizes(), std::mem::take(&mut state.requested_bytes) > 0)
+            (state.needs_next_segment(), std::mem::take(&mut state.requested_bytes))
         };
-        if let Some(sizes) = sizes {
-            match self.allocate_largest(&sizes) {
-                Ok(size) => lock(self.shared).next_bytes = size,
-                Err(error) => return self.report_no_space(&error),
-            }
+        if is_due && let Err(error) = self.allocate_next(requested_bytes) {
+            return self.report_no_space(&error);
         }
-        let had_no_space = self.no_space_at.take().is_some();
+        self.no_space_at = None;
+        let had_no_space = self.shared.no_space.borrow().is_some();
         if had_no_space {
             self.shared.no_space.send_replace(None);
             let place = self.shared.disk.place();
             tracing::info!(target: "agent.server.raft", path = %place, "there is space for the Raft log again");
         }
-        if is_awaited || had_no_space {
+        if requested_bytes > 0 || had_no_space {
             self.shared.progress.notify_waiters();
         }
     }
@@ -405,10 +426,13 @@ impl<'a> Writer<'a> {
             _ => ("no new file", "check that disk"),
         };
         let reason = format!("{cause} for the Raft log in {place}: {error}");
-        if self.no_space_at.replace(clock::now()).is_none() {
+        self.no_space_at = Some(clock::now());
+        let since = self.shared.no_space.borrow().as_ref().map(|earlier| earlier.since);
+        if since.is_none() {
             tracing::error!(target: "agent.server.raft", "{reason}; this server takes only writes that still fit: {remedy}");
         }
-        self.shared.no_space.send_replace(Some(NoSpace { reason: reason.into(), remedy }));
+        let since = since.unwrap_or_else(clock::now);
+        self.shared.no_space.send_replace(Some(NoSpace { reason: reason.into(), remedy, since }));
         self.shared.progress.notify_waiters();
     }
 
