@@ -33,7 +33,7 @@ const CHUNKS_AHEAD: usize = 2;
 /// A reader that has requested no chunk for this long counts as gone.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// The most snapshots that are read at the same time. Each keeps its view of the state in memory.
-const EXPORTS_MAX: usize = 8;
+const EXPORTS_MAX: usize = 64;
 
 /// A chunk of an archive, or `None` at the end of the archive.
 type Chunk = Result<Option<Bytes>, ExportError>;
