@@ -102,6 +102,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let (user_told, user_events) = mpsc::channel(NOTICES_MAX);
     let (local_notices, from_local) = mpsc::channel(STATE_NOTICES_MAX);
     let stream = tasks.child();
+    stream.spawn_until_end("log throttle", start.logs.clone().run_throttle());
     let logs = start.logs.clone();
     let sources = Sources { members, raft: raft_events, agent: from_agent, user: user_events, local: from_local, logs };
     stream.spawn("events", pump::run(bus.clone(), sources, stream.token()));

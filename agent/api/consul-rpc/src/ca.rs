@@ -1,12 +1,8 @@
 //! The RPC methods of the CA other than plain reads, and `auto_encrypt`, which Quorate's clients use too.
 
-use std::time::Duration;
-
 use agent_backend::ReadOptions;
 use agent_backend::operations::ca::{SignIntermediate, SignLeaf};
 use agent_rpc::msgpack::{StructWriter, encode};
-use agent_runtime::log_throttle::LogThrottle;
-use agent_runtime::scope::PerAgent;
 use agent_tls::ca::Request;
 use serde::Deserialize;
 use shared_api::ca::Configuration;
@@ -61,13 +57,8 @@ pub(super) fn wrong_datacenter(context: &Context, incoming: &Incoming) -> Method
     ))
 }
 
-/// Logs a refused request so that the doctor, which seldom reaches the client itself, can find it. Logs at most once a
-/// second, because anybody can send such requests.
+/// Logs a refused request so that the doctor, which seldom reaches the client itself, can find it.
 fn log_refusal(request: &str, error: &agent_backend::Error) {
-    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-    if !THROTTLE.admits_every(Duration::from_secs(1)) {
-        return;
-    }
     let node = Request::parse(request, "").map(|it| format!("{:.128}", it.subject.name)).unwrap_or_default();
     let error = format!("{:.512}", error.to_string());
     tracing::warn!(target: "agent.server.connect", node, error, "refused the certificate request of a client");

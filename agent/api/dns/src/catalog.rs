@@ -9,7 +9,6 @@ use agent_backend::{Backend, Call, ETag, Error, LazyAnswer, ReadOptions, Reply, 
 use agent_cache::{AgentCache, Cached};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
-use agent_runtime::log_throttle::LogThrottle;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use shared_api::conditions::Kind;
@@ -28,19 +27,13 @@ const DATACENTERS_AGE_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Catalog {
     cache: ServiceCache,
     pub(super) agent_cache: AgentCache,
-    denial_log: LogThrottle,
     /// The last list of datacenters, and the time until which it is reused.
     datacenters: Mutex<(Vec<String>, Moment)>,
 }
 
 impl Catalog {
     pub(super) fn new(is_server: bool, agent_cache: AgentCache) -> Self {
-        Self {
-            cache: ServiceCache::new(is_server),
-            agent_cache,
-            denial_log: LogThrottle::new(),
-            datacenters: Mutex::default(),
-        }
+        Self { cache: ServiceCache::new(is_server), agent_cache, datacenters: Mutex::default() }
     }
 
     /// While the servers do not answer, their last list counts.
@@ -114,9 +107,7 @@ impl Catalog {
     /// so only this agent can tell the difference.
     fn log_denial(&self, service: &str) {
         metrics::counter!("quorate.dns.denied").increment(1);
-        if self.denial_log.admits() {
-            tracing::warn!(name: EXPLAINED, target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
-        }
+        tracing::warn!(name: EXPLAINED, target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
     }
 }
 

@@ -14,7 +14,6 @@ use agent_cache::{AgentCache, CacheControl};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
-use agent_runtime::log_throttle::LogThrottle;
 use agent_store::SERVER_SERVICE;
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
@@ -70,7 +69,6 @@ pub(super) struct Responder {
     catalog: Catalog,
     pub(super) counters: Counters,
     seed: u64,
-    alias_loop_log: LogThrottle,
     /// Response times, under Consul's names.
     domain_query: Histogram,
     ptr_query: Histogram,
@@ -111,7 +109,6 @@ impl Responder {
             connections: Semaphore::new(connections_max()),
             counters: Counters::default(),
             seed: SmallRng::from_os_rng().next_u64(),
-            alias_loop_log: LogThrottle::new(),
             domain_query: metrics::histogram!("consul.dns.domain_query"),
             ptr_query: metrics::histogram!("consul.dns.ptr_query"),
         }
@@ -448,7 +445,7 @@ impl Responder {
             let is_local = self.zone.contains(name);
             let is_resolvable = if is_local { depth > 0 } else { live.has_recursors() };
             let is_loop = is_local && !is_resolvable;
-            if is_loop && live.is_for_client && self.alias_loop_log.admits() {
+            if is_loop && live.is_for_client {
                 tracing::error!(target: "agent.dns", name, "Infinite recursion detected for name, won't perform any CNAME resolution");
             }
             if is_resolvable {

@@ -4,8 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_backend::Backend;
-use agent_runtime::log_throttle::LogThrottle;
-use agent_runtime::scope::PerAgent;
 
 use super::answer::AnswerConfig;
 use super::recursor::Recursors;
@@ -47,8 +45,7 @@ impl LiveSettings {
     pub(super) fn allows_age(&self, last_contact_ms: u64) -> bool {
         let age = Duration::from_millis(last_contact_ms);
         let is_allowed = age <= self.max_stale;
-        static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-        if self.is_for_client && !is_allowed && THROTTLE.admits() {
+        if self.is_for_client && !is_allowed {
             tracing::warn!(target: "agent.dns", "Query results too stale, re-requesting");
         }
         if self.is_for_client && is_allowed && age > STALE_AGE {

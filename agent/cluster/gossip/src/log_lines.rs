@@ -5,8 +5,6 @@ use std::path::Path;
 
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::exhaustion;
-use agent_runtime::log_throttle::LogThrottle;
-use agent_runtime::scope::PerAgent;
 use agent_swim::admission::Rejection;
 use agent_swim::key_query::KeyAction;
 use agent_swim::{LogEvent, Notice, PushPullError};
@@ -233,10 +231,7 @@ pub(super) fn stream_not_decrypted(scope: Scope, from: SocketAddr, error: Decryp
 }
 
 pub(super) fn invalid_message(scope: Scope, from: SocketAddr, reason: &str) {
-    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-    if THROTTLE.admits() {
-        line!(scope, memberlist, error, "memberlist: discarding an invalid message: {reason} from={from}");
-    }
+    line!(scope, memberlist, error, "memberlist: discarding an invalid message: {reason} from={from}");
 }
 
 pub(super) fn join_failed(scope: Scope, text: &str) {

@@ -9,7 +9,6 @@ pub mod clock;
 pub mod conditions;
 pub mod connection_limit;
 pub mod exhaustion;
-pub mod log_throttle;
 pub mod output_tail;
 pub mod resolver;
 pub mod scope;

@@ -20,8 +20,6 @@ use tokio::time::sleep;
 
 use crate::conditions::EXPLAINED;
 use crate::exhaustion;
-use crate::log_throttle::LogThrottle;
-use crate::scope::PerAgent;
 
 /// Connections that wait to be accepted. Equal to the default of `net.core.somaxconn`.
 const BACKLOG: i32 = 4_096;
@@ -130,10 +128,6 @@ pub async fn pause_after_failed_accept(address: &str, error: &io::Error) {
 }
 
 fn log_accept_failure(address: &str, error: &io::Error) {
-    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-    if !THROTTLE.admits() {
-        return;
-    }
     let text = "cannot accept connections, retrying";
     if exhaustion::lacks_descriptor(error) {
         tracing::warn!(name: EXPLAINED, target: "agent", address, %error, "{text}");

@@ -5,8 +5,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_runtime::conditions::{self, EXPLAINED};
-use agent_runtime::log_throttle::LogThrottle;
-use agent_runtime::scope::PerAgent;
 use rustls::{Error, InvalidMessage, PeerIncompatible};
 use shared_api::conditions::Kind;
 use shared_x509::{explain_alert, explain_certificate};
@@ -23,8 +21,6 @@ pub const HANDSHAKE: u8 = 0x16;
 const NO_CERTIFICATE: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 112];
 /// Bytes of a client's greeting that are read before a refusal.
 const GREETING_BYTES_MAX: usize = 16 << 10;
-/// Shortest time between two log lines about failed handshakes, for all ports together.
-const LOG_PAUSE: Duration = Duration::from_secs(1);
 /// How long a failed handshake stays a condition. An agent that still needs its peer tries again within this time.
 const FAILURE_TIME: Duration = Duration::from_secs(45);
 
@@ -89,18 +85,14 @@ pub fn report_success(peer: SocketAddr) {
     conditions::clear(Kind::Tls, &peer.ip().to_string());
 }
 
-/// Counts a refused connection and logs the reason, at most once a second.
+/// Counts a refused connection and logs the reason.
 pub fn log_failure(purpose: Purpose, peer: SocketAddr, error: &str) {
     log(purpose, peer, error, false);
 }
 
 fn log(purpose: Purpose, peer: SocketAddr, error: &str, is_explained: bool) {
-    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
     let port = purpose.name();
     metrics::counter!("quorate.tls.handshakes_failed", "port" => port).increment(1);
-    if !THROTTLE.admits_every(LOG_PAUSE) {
-        return;
-    }
     if is_explained {
         tracing::warn!(name: EXPLAINED, target: "agent.tls", port, from = %peer, error, "TLS handshake failed");
     } else {

@@ -11,8 +11,6 @@ use agent_backend::{Backend, Error, ReadOptions};
 use agent_gossip::{Gossip, NEW_LEADER};
 use agent_raft::{ChangeError, Follower, Raft};
 use agent_runtime::clock;
-use agent_runtime::log_throttle::LogThrottle;
-use agent_runtime::scope::PerAgent;
 use agent_store::command::{AutopilotCommand, AutopilotFields};
 use shared_events::{MemberState, RaftPeer, RaftState};
 use tokio::time::sleep;
@@ -73,10 +71,7 @@ impl Autopilot {
             let pause = match self.step(duties, &mut leadership, &now, &now_members).await {
                 Ok(retry_in) => retry_in.unwrap_or(HEALTH_INTERVAL),
                 Err(error) => {
-                    static THROTTLE: PerAgent<LogThrottle> = PerAgent::new(LogThrottle::new);
-                    if THROTTLE.admits() {
-                        tracing::error!(target: "agent.server", %error, "failed to change the Raft configuration, trying again");
-                    }
+                    tracing::error!(target: "agent.server", %error, "failed to change the Raft configuration, trying again");
                     RETRY_INTERVAL
                 }
             };

@@ -7,7 +7,6 @@ use agent_backend::calls::session::{SessionGet, SessionList};
 use agent_backend::server::session_timers::SessionTimers;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::clock;
-use agent_runtime::log_throttle::LogThrottle;
 use agent_store::command::{Command, SessionCommand};
 use agent_store::query::Session;
 use tracing::{debug, info, warn};
@@ -31,12 +30,11 @@ pub(super) async fn expire_sessions(backend: &Backend, timers: &SessionTimers) {
             }
         }
     }
-    let throttle = LogThrottle::new();
     loop {
         let ids = timers.expired().await;
         let sample = match ids.first() {
-            Some(&id) if throttle.admits() => read(backend, SessionGet { id }).await,
-            _ => None,
+            Some(&id) => read(backend, SessionGet { id }).await,
+            None => None,
         };
         let start = clock::now();
         let command = Command::Session(SessionCommand::Expire { ids: ids.clone() });

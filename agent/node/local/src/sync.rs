@@ -9,7 +9,6 @@ use agent_backend::calls::catalog::NodeInfo;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
-use agent_runtime::log_throttle::LogThrottle;
 use agent_store::query::NodeHealth;
 use futures_util::future::join_all;
 use rand::rngs::SmallRng;
@@ -79,7 +78,6 @@ pub(super) struct Syncer {
     failing_since: Option<Moment>,
     /// Whether the failure is known not to be transient.
     is_failure_proven: bool,
-    failure_log: LogThrottle,
     /// The current sync has written an entry.
     has_written: bool,
     /// The catalog had this node at another address in the last full sync.
@@ -124,7 +122,6 @@ impl Syncer {
             failure: None,
             failing_since: None,
             is_failure_proven: false,
-            failure_log: LogThrottle::new(),
             has_written: false,
             has_other_address: false,
             is_node_missing: false,
@@ -411,7 +408,7 @@ impl Syncer {
         let is_expected = (is_transient || lacks_token) && !start_left.is_zero();
         let has_lasted = failing_for >= OUTAGE_GRACE && !lacks_token;
         self.is_failure_proven = !is_expected && (!is_transient || has_lasted);
-        if !is_expected && self.failure_log.admits() {
+        if !is_expected {
             error!(name: EXPLAINED, target: "agent.anti_entropy", error = %failure, "failed to sync remote state");
         }
         self.failure = Some(failure);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
-use agent_runtime::log_throttle::LogThrottle;
 use parking_lot::Mutex;
 use shared_api::conditions::Kind;
 use shared_time::Moment;
@@ -32,7 +31,6 @@ pub(crate) struct Limiter(Arc<Inner>);
 struct Inner {
     /// Whether there are limits, so that a server without any need not take the lock.
     is_on: AtomicBool,
-    log_throttle: LogThrottle,
     /// The limits, with the token buckets of reads and of writes.
     limits: Mutex<Option<(RequestLimits, [TokenBucket; 2])>>,
 }
@@ -65,9 +63,7 @@ impl Limiter {
         let kind = if is_write { "global/write" } else { "global/read" };
         let mode = if is_enforced { "enforcing" } else { "permissive" };
         metrics::counter!("consul.rpc.rate_limit.exceeded", "limit_type" => kind, "mode" => mode).increment(1);
-        if self.0.log_throttle.admits() {
-            tracing::warn!(name: EXPLAINED, target: "agent.server.rpc", limit_type = kind, mode, "RPC exceeded allowed rate limit");
-        }
+        tracing::warn!(name: EXPLAINED, target: "agent.server.rpc", limit_type = kind, mode, "RPC exceeded allowed rate limit");
         if !is_enforced {
             return Ok(());
         }

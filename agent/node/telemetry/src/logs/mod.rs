@@ -5,12 +5,13 @@
 //! libraries and are dropped. Lines are buffered until the banner was printed ([`Logs::flush_buffered`]).
 //!
 //! A warning or an error that repeats is reported as a condition, at any level of the log, unless it has
-//! `name: EXPLAINED`.
+//! `name: EXPLAINED`. Callers need no throttle: `throttle` folds repeated lines for all outputs and subscribers.
 
 mod file;
 mod outputs;
 mod recent;
 mod syslog;
+mod throttle;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
@@ -41,6 +42,7 @@ use self::outputs::Outputs;
 pub use self::recent::RecentLine;
 use self::recent::RecentLines;
 use self::syslog::Syslog;
+use self::throttle::Throttle;
 
 /// Limit for the lines that are buffered before the banner. The oldest are dropped first.
 const BUFFERED_LINES_MAX: usize = 1_024;
@@ -76,6 +78,14 @@ impl LogLine {
     fn subject(&self) -> &str {
         let plain = &self.message[..self.plain_len];
         [" from=", " (from: "].iter().find_map(|field| plain.split_once(field)).map_or(plain, |(start, _)| start)
+    }
+
+    /// Appends the number of lines that this one stands for.
+    fn with_count(mut self, field: &'static str, count: u64) -> Self {
+        let colon = if self.fields.is_empty() { ":" } else { "" };
+        let _ = write!(self.message, "{colon} {field}={count}");
+        self.fields.insert(field, count.into());
+        self
     }
 
     /// The line as Consul writes it with `log_json`, without the line end.
@@ -158,6 +168,7 @@ struct Inner {
     /// The outputs and format of the log, which are unset until the configuration is known.
     opened: OnceLock<Opened>,
     recent: Mutex<RecentLines>,
+    throttle: Mutex<Throttle>,
 }
 
 /// The log. Clones refer to the same one.
@@ -192,6 +203,7 @@ impl Logs {
             buffered: Mutex::new(Some(VecDeque::new())),
             opened: OnceLock::new(),
             recent: Mutex::default(),
+            throttle: Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -206,8 +218,25 @@ impl Logs {
         Ok(())
     }
 
-    /// Waits until the lines are in the file and in syslog, for a second at most.
+    /// Ends each period of the throttle, for as long as the agent runs.
+    pub async fn run_throttle(self) {
+        loop {
+            tokio::time::sleep(throttle::PERIOD).await;
+            self.write_counts();
+        }
+    }
+
+    /// Writes the counts of the folded lines, and begins a new period.
+    fn write_counts(&self) {
+        let ended = std::mem::take(&mut *lock(&self.inner.throttle));
+        for line in ended.into_counts() {
+            self.accept(LogLine { at: clock::wall(), ..line });
+        }
+    }
+
+    /// Writes the last counts, and waits until the lines are in the file and in syslog, for a second at most.
     pub fn finish(&self) {
+        self.write_counts();
         if let Some(outputs) = self.inner.opened.get().and_then(|opened| opened.outputs.as_ref()) {
             outputs.finish();
         }
@@ -428,7 +457,11 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             }
             logs.keep_recent(recent);
         }
-        logs.accept(line);
+        let admitted = lock(&logs.inner.throttle).admit(event.metadata().callsite(), line);
+        match admitted {
+            Some(line) => logs.accept(line),
+            None => metrics::counter!("quorate.log.folded").increment(1),
+        }
     }
 }
 
@@ -575,6 +608,18 @@ mod tests {
     }
 
     #[test]
+    fn a_repeated_line_is_counted_at_the_end_of_the_period_and_written_again_in_the_next() {
+        let fail = || tracing::error!(target: "agent", server = "a", "failed");
+        let seen = lines(Level::Info, || {
+            (0..100).for_each(|_| fail());
+            INSTALLED.get().expect("a log").write_counts();
+            fail();
+        });
+        let line = "[ERROR] agent: failed: server=a";
+        assert_eq!(seen, [line, line, line, line, line, &format!("{line} repeated=95"), line]);
+    }
+
+    #[test]
     fn control_characters_are_escaped() {
         let seen = lines(Level::Info, || {
             tracing::info!(target: "agent", member = "a\u{1b}[2Jb\nc", "joined");
@@ -586,8 +631,8 @@ mod tests {
     fn a_slow_subscriber_loses_lines_which_are_counted() {
         let logs = installed();
         let tail = logs.subscribe(Level::Info);
-        for _ in 0..SUBSCRIBER_QUEUE + 3 {
-            tracing::info!(target: "agent", "again");
+        for number in 0..SUBSCRIBER_QUEUE + 3 {
+            tracing::info!(target: "agent", number, "again");
         }
         assert_eq!((tail.dropped(), tail.dropped()), (3, 0));
     }
