@@ -40,7 +40,8 @@ pub use self::requests::{
 pub use self::routing::call_table::Call;
 pub use self::routing::deadlines::PROBE_WAIT;
 pub use self::routing::route::RETRY_PAUSE;
+pub use self::routing::router::Waiter;
 pub use self::routing::server_pool::ServerPool;
 pub use self::server::request_limits::RequestLimits;
 pub use self::server::role::Status;
-pub use self::server::watches::{WAITING_MAX, Waiter, WatchCounts, Watches};
+pub use self::server::watches::{WatchCounts, Watches};

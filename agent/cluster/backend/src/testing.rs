@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use agent_raft::Raft;
 use agent_runtime::tasks::Tasks;
-use agent_store::Topic;
 use agent_store::command::{Command, KvCommand};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -14,7 +13,7 @@ use crate::acl::resolver::AccessControl;
 use crate::backend::Backend;
 use crate::requests::Options;
 use crate::routing::server_pool::ServerPool;
-use crate::server::watches::{WAITING_MAX, Waiter, Watches};
+use crate::server::watches::Watches;
 
 /// The time limit of every wait in a test.
 pub const PATIENCE: Duration = Duration::from_secs(10);
@@ -82,11 +81,6 @@ impl Server {
         let reached = timeout(PATIENCE, level).await;
         assert!(reached.is_ok(), "{:?} instead of {count}", self.watches.counts());
     }
-}
-
-/// Uses up the limit on the blocking queries of agent caches, until the result is dropped.
-pub fn exhaust_cache_queries(watches: &Watches) -> impl Sized + use<> {
-    (0..WAITING_MAX).map(|_| watches.watch(Topic::Ca, Waiter::Cache)).collect::<Vec<_>>()
 }
 
 pub fn set(key: &str, value: &str) -> Command {

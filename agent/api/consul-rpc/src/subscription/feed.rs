@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::views::HealthQuery;
-use agent_backend::{Backend, Call, Error, LazyAnswer, ReadOptions, Reuse, WAITING_MAX, Waiter};
+use agent_backend::{Backend, Call, Error, LazyAnswer, ReadOptions, Reuse};
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -22,6 +22,9 @@ use super::state::{Encoding, State};
 const WAIT: Duration = Duration::from_secs(1);
 /// The pause after each published change, so that a burst of changes becomes few messages.
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// The most views of a server, and the most subscriptions of Consul clients.
+const SUBSCRIBERS_MAX: usize = 65_536;
 
 /// The latest result of a feed; `None` before the first read.
 type Published = Option<Result<Arc<State>, Error>>;
@@ -44,7 +47,7 @@ pub(super) struct Feed {
 
 impl Default for Feeds {
     fn default() -> Self {
-        let permits = || Arc::new(Semaphore::new(WAITING_MAX));
+        let permits = || Arc::new(Semaphore::new(SUBSCRIBERS_MAX));
         Self { by_query: Arc::default(), views: permits(), consul_subscribers: permits() }
     }
 }
@@ -57,11 +60,11 @@ impl Feeds {
         };
         let _permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
             metrics::counter!("quorate.rpc.queries_refused").increment(1);
-            Error::TooManyWaiting(WAITING_MAX)
+            Error::TooManyWaiting(SUBSCRIBERS_MAX)
         })?;
         let start = || {
             let states = watch::Sender::new(None);
-            let reader = backend.as_agent().without_retries().for_waiter(Waiter::Feed);
+            let reader = backend.as_agent().without_retries();
             backend.tasks().spawn("health feed", self.clone().run(reader, query.clone(), states.clone()));
             states
         };

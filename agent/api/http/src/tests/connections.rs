@@ -166,24 +166,6 @@ async fn read_response(stream: &mut TcpStream, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_cached_query_waits_by_itself_when_caches_have_used_up_their_blocking_queries() {
-    let server = TestServer::new().await;
-    let others = server.watches.counts().waiting;
-    let _of_caches = agent_backend::testing::exhaust_cache_queries(&server.watches);
-    let index = server.request("GET /v1/catalog/services").await.header("x-consul-index").to_owned();
-    let line = format!("GET /v1/catalog/services?cached&index={index}");
-    let register = async {
-        wait_for_queries(&server, others + agent_backend::WAITING_MAX + 1).await;
-        let registration = serde_json::json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}});
-        server.ask("PUT /v1/catalog/register", &registration).await
-    };
-    let (woken, (status, _)) = tokio::join!(server.request(&line), register);
-    assert_eq!((status, woken.header("x-cache")), (200, "MISS"));
-    assert_ne!(woken.header("x-consul-index"), index);
-    server.shut_down().await;
-}
-
-#[tokio::test]
 async fn identical_blocking_queries_all_get_the_change() {
     let server = TestServer::new().await;
     let address = serve(&server).await;

@@ -32,7 +32,7 @@ use crate::requests::{Consistency, Error, Reply, RequestKind};
 use crate::routing::call_table;
 use crate::routing::reading::RequestedReuse;
 use crate::routing::route::Origin;
-use crate::server::watches::Waiter;
+use crate::routing::router::Waiter;
 use crate::traffic::rpc::SentRead;
 use crate::traffic::top::ListCallers;
 

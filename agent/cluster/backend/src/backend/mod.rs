@@ -40,11 +40,11 @@ use crate::acl::resolver::{AccessControl, TokenReader as _};
 use crate::backend::token_offers::TokenOffer;
 use crate::conditions::Collector;
 use crate::requests::{CallLimits, Error, Options, RateLimit};
-use crate::routing::router::Router;
+use crate::routing::router::{Router, Waiter};
 use crate::routing::server_pool::ServerPool;
 use crate::server::LocalServer;
 use crate::server::request_limits::RequestLimits;
-use crate::server::watches::{Waiter, Watches};
+use crate::server::watches::Watches;
 use crate::traffic::Counts;
 
 /// Reads and writes the replicated state. Clones are cheap. Acts as the agent unless [`Self::with_token`] sets a caller.

@@ -1,13 +1,17 @@
 //! One attempt at a request: chooses its route, and follows that to this server or to another one.
 
+use std::time::Duration;
+
 use agent_runtime::clock;
 use futures_util::FutureExt;
 use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::acl::identity::Resolved;
 use crate::requests::{AttemptError, Consistency, Error, RequestKind};
+use crate::routing::blocking_limit::{POLL_INTERVAL, Slot};
+use crate::routing::deadlines::PROBE_WAIT;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::execute::Admitted;
 use crate::routing::route::{self, Destination, Origin, Route};
@@ -22,7 +26,10 @@ const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
 /// The end of an attempt.
 pub(super) enum Ending {
     /// The exchange has its reply.
-    Answered,
+    Answered {
+        /// The request is a blocking query that was not held, for lack of a slot.
+        was_poll: bool,
+    },
     /// Nothing was sent, and the route has to be chosen again.
     Rerouted,
     /// This server's staleness has changed while it held a blocking query. That is no failure of the request.
@@ -52,6 +59,17 @@ impl Admitted<'_> {
         let reads_replica = is_confirmed || (self.kind == STALE_READ && matches!(route, Route::Local));
         let watches_staleness = reads_replica && exchange.wait().is_some();
 
+        if self.is_in_outage(&route) {
+            let time_left = self.deadlines.hold_until.since(clock::now());
+            let _ = timeout(time_left, router.servers().outage().wait()).boxed().await;
+        }
+        let is_sent = !is_confirmed && matches!(route, Route::ToLeader(_) | Route::ToServer(_) | Route::ToAnyServer);
+        let slot = match exchange.wait() {
+            Some(wait) if is_sent => self.blocking_slot(wait).boxed().await,
+            _ => None,
+        };
+        let was_poll = slot.as_ref().is_some_and(|slot| slot.is_poll);
+
         let result = match route {
             _ if router.may_reach_other_cluster(&route, self.kind) => Err(AttemptError::NotApplied(Error::NoLeader)),
             Route::Fail(error) => return Err(router.count_failure(error)),
@@ -68,11 +86,35 @@ impl Admitted<'_> {
             Route::ToServer(id) => router.send_to_server(&id.to_string(), exchange).boxed().await,
             Route::ToAnyServer => self.send_to_any(exchange).await,
         };
+        if was_poll && exchange.is_unchanged() {
+            sleep(POLL_INTERVAL.min(self.deadlines.wait_left(clock::now()))).boxed().await;
+        }
         Ok(match result {
-            Ok(()) => Ending::Answered,
+            Ok(()) => Ending::Answered { was_poll },
             Err(failure @ AttemptError::NotApplied(_)) if watches_staleness => Ending::Interrupted(failure),
             Err(failure) => Ending::Failed(failure),
         })
+    }
+
+    /// Whether this client's request has got no answer, and either it or another one has tried every server.
+    fn is_in_outage(&self, route: &Route) -> bool {
+        let servers = self.router.servers();
+        let unanswered = self.attempts.unanswered;
+        let is_retry = unanswered > 0 && matches!(route, Route::ToAnyServer) && self.remote.is_none();
+        is_retry && (unanswered >= servers.count() || servers.outage().has_waiters())
+    }
+
+    /// Waits until a blocking query may be sent to another server, and shortens its `wait` if it has to poll.
+    async fn blocking_slot(&self, wait: &mut Duration) -> Option<Slot<'_>> {
+        let limit = match &self.remote {
+            Some(remote) => remote.blocking_limit()?,
+            None => self.router.servers().blocking_limit(),
+        };
+        let slot = limit.slot().await;
+        if slot.is_poll {
+            *wait = PROBE_WAIT;
+        }
+        Some(slot)
     }
 
     /// Returns the staleness of this server's state for a stale read of this datacenter. Any other request does not

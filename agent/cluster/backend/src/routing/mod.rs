@@ -2,6 +2,7 @@
 //! `attempt` one pass of it, and `route` and `deadlines` their decisions.
 
 mod attempt;
+mod blocking_limit;
 pub(crate) mod call_table;
 pub(crate) mod consul_transport;
 pub(crate) mod deadlines;
@@ -9,6 +10,7 @@ pub(crate) mod exchange;
 mod execute;
 pub(crate) mod federation;
 mod follower_reads;
+mod outage;
 mod performing;
 pub(crate) mod reading;
 pub(crate) mod route;
@@ -16,7 +18,7 @@ pub(crate) mod router;
 mod secondary;
 mod server_choice;
 pub(crate) mod server_pool;
-mod server_rotation;
+pub(crate) mod server_rotation;
 mod silent_server;
 mod tokens;
 mod unpooled;

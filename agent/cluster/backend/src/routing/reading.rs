@@ -21,7 +21,6 @@ use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::route::{Origin, Replica};
 use crate::routing::router::Router;
 use crate::server::LocalServer;
-use crate::server::watches::Waiter;
 
 impl Router {
     pub(crate) async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
@@ -103,26 +102,16 @@ pub struct Reading<'a, C: Read> {
     options: ReadOptions,
     reuse: Reuse<'a>,
     replica: Replica,
-    waiter: Waiter,
     is_state_confirmed: bool,
     reply: Option<Reply<LazyAnswer<C>>>,
 }
 
 impl<'a, C: Call> Reading<'a, C> {
     pub(crate) fn new(call: &'a C, options: ReadOptions) -> Self {
-        Self {
-            call,
-            options,
-            reuse: Reuse::NOTHING,
-            replica: Replica::Recent,
-            waiter: Waiter::Caller,
-            is_state_confirmed: false,
-            reply: None,
-        }
+        Self { call, options, reuse: Reuse::NOTHING, replica: Replica::Recent, is_state_confirmed: false, reply: None }
     }
 
     pub(super) async fn run(mut self, router: &Router, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
-        self.waiter = router.waiter;
         router.execute(origin, &mut self).await?;
         let mut reply = self.into_reply();
         if let LazyAnswer::Ready { answer, .. } = &mut reply.answer
@@ -197,7 +186,7 @@ impl<C: Call> Exchange for Reading<'_, C> {
         let is_confirmed = std::mem::take(&mut self.is_state_confirmed);
         let hold_until = (!is_confirmed).then_some(hold_until);
         Box::pin(async move {
-            let reading = server.read(self.call, self.options, self.reuse.watch, self.waiter, hold_until, permissions);
+            let reading = server.read(self.call, self.options, self.reuse.watch, hold_until, permissions);
             self.reply = Some(reading.await?);
             Ok(())
         })

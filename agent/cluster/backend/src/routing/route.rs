@@ -72,6 +72,8 @@ pub(crate) struct Attempts {
     pub(crate) failures: usize,
     /// The failures by the rate limit of one server.
     throttled: usize,
+    /// The failures since a server has last answered.
+    pub(super) unanswered: usize,
     last: Option<AttemptError>,
     /// The request is a write with an ID, and one of its attempts may have applied it.
     pub(crate) is_repeating: bool,
@@ -83,6 +85,7 @@ impl Attempts {
     pub(crate) fn record(&mut self, failure: AttemptError) {
         self.failures += 1;
         self.throttled += usize::from(failure.error().is_throttled_by_one());
+        self.unanswered = if failure.is_unanswered() { self.unanswered + 1 } else { 0 };
         self.last = Some(failure);
     }
 

@@ -16,11 +16,20 @@ use crate::routing::server_pool::ServerPool;
 use crate::routing::write_ids::WriteIds;
 use crate::server::LocalServer;
 use crate::server::role::LocalRole;
-use crate::server::watches::Waiter;
 
 /// How long a blocking query waits after the loss of a server, if its index is above that of the next server's state.
 /// That is enough for a healthy follower to apply what the caller has already seen.
 const OLDER_STATE_WAIT: Duration = Duration::from_secs(1);
+
+/// The party that waits for a blocking query. Each has a limit of its own on the way to another datacenter, and at
+/// servers before 0.7.0, so that neither can starve the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiter {
+    /// The sender of a request, or one of the agent's own tasks.
+    Caller,
+    /// The background refresh of an entry of an agent cache.
+    Cache,
+}
 
 /// Routes the requests of one sender. Clones are cheap, and share the servers.
 #[derive(Clone)]
@@ -38,7 +47,6 @@ pub struct Router {
     pub(crate) senders_cluster: Option<Uuid>,
     /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
     pub(crate) serves_console: bool,
-    /// The kind of waiter that blocking queries count as. Each kind has its own limit, on this agent and on the servers.
     pub(crate) waiter: Waiter,
 }
 

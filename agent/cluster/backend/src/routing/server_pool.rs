@@ -22,7 +22,7 @@ use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_events::MemberState;
 use shared_time::{Moment, millis};
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::requests::consul::{self, Caller};
@@ -31,8 +31,10 @@ use crate::requests::{
     AttemptError, CallLimits, Consistency, Credentials, Error, NETWORK_TIME_MAX, Options, RateLimit, RequestKind,
     STATE_AGE_MAX, TokenBucket, WRITE_TIME_MAX, classify_remote_error, classify_rpc_error,
 };
+use crate::routing::blocking_limit::BlockingLimit;
 use crate::routing::consul_transport::ConsulTransport;
 use crate::routing::exchange::Exchange;
+use crate::routing::outage::Outage;
 use crate::routing::route::Origin;
 use crate::routing::server_choice::{self, Surveys};
 use crate::routing::server_rotation::{Rotation, ServerEntry};
@@ -61,8 +63,8 @@ struct Inner {
     latency_ms: AtomicU64,
     /// The last time that a server failed or left, or that one joined after that.
     lost_at: Mutex<Option<Moment>>,
-    /// Permits of blocking queries that other servers hold for this agent.
-    blocking_queries: Semaphore,
+    blocking_limit: BlockingLimit,
+    outage: Outage,
     /// Limits the requests of a client agent.
     rate: Mutex<TokenBucket>,
     call_limits: Mutex<CallLimits>,
@@ -84,7 +86,6 @@ impl ServerPool {
     ) -> Self {
         let rotation = Mutex::new(Rotation::new(seed));
         let (published, _) = watch::channel(Vec::new());
-        let blocking_queries = Semaphore::new(agent_rpc::LONG_CALLS_MAX);
         let rate = Mutex::new(TokenBucket::new(RateLimit { per_second: None, burst: 0 }, clock::now()));
         let servers = Self(Arc::new(Inner {
             connections,
@@ -95,7 +96,8 @@ impl ServerPool {
             probes: Probes::new(tasks),
             latency_ms: AtomicU64::new(0),
             lost_at: Mutex::default(),
-            blocking_queries,
+            blocking_limit: BlockingLimit::new(agent_rpc::LONG_CALLS_MAX, "quorate.backend.forwarded_over_limit"),
+            outage: Outage::new(),
             rate,
             call_limits: Mutex::default(),
             first_until: OnceLock::new(),
@@ -183,6 +185,14 @@ impl ServerPool {
 
     pub(crate) fn connections(&self) -> &agent_rpc::Pool {
         &self.0.connections
+    }
+
+    pub(super) fn blocking_limit(&self) -> &BlockingLimit {
+        &self.0.blocking_limit
+    }
+
+    pub(super) fn outage(&self) -> &Outage {
+        &self.0.outage
     }
 
     /// Counts a request of a client, and returns the servers in the order in which it tries them.
@@ -295,6 +305,9 @@ impl ServerPool {
             }
         };
         let response = response_unless_lost(sending, lost, kind, is_repeatable).await;
+        if !response.as_ref().is_err_and(AttemptError::is_unanswered) {
+            self.0.outage.end();
+        }
         if let Err(failure) = &response {
             self.on_failure(&server, failure, kind).boxed().await;
         } else if exchange.state_age() > STATE_AGE_MAX {
@@ -375,8 +388,8 @@ impl ServerPool {
     ) -> Result<(), AttemptError> {
         let connections = &self.0.connections;
         let within = self.response_time_max(exchange, options);
-        let blocking_permit = exchange.wait().map(|_| self.blocking_permit()).transpose()?;
-        let sent_at = blocking_permit.is_none().then(clock::now);
+        let is_blocking = exchange.wait().is_some();
+        let sent_at = (!is_blocking).then(clock::now);
         let record_latency = |_: &()| {
             if let Some(at) = sent_at {
                 self.0.latency_ms.store(millis(clock::now().since(at)), Ordering::Relaxed);
@@ -410,7 +423,7 @@ impl ServerPool {
         let from_cache = is_of_cache && cluster.is_some();
         let from_server = origin == Origin::Server;
         let payload = Envelope { from_server, cluster, from_console, from_cache, request }.encode();
-        let response = if blocking_permit.is_some() {
+        let response = if is_blocking {
             connections.call_long(address, Service::Backend, payload, within).await
         } else if exchange.is_scan() {
             connections.call_large(address, Service::Backend, payload, within).await
@@ -425,13 +438,6 @@ impl ServerPool {
         let response = bulk::run_now(bytes.len(), move || Response::decode(&bytes)).map_err(undecodable)?;
         let response = response.into_result(format).map_err(classify_remote_error)?;
         exchange.accept(response).inspect(record_latency).map_err(AttemptError::Permanent)
-    }
-
-    fn blocking_permit(&self) -> Result<SemaphorePermit<'_>, AttemptError> {
-        self.0.blocking_queries.try_acquire().map_err(|_| {
-            metrics::counter!("quorate.backend.forwarded_over_limit").increment(1);
-            AttemptError::Permanent(Error::TooManyWaiting(agent_rpc::LONG_CALLS_MAX))
-        })
     }
 
     /// The newest format that the server at `address` reads. An error if the request needs a later one.
@@ -475,6 +481,7 @@ impl ServerPool {
         let mut rotation = self.lock();
         if rotation.follow(members, &self.0.datacenter) {
             let before = self.0.published.send_replace(rotation.order.clone());
+            self.0.outage.end();
             let is_listed = |name: &str| rotation.order.iter().any(|server| server.name == name);
             conditions::retain(Kind::ServerUnreachable, is_listed);
             let follows_loss = self.0.lost_at.lock().is_some();

@@ -13,9 +13,8 @@ use crate::acl::resolver::{TokenLookup, TokenReader};
 use crate::requests::calls::acl::ResolveToken;
 use crate::requests::{ACL_DISABLED, AttemptError, Credentials, Error, ReadOptions};
 use crate::routing::reading::Reading;
-use crate::routing::router::Router;
+use crate::routing::router::{Router, Waiter};
 use crate::server::LocalServer;
-use crate::server::watches::Waiter;
 
 /// How many servers are asked for a token before a client goes by `acl.down_policy`.
 const ATTEMPTS_MAX: usize = 3;

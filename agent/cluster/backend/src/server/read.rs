@@ -21,7 +21,6 @@ use crate::requests::{AttemptError, Consistency, ETag, Error, JITTER_FRACTION, R
 use crate::server::LocalServer;
 use crate::server::etags::Tagged;
 use crate::server::freshness::{Freshness, Staleness};
-use crate::server::watches::{WAITING_MAX, Waiter};
 
 /// The longest wait of a stale blocking query on a state that is not current. The age in the reply then tells the
 /// caller to try another server.
@@ -38,7 +37,6 @@ impl LocalServer {
         call: &R,
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
-        waiter: Waiter,
         hold_until: Option<Moment>,
         permissions: Permissions<'_>,
     ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
@@ -73,7 +71,7 @@ impl LocalServer {
                 let store = self.store();
                 call.has_changed(&store, options.min_index) && !(was_absent && call.is_absent(&store))
             };
-            self.until_changed(call.topic(), &has_changed, options, shared, waiter).boxed().await?;
+            self.until_changed(call.topic(), &has_changed, options, shared).boxed().await?;
         }
         let view = self.store();
         let (known_leader, last_contact_ms) = if hold_until.is_some() { self.contact() } else { (true, 0) };
@@ -125,10 +123,8 @@ impl LocalServer {
         has_changed: &(dyn Fn() -> bool + Sync),
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
-        waiter: Waiter,
     ) -> Result<(), AttemptError> {
-        let watch = self.watches.watch(topic, waiter);
-        let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
+        let watch = self.watches.watch(topic);
         let is_stale = options.consistency == Consistency::Stale;
         let admitted = self.freshness().staleness;
         let check_staleness = || {

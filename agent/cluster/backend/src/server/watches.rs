@@ -2,6 +2,8 @@
 //!
 //! Topics and key prefixes are hashed into 64 shards, so that a write costs a few look-ups however many queries
 //! wait. The watched prefixes of a changed key are found by the lengths of all watched prefixes.
+//!
+//! Watches have no limit: each is smaller than its request, which the listener has admitted under its own limits.
 
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
@@ -9,13 +11,10 @@ use std::fmt::Debug;
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use agent_raft::OnApplied;
-use agent_runtime::clock;
 use agent_store::{Changes, Topic};
 use parking_lot::{Mutex, MutexGuard};
-use shared_time::Moment;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
@@ -23,26 +22,8 @@ use super::recent_changes::ChangeRecorder;
 
 const SHARDS: usize = 64;
 
-/// The most blocking queries of one [`Waiter`]. A watch takes a few hundred bytes, less than the rest of its request.
-pub const WAITING_MAX: usize = 65_536;
-
 /// Consul's gauge of blocking queries.
 const BLOCKING: &str = "consul.rpc.queries_blocking";
-
-/// The least time between two warnings about refused queries.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The party that waits for a blocking query. Each has a limit of its own, so that none can starve another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Waiter {
-    /// The sender of a request, or one of the agent's own tasks.
-    Caller,
-    /// The background refresh of an entry of an agent cache.
-    Cache,
-    /// The blocking query that all subscribers of a service share. It is bounded by the limit on subscriptions, and not
-    /// by a limit on blocking queries.
-    Feed,
-}
 
 /// The registry of the watches of blocking queries. Clones share it.
 #[derive(Clone, Default)]
@@ -53,8 +34,6 @@ pub struct WatchCounts {
     /// The number of blocking queries that wait now.
     pub waiting: usize,
     pub woken_total: u64,
-    /// The number of blocking queries that were refused because [`WAITING_MAX`] were waiting.
-    pub refused_total: u64,
 }
 
 struct Registry {
@@ -63,11 +42,7 @@ struct Registry {
     /// How many watched prefixes have each length in bytes.
     prefix_lengths: Mutex<BTreeMap<usize, usize>>,
     waiting: AtomicUsize,
-    /// The number of waiting queries for each kind of [`Waiter`].
-    by_waiter: [AtomicUsize; 3],
-    warned_at: Mutex<Option<Moment>>,
     woken: AtomicU64,
-    refused: AtomicU64,
     observers: Mutex<Vec<OnApplied>>,
     acl_changes: watch::Sender<()>,
     /// Records recent changes. It is no ordinary observer, because it must exist before Raft replays its log.
@@ -91,7 +66,6 @@ struct Waiters {
 pub(crate) struct Watch {
     registry: Arc<Registry>,
     topic: Topic,
-    waiter: Waiter,
     notify: Arc<Notify>,
 }
 
@@ -140,20 +114,11 @@ impl Watches {
         WatchCounts {
             waiting: self.0.waiting.load(Ordering::Relaxed),
             woken_total: self.0.woken.load(Ordering::Relaxed),
-            refused_total: self.0.refused.load(Ordering::Relaxed),
         }
     }
 
-    /// Registers a watch. None when [`WAITING_MAX`] of this waiter are registered.
-    pub(crate) fn watch(&self, topic: Topic, waiter: Waiter) -> Option<Watch> {
+    pub(crate) fn watch(&self, topic: Topic) -> Watch {
         let registry = &self.0;
-        let of_waiter = &registry.by_waiter[waiter as usize];
-        let is_full = of_waiter.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX;
-        if is_full && waiter != Waiter::Feed {
-            of_waiter.fetch_sub(1, Ordering::Relaxed);
-            registry.report_refusal(waiter);
-            return None;
-        }
         registry.waiting.fetch_add(1, Ordering::Relaxed);
         metrics::gauge!(BLOCKING).increment(1.0);
         let mut shard = registry.shard(&topic);
@@ -166,7 +131,7 @@ impl Watches {
             *lock(&registry.prefix_lengths).entry(prefix.len()).or_default() += 1;
         }
         drop(shard);
-        Some(Watch { registry: Arc::clone(registry), topic, waiter, notify })
+        Watch { registry: Arc::clone(registry), topic, notify }
     }
 }
 
@@ -197,7 +162,6 @@ impl Drop for Watch {
         drop(shard);
         metrics::gauge!(BLOCKING).decrement(1.0);
         self.registry.waiting.fetch_sub(1, Ordering::Relaxed);
-        self.registry.by_waiter[self.waiter as usize].fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -208,10 +172,7 @@ impl Default for Registry {
             shards: std::array::from_fn(|_| Mutex::default()),
             prefix_lengths: Mutex::default(),
             waiting: AtomicUsize::new(0),
-            by_waiter: Default::default(),
-            warned_at: Mutex::default(),
             woken: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
             observers: Mutex::default(),
             acl_changes: watch::Sender::default(),
             change_recorder: ChangeRecorder::default(),
@@ -220,22 +181,6 @@ impl Default for Registry {
 }
 
 impl Registry {
-    fn report_refusal(&self, waiter: Waiter) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        let (counter, message) = if waiter == Waiter::Cache {
-            ("quorate.rpc.cache_queries_refused", "too many entries in agent caches, further ones are not cached")
-        } else {
-            ("quorate.rpc.queries_refused", "too many blocking queries, further ones are refused")
-        };
-        metrics::counter!(counter).increment(1);
-        let now = clock::now();
-        let mut warned_at = lock(&self.warned_at);
-        if warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
-            *warned_at = Some(now);
-            tracing::warn!(target: "agent.server.rpc", limit = WAITING_MAX, "{message}");
-        }
-    }
-
     fn wake(&self, changes: &Changes) {
         if self.waiting.load(Ordering::Acquire) == 0 {
             return;
@@ -326,7 +271,7 @@ mod tests {
     #[track_caller]
     fn check(watched: Topic, changed: &[Topic], is_woken: bool) {
         let watches = Watches::new();
-        let watch = watches.watch(watched, Waiter::Caller).expect("room to wait");
+        let watch = watches.watch(watched);
         let notified = watch.changed();
         let changes = Changes { topics: changed.iter().cloned().collect(), ..Changes::default() };
         watches.0.wake(&changes);
@@ -376,28 +321,9 @@ mod tests {
     #[test]
     fn a_replaced_state_wakes_every_watch() {
         let watches = Watches::new();
-        let all: Vec<_> = [Topic::Nodes, key("k"), prefix("p")]
-            .map(|t| watches.watch(t, Waiter::Caller).expect("room to wait"))
-            .into_iter()
-            .collect();
+        let all: Vec<_> = [Topic::Nodes, key("k"), prefix("p")].map(|t| watches.watch(t)).into_iter().collect();
         let notified: Vec<_> = all.iter().map(Watch::changed).collect();
         watches.0.wake(&Changes::everything());
         assert!(notified.into_iter().all(|n| n.now_or_never().is_some()));
-    }
-
-    #[test]
-    fn a_watch_over_the_limit_of_its_waiter_is_refused_and_counted() {
-        let watches = Watches::new();
-        let fill = |waiter, count| -> Vec<_> {
-            (0..count).map(|_| watches.watch(Topic::Nodes, waiter).expect("room to wait")).collect()
-        };
-        let _feeds = fill(Waiter::Feed, WAITING_MAX + 1);
-        let _caches = fill(Waiter::Cache, WAITING_MAX);
-        assert!(watches.watch(Topic::Nodes, Waiter::Cache).is_none());
-        let callers = fill(Waiter::Caller, WAITING_MAX);
-        assert!(watches.watch(Topic::Nodes, Waiter::Caller).is_none());
-        assert_eq!(watches.counts(), WatchCounts { waiting: 3 * WAITING_MAX + 1, woken_total: 0, refused_total: 2 });
-        drop(callers);
-        assert!(watches.watch(Topic::Nodes, Waiter::Caller).is_some());
     }
 }

@@ -2,6 +2,7 @@
 
 mod calls;
 mod consul;
+mod many_requests;
 mod tokens;
 
 use std::sync::Arc;

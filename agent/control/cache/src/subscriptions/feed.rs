@@ -155,7 +155,7 @@ impl Feed {
             }
             // The reader that has started the subscription gets the error.
             State::Starting => false,
-            // If the servers refuse further blocking queries, the readers revalidate the answer instead.
+            // If servers before 0.7.0 refuse further blocking queries, the readers revalidate the answer instead.
             _ => {
                 count_fetch_error();
                 !(matches!(before, State::Current(_)) && is_limit_on_waiting(&error))
