@@ -132,7 +132,8 @@ fn a_new_server_names_the_space_that_its_log_needs() {
 }
 
 fn lone_server(dir: &Path, disk: &SmallDisk) -> Agent {
-    let agent = launch(own_address(), dir, arguments(dir, &disk.path.join("data"), "one"), &["-bootstrap".to_owned()]);
+    let more = ["-bootstrap", r#"-hcl=autopilot { server_stabilization_time = "0s" }"#].map(str::to_owned);
+    let agent = launch(own_address(), dir, arguments(dir, &disk.path.join("data"), "one"), &more);
     agent.wait_for_http();
     agent.wait_for_leader();
     agent
@@ -198,6 +199,28 @@ fn writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full() {
     assert!(refused.body.contains("no quorum can store writes: the disk is full on n"), "{refused:?}");
     disk.make_room();
     eventually("a write", || servers[0].put("/v1/kv/after", "1").body, |body| body.trim() == "true");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_paused_follower_does_not_fill_the_disk_of_its_leader() {
+    let dir = scratch();
+    let disk = SmallDisk::new(dir.path().join("disk"), 16);
+    let leader = lone_server(dir.path(), &disk);
+    let dirs = [scratch(), scratch()];
+    let more = [format!("-retry-join={}", leader.address)];
+    let followers = [0, 1].map(|at| {
+        let dir = dirs[at].path();
+        launch(own_address(), dir, arguments(dir, &dir.join("data"), &format!("n{at}")), &more)
+    });
+    followers.iter().for_each(Agent::wait_for_http);
+    eventually("three voters", || leader.get("/v1/status/peers").body, |body| body.matches(":8300").count() == 3);
+    followers[0].signal(Signal::STOP);
+    rewrite_key(&leader, 200_000, 300);
+    followers[0].signal(Signal::CONT);
+    leader.put("/v1/kv/key", "last");
+    eventually("the last write", || followers[0].get("/v1/kv/key?raw&stale").body, |body| body == "last");
+    assert!(!leader.log().contains("no space for the Raft log"), "{}", leader.log());
 }
 
 #[test]

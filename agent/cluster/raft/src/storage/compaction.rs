@@ -89,15 +89,16 @@ impl Compaction {
     async fn make_room(&self) {
         let mut usages = self.log.usage();
         let mut state = self.state.clone();
-        let mut purged = None;
         let mut last_attempt = None;
         loop {
             let usage = usages.borrow_and_update().clone();
             let (snapshot, applied) = self.progress();
-            // An error of a trigger says that Raft has stopped, which `state` shows next.
-            if let Some(upto) = usage.purge_point(snapshot).filter(|upto| Some(*upto) > purged) {
-                purged = Some(upto);
-                let _ = self.core.trigger().purge_log(upto).await;
+            // The errors here say that Raft has stopped, which `state` shows next.
+            if let Some(upto) = usage.purge_point(snapshot).and_then(|index| self.log.stamp(index)) {
+                // openraft then sends a snapshot instead of these entries. It postpones its own purge while a silent
+                // follower may need them, and does not resume that after losing the leadership.
+                let _ = self.core.trigger().purge_log(upto.id.index).await;
+                let _ = self.log.purge_now(upto.id).await;
             }
             let attempt = (snapshot.last, usage.oldest());
             let is_repeated = last_attempt.is_some_and(|(last, until)| last == attempt && clock::now() < until);

@@ -219,11 +219,8 @@ impl LogStore {
                 if state.fits(bytes) || state.ready().is_err() {
                     return Ok(());
                 }
-                let no_space = self.shared.no_space.borrow().clone();
-                if no_space.is_none() {
-                    state.requested_bytes = state.requested_bytes.max(bytes);
-                }
-                no_space
+                state.requested_bytes = state.requested_bytes.max(bytes);
+                self.shared.no_space.borrow().clone()
             };
             match no_space {
                 None => {
@@ -356,8 +353,10 @@ impl LogStore {
         })
     }
 
-    fn entries(&self, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
-        let (locations, recent) = self.shared.lock().read(range);
+    /// Reads the entries of `range` as they are in `state`, which is unlocked before the files are read.
+    fn entries(state: MutexGuard<'_, State>, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
+        let (locations, recent) = state.read(range);
+        drop(state);
         let mut entries = Vec::with_capacity(locations.len() + recent.len());
         Self::read(&locations, &mut entries)?;
         entries.extend(recent);
@@ -406,7 +405,7 @@ impl RaftLogReader<Config> for LogStore {
         &mut self,
         range: R,
     ) -> io::Result<Vec<Entry>> {
-        self.entries(half_open(&range))
+        Self::entries(self.shared.lock(), half_open(&range))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -414,24 +413,22 @@ impl RaftLogReader<Config> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let end = {
-            let state = self.shared.lock();
-            // If the first entry was purged meanwhile, no entries are returned: later entries would leave a hole, and
-            // an error would stop openraft. openraft then sends an empty message, at which `transport::client` ends the
-            // stream.
-            if state.index.slot(start).is_none() {
-                return Ok(Vec::new());
-            }
-            let mut room = READ_BYTES_MAX;
-            let fits = |index: &u64| {
-                let length = state.index.slot(*index).map_or(0, |slot| u64::from(slot.length));
-                let fits = *index == start || length <= room;
-                room = room.saturating_sub(length);
-                fits
-            };
-            start + (start..end).take_while(fits).count() as u64
+        let state = self.shared.lock();
+        // If the first entry was purged meanwhile, no entries are returned: later entries would leave a hole, and
+        // an error would stop openraft. openraft then sends an empty message, at which `transport::client` ends the
+        // stream.
+        if state.index.slot(start).is_none() {
+            return Ok(Vec::new());
+        }
+        let mut room = READ_BYTES_MAX;
+        let fits = |index: &u64| {
+            let length = state.index.slot(*index).map_or(0, |slot| u64::from(slot.length));
+            let fits = *index == start || length <= room;
+            room = room.saturating_sub(length);
+            fits
         };
-        self.entries(start..end)
+        let count = (start..end).take_while(fits).count() as u64;
+        Self::entries(state, start..start + count)
     }
 
     /// Returns the last log ID of each leader. openraft's documentation asks for the first, but its test suite and its

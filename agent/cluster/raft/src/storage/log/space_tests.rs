@@ -49,6 +49,18 @@ async fn a_log_on_a_full_disk_refuses_entries_and_takes_votes_until_there_is_spa
 }
 
 #[tokio::test]
+async fn a_disk_stays_full_while_entries_wait_that_do_not_fit() {
+    let disk = CrashDisk::new(1);
+    let log = open(disk.dir("a small disk", "log")).expect("a log");
+    disk.harm(|faults| faults.full = true);
+    let first = log.has_space(6_000, Duration::ZERO).await.expect_err("full");
+    let later = log.has_space(6_000, Duration::from_millis(1_500)).await.expect_err("still full");
+    assert_eq!(later.since, first.since);
+    log.has_space(100, Duration::ZERO).await.expect("a small entry fits");
+    log.close().await;
+}
+
+#[tokio::test]
 async fn entries_appended_without_space_wait_for_it() {
     let disk = CrashDisk::new(1);
     let mut log = open(disk.dir("a small disk", "log")).expect("a log");

@@ -403,6 +403,10 @@ impl<'a> Writer<'a> {
             (state.needs_next_segment(), std::mem::take(&mut state.requested_bytes))
         };
         if is_due && let Err(error) = self.allocate_next(requested_bytes) {
+            // Smaller entries may still find space. If they do not, the first error has said why.
+            if requested_bytes > 0 && lock(self.shared).needs_next_segment() {
+                let _ = self.allocate_next(0);
+            }
             return self.report_no_space(&error);
         }
         self.no_space_at = None;
