@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_runtime::conditions::EXPLAINED;
+use agent_runtime::scope::PerAgent;
 use agent_swim::admission::Rejection;
 use agent_swim::cluster::Server;
 use agent_swim::{JoinCause, Operation, PushPullError};
@@ -12,7 +13,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use shared_api::conditions::Kind;
 use shared_events::{MemberState, MemberStatus, Pool};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
 
 use super::keyring::DecryptError;
@@ -21,6 +22,10 @@ use super::{Gossip, conditions, log_lines, resolve};
 
 /// Time for a server to start over and join.
 pub const START_OVER_TIME_MAX: Duration = Duration::from_secs(5);
+/// The most addresses that are joined at a time, which leaves half of a pool's streams to probes. Further ones wait.
+const JOINS_MAX: usize = 128;
+
+static JOINS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(JOINS_MAX));
 
 /// Result of a join with several addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -186,6 +191,7 @@ impl Gossip {
     }
 
     pub(super) async fn join_address(&self, to: SocketAddr, cause: JoinCause) -> Result<(), JoinError> {
+        let _turn = JOINS.acquire().await;
         let (reply, outcome) = oneshot::channel();
         // If the pool's task has ended, the reply is dropped.
         let _ = self.requests.send(Request::Join { to, cause, reply }).await;
