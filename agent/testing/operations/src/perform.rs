@@ -500,9 +500,10 @@ impl Run {
     }
 
     fn save(&mut self, host: &str) {
-        let keys = self.keys(host, "stale");
+        // Like Consul's, the command would wait for a frozen agent for ever.
+        let Some(keys) = self.keys(host, "stale") else { return };
         if datacenter_of(host) == PRIMARY && self.site.command(host, &format!("snapshot save -stale {SNAPSHOT}")) {
-            self.saved = Some(keys.unwrap_or_default());
+            self.saved = Some(keys);
         }
     }
 
