@@ -31,8 +31,11 @@ const STREAMS_MAX: u32 = 250;
 /// Requests that a client may have cancelled before the agent has seen them, as when they time out in a pause of the
 /// agent. More end the connection, with all its other requests.
 const CANCELLED_MAX: usize = 16 * STREAMS_MAX as usize;
-/// Bytes of request bodies that a connection may send before a handler reads them.
-const WINDOW_BYTES: u32 = 256 << 10;
+/// Bytes of a request's body that a client may send before the handler reads them.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+/// The same for all requests of a connection, so that a few unread bodies do not hold up the others. h2 also allows half
+/// of this for the overhead of small frames, and ends the connection beyond: that is a whole window of frames of 30 bytes.
+const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
 /// A connection ends if its client leaves a ping unanswered for this long.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -116,7 +119,10 @@ fn builder(tasks: Tasks) -> hyper::server::conn::http2::Builder<Executor> {
     let mut http = hyper::server::conn::http2::Builder::new(Executor(tasks));
     http.max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(CANCELLED_MAX)
-        .initial_connection_window_size(WINDOW_BYTES);
+        // These count for the whole life of a connection, such as the rest of each body that was refused.
+        .max_local_error_reset_streams(None)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     http
 }
 
@@ -145,6 +151,7 @@ mod tests {
 
     use super::*;
 
+    const DATA: u8 = 0;
     const HEADERS: u8 = 1;
     const RST_STREAM: u8 = 3;
     const SETTINGS: u8 = 4;
@@ -154,16 +161,16 @@ mod tests {
         [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
     }
 
-    #[tokio::test]
-    async fn a_connection_outlasts_the_cancellation_of_all_its_requests_in_a_pause() {
-        // `GET http /` from the static table, which ends both the head and the stream.
-        let request = |stream| frame(HEADERS, 0b101, stream, &[0x82, 0x86, 0x84]);
-        let cancel = |stream| frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes());
-        let mut sent = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(SETTINGS, 0, 0, &[])].concat();
-        let cancelled = (0..2 * STREAMS_MAX).map(|number| 2 * number + 1);
-        sent.extend(cancelled.flat_map(|stream| [request(stream), cancel(stream)].concat()));
-        let last = 4 * STREAMS_MAX + 1;
-        sent.extend(request(last));
+    /// `GET http /` from the static table, with the flag that ends the head.
+    fn request(stream: u32, has_body: bool) -> Vec<u8> {
+        frame(HEADERS, 0b100 | u8::from(!has_body), stream, &[0x82, 0x86, 0x84])
+    }
+
+    /// Sends these frames while the server pauses, and then one more request, which must be answered.
+    async fn check_connection_outlasts(frames: Vec<u8>) {
+        const LAST: u32 = 100_001;
+        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+        let sent = [preface, frame(SETTINGS, 0, 0, &[]), frames, request(LAST, false)].concat();
         let (mut client, server) = tokio::io::duplex(1 << 20);
         client.write_all(&sent).await.expect("written");
         let respond = |_| std::future::ready(Response::builder().body(Body::empty()));
@@ -177,9 +184,22 @@ mod tests {
             let stream = client.read_u32().await.expect("a stream");
             client.read_exact(&mut vec![0; length_and_kind as usize >> 8]).await.expect("a payload");
             assert_ne!(length_and_kind as u8, GOAWAY);
-            if (length_and_kind as u8, stream) == (HEADERS, last) {
+            if (length_and_kind as u8, stream) == (HEADERS, LAST) {
                 break;
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_connection_outlasts_the_cancellation_of_all_its_requests_in_a_pause() {
+        let cancelled = |stream| [request(stream, false), frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat();
+        check_connection_outlasts((0..2 * STREAMS_MAX).flat_map(|number| cancelled(2 * number + 1)).collect()).await;
+    }
+
+    #[tokio::test]
+    async fn a_connection_outlasts_a_body_in_small_pieces() {
+        const PIECE_BYTES: usize = 30;
+        let pieces = frame(DATA, 0, 1, &[0; PIECE_BYTES]).repeat(usize::from(u16::MAX) / PIECE_BYTES);
+        check_connection_outlasts([request(1, true), pieces].concat()).await;
     }
 }
