@@ -6,9 +6,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::error::ReloadError;
 use super::quorum::LeaveImpact;
 
-/// The most requests that may wait. Further ones are refused.
-const QUEUE_LENGTH: usize = 8;
-
 /// A request with the channel for its answer.
 pub(super) enum Request {
     /// Leave the cluster and stop. `lose_quorum` permits it even if the other servers lose their quorum.
@@ -20,8 +17,6 @@ pub(super) enum Request {
 /// Why a request was not carried out.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refused {
-    #[error("{QUEUE_LENGTH} requests are already waiting")]
-    Busy,
     #[error("the agent is stopping")]
     Stopping,
     /// Leaving would cost the cluster its quorum, so the agent stays a member.
@@ -40,7 +35,7 @@ pub(super) struct Control {
 
 impl Control {
     pub(super) fn new(started_over: watch::Sender<()>) -> (Self, mpsc::Receiver<Request>) {
-        let (requests, rx) = mpsc::channel(QUEUE_LENGTH);
+        let (requests, rx) = mpsc::channel(1);
         (Self { requests, started_over }, rx)
     }
 
@@ -56,10 +51,7 @@ impl Control {
 
     async fn send(&self, make: impl FnOnce(oneshot::Sender<Result<(), Refused>>) -> Request) -> Result<(), Refused> {
         let (answer, answered) = oneshot::channel();
-        self.requests.try_send(make(answer)).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => Refused::Busy,
-            mpsc::error::TrySendError::Closed(_) => Refused::Stopping,
-        })?;
+        self.requests.send(make(answer)).await.map_err(|_| Refused::Stopping)?;
         answered.await.unwrap_or(Err(Refused::Stopping))
     }
 }
