@@ -24,7 +24,7 @@ VICTIM, WITNESS = SERVERS[:2]
 SILENT, PORT = address(OPERATOR), 9000
 SECONDS = 60
 PROBE_LIMIT_S = 5
-# How much the second half of the run may add. The resolver's 16 threads for retries may start only then.
+# How much the second half of the run may add.
 THREADS_GROWTH_MAX, MEMORY_GROWTH_MAX_MIB = 16, 32
 
 

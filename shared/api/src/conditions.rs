@@ -163,6 +163,8 @@ kinds! {
     ConnectionLimit = "connection-limit", Warning;
     /// Requests are refused at a rate limit. The subject is the configuration key of the limit.
     RateLimit = "rate-limit", Warning;
+    /// Work waits or is refused at one of the agent's own limits. The subject is the name of that limit.
+    Limit = "limit", Warning;
     /// ACLs refuse the requests of a program again and again. The subject is its address, followed by the accessor ID
     /// of its token and the missing permission if those are known.
     CallerRefused = "caller-refused", Warning;

@@ -35,6 +35,7 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         }
         Kind::ConnectionLimit => t!("it refuses connections from an address that has too many"),
         Kind::RateLimit => t!("requests exceed its rate limit"),
+        Kind::Limit => t!("it has reached one of its limits"),
         Kind::CallerRefused => t!("ACLs refuse a program again and again"),
         Kind::RequestsFailing => t!("the requests of a program fail again and again"),
         Kind::WatchFailed => t!("a watch or its handler fails"),
@@ -120,6 +121,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         Kind::RateLimit => {
             t!("find the program that sends them, or raise `limits.rpc_rate` or `limits.request_limits`")
         }
+        Kind::Limit => t!("find the program that causes this load; limits.md says what happens at each limit"),
         Kind::CallerRefused => {
             t!("give that program a token that exists and has the permission; `console why` tests one")
         }

@@ -76,6 +76,7 @@ rules! {
     AgentTokenRefused = "agent-token-refused" => AgentToken;
     ConnectionLimit = "connection-limit" => ConnectionLimit;
     RateLimit = "rate-limit" => RateLimit;
+    Limit = "limit" => Limit;
     SlowDisk = "slow-disk", hosts::slow_disk;
     NoKnownServers = "no-known-servers", servers::no_known_servers;
     ServerUnreachable = "server-unreachable", servers::unreachable;

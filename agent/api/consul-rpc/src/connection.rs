@@ -12,6 +12,7 @@ use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
 use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxLink};
 use agent_runtime::bulk;
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::limits::RPC_STREAMS;
 use agent_runtime::tasks::Tasks;
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt};
@@ -73,6 +74,7 @@ pub(super) async fn serve(
         };
         // Dropping a stream that is over the limit resets it.
         let Some(permit) = streams.try_acquire(peer.ip()) else {
+            RPC_STREAMS.reached();
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             continue;
         };

@@ -11,6 +11,7 @@ use agent_backend::views::{SUBSCRIBE_VIEW, ViewRequest};
 use agent_backend::{Backend, Error, PermissionWatch, Throttled};
 use agent_rpc::ConsulConnection;
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::limits::RPC_STREAMS;
 use agent_runtime::tasks::Tasks;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -23,11 +24,11 @@ use shared_acl::{Access, Scope};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::Context;
 use super::connection::ReadError;
 use super::grpc_metrics::{count_connection, count_request};
 use super::public_grpc::{Keepalive, acl, discovery};
 use super::subscription::Subscription;
-use super::{Context, STREAMS_PER_ADDRESS_MAX};
 use crate::audit;
 
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
@@ -127,8 +128,8 @@ pub(super) async fn serve(
     let mut builder = h2::server::Builder::new();
     builder
         .max_header_list_size(REQUEST_BYTES_MAX)
-        .max_pending_accept_reset_streams(STREAMS_PER_ADDRESS_MAX)
-        .max_concurrent_streams(u32::try_from(STREAMS_PER_ADDRESS_MAX).unwrap_or(u32::MAX));
+        .max_pending_accept_reset_streams(RPC_STREAMS.max())
+        .max_concurrent_streams(u32::try_from(RPC_STREAMS.max()).unwrap_or(u32::MAX));
     let mut connection = match timeout(REQUEST_TIMEOUT, builder.handshake::<_, Bytes>(stream)).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(_)) => return ReadError::Garbage.count(),
@@ -146,6 +147,7 @@ pub(super) async fn serve(
         let Some(Ok((request, respond))) = accepted else { return };
         metrics::counter!("consul.rpc.request").increment(1);
         let Some(permit) = streams.try_acquire(peer.ip()) else {
+            RPC_STREAMS.reached();
             ReadError::TooLarge.count();
             let _ = begin(respond).and_then(|mut out| out.send_trailers(Status::Exhausted.trailers()));
             continue;

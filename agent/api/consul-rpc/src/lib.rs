@@ -39,16 +39,13 @@ use agent_cache::ReplyCache;
 use agent_gossip::Gossip;
 use agent_rpc::{ConsulHandler, ConsulProtocol};
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::limits::RPC_STREAMS;
 use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
 
 pub use self::incoming::{Answered, MethodError};
 pub use self::subscription::Feeds;
 pub use self::table::call;
-
-/// The most streams from one address, over all its connections. A client opens one for each blocking query of its
-/// users, and never ends them early.
-const STREAMS_PER_ADDRESS_MAX: usize = 16_384;
 
 /// The parts of the server that the methods use to answer calls.
 #[derive(Clone)]
@@ -70,7 +67,7 @@ pub struct Context {
 pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
     let context = Arc::new(context);
     let tasks = tasks.clone();
-    let streams = ConnectionLimit::new(STREAMS_PER_ADDRESS_MAX);
+    let streams = ConnectionLimit::new(RPC_STREAMS.max());
     Arc::new(move |connection| {
         let context = Arc::clone(&context);
         let tasks = tasks.clone();

@@ -3,27 +3,18 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_runtime::conditions;
+use agent_runtime::limits::DNS_CONNECTIONS;
 use agent_runtime::sockets;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use shared_api::conditions::Kind;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use super::responder::Responder;
 
-/// Bounds the memory of connections, each of which may buffer a message of 64 KiB.
-const CONNECTIONS_MAX: usize = 8_192;
-const CONDITION_TIME: Duration = Duration::from_secs(10);
 /// How long a connection may wait for the next message, or for the rest of one.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The most open connections of all listeners, which leaves most descriptors to others. Further ones are closed at once.
-pub(super) fn connections_max() -> usize {
-    CONNECTIONS_MAX.min(sockets::descriptors_max() / 4)
-}
 
 /// Passes each connection to `serve`. Drops all of them when `token` is cancelled.
 pub(super) async fn serve_connections<F: Future<Output = ()>>(
@@ -39,8 +30,7 @@ pub(super) async fn serve_connections<F: Future<Output = ()>>(
             Some(()) = connections.next() => {}
             (stream, client) = sockets::accept(&listener) => {
                 let Ok(permit) = responder.connections.try_acquire() else {
-                    let evidence = || format!("DNS refuses more than {} connections", connections_max());
-                    conditions::hold(Kind::Descriptors, "DNS", CONDITION_TIME, evidence);
+                    DNS_CONNECTIONS.reached();
                     responder.counters.count(&responder.counters.tcp_dropped, "quorate.dns.tcp_dropped");
                     continue;
                 };

@@ -115,6 +115,11 @@ impl Zone {
         }
     }
 
+    /// Whether only recursors can answer for this name.
+    pub(super) fn is_outside(&self, name: &Name) -> bool {
+        matches!(self.parse(name, RecordType::SOA), Lookup::OutsideZone)
+    }
+
     /// Whether other names may end in this one. It then exists even without records (RFC 8020): resolvers that
     /// minimise their queries ask for it first, and stop at NXDOMAIN.
     pub(super) fn has_names_below(&self, name: &Name, datacenter: &str) -> bool {

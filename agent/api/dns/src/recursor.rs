@@ -13,17 +13,17 @@ use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
-use agent_runtime::resolver::{self, LookupError};
+use agent_runtime::limits::{RECURSOR_QUERIES, RECURSOR_SOCKETS};
+use agent_runtime::resolver::{self, LookupError, SilentServers};
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
-use shared_time::Moment;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
 use super::counters::Counters;
@@ -34,14 +34,6 @@ use super::request::Request;
 use super::upstream::{self, Verdict};
 use super::wire::{TCP_SIZE_MAX, Transport};
 
-/// The most queries that wait for recursors. This is half of the queries that one UDP socket holds, so that recursors
-/// that hang leave room for queries within the domain.
-const IN_FLIGHT_MAX: usize = 512;
-/// A recursor is silent after this many time-outs, one after the other, without any answer. One may be due to its
-/// question.
-const SILENT_AFTER: u32 = 2;
-/// How often a query asks a silent recursor in its own turn, to find out whether it is back.
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time-out that Consul's DNS library uses for 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 
@@ -70,9 +62,22 @@ async fn resolve(text: &str) -> Result<SocketAddr, RecursorError> {
 }
 
 /// The queries in flight to recursors.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct InFlight {
     state: Mutex<InFlightState>,
+    silent: SilentServers,
+    /// A permit for each socket that may still be opened.
+    free_sockets: Semaphore,
+}
+
+impl Default for InFlight {
+    fn default() -> Self {
+        Self {
+            state: Mutex::default(),
+            silent: SilentServers::default(),
+            free_sockets: Semaphore::new(RECURSOR_SOCKETS.max()),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -80,18 +85,7 @@ struct InFlightState {
     total: usize,
     /// The response to each query, with the number of callers that wait for it.
     flights: HashMap<Query, (SharedResponse, usize)>,
-    records: HashMap<SocketAddr, TrackRecord>,
     sockets: HashSet<SocketAddr>,
-}
-
-#[derive(Debug, Default)]
-struct TrackRecord {
-    /// The time-outs since the last answer.
-    timeouts: u32,
-    /// The time of the last answer or counted time-out.
-    noted_at: Moment,
-    /// The last time at which the recursor was asked in its own turn, or has timed out.
-    turn_at: Moment,
 }
 
 /// A query without its ID, and its transport. A query for an alias has none, since it may use both.
@@ -112,7 +106,7 @@ struct Flight<'a> {
 
 /// Too many queries wait for recursors.
 #[derive(Debug, thiserror::Error)]
-#[error("{IN_FLIGHT_MAX} queries wait for recursors already")]
+#[error("{} queries wait for recursors already", RECURSOR_QUERIES.max())]
 pub(super) struct Overloaded;
 
 /// Registers the address of a query's socket until dropped.
@@ -145,28 +139,8 @@ impl InFlight {
         if recursors.is_random {
             addrs.shuffle(&mut SmallRng::from_os_rng());
         }
-        let now = clock::now();
-        let mut state = self.state.lock();
-        addrs.sort_by_cached_key(|recursor| {
-            let record = state.records.entry(*recursor).or_default();
-            let is_last = record.timeouts >= SILENT_AFTER && now.since(record.turn_at) < PROBE_INTERVAL;
-            if !is_last {
-                record.turn_at = now;
-            }
-            is_last
-        });
+        self.silent.move_last(&mut addrs);
         addrs
-    }
-
-    fn note_exchange(&self, recursor: SocketAddr, began: Moment, has_timed_out: bool) {
-        let now = clock::now();
-        let mut state = self.state.lock();
-        let record = state.records.entry(recursor).or_default();
-        if !has_timed_out {
-            *record = TrackRecord { timeouts: 0, noted_at: now, turn_at: now };
-        } else if began >= record.noted_at {
-            *record = TrackRecord { timeouts: record.timeouts.saturating_add(1), noted_at: now, turn_at: now };
-        }
     }
 
     fn register_socket(&self, addr: SocketAddr) -> RegisteredSocket<'_> {
@@ -286,13 +260,13 @@ impl RecursorClient<'_> {
 
     pub(super) fn acquire(&self) -> Result<Permit<'_>, Overloaded> {
         let is_admitted = self.in_flight.with(|state| {
-            let has_room = state.total < IN_FLIGHT_MAX;
+            let has_room = state.total < RECURSOR_QUERIES.max();
             state.total += usize::from(has_room);
             has_room
         });
         if !is_admitted {
             self.counters.count(&self.counters.recursor_dropped, "quorate.dns.recursor_dropped");
-            conditions::recur(Kind::Recursor, "", || Overloaded.to_string());
+            RECURSOR_QUERIES.reached();
             return Err(Overloaded);
         }
         self.counters.count(&self.counters.recursed, "quorate.dns.recursed");
@@ -311,12 +285,16 @@ impl RecursorClient<'_> {
         };
         // The ID is unpredictable, so that a forged response has to guess it.
         let id = SmallRng::from_os_rng().random::<u16>();
+        if self.in_flight.free_sockets.available_permits() == 0 {
+            RECURSOR_SOCKETS.reached();
+        }
+        let _socket_permit = self.in_flight.free_sockets.acquire().await;
         let began = clock::now();
         let exchanged = match transport {
             Transport::Udp => timeout(limit, self.over_udp(recursor, request, id)).await,
             Transport::Tcp => timeout(limit, self.over_tcp(recursor, request, id)).await,
         };
-        self.in_flight.note_exchange(recursor, began, exchanged.is_err());
+        self.in_flight.silent.note_exchange(recursor, began, exchanged.is_err());
         exchanged.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")))
     }
 
@@ -329,6 +307,8 @@ impl RecursorClient<'_> {
         socket.connect(recursor).await?;
         let _registered = self.in_flight.register_socket(socket.local_addr()?);
         socket.send(&upstream::encode_query(request, id)).await?;
+        // The buffer is large, so the queries to a silent recursor wait without one.
+        socket.ready(Interest::READABLE | Interest::ERROR).await?;
         let mut packet = vec![0; TCP_SIZE_MAX];
         loop {
             let length = socket.recv(&mut packet).await?;

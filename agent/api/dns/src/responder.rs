@@ -14,6 +14,7 @@ use agent_cache::{AgentCache, CacheControl};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
+use agent_runtime::limits::DNS_CONNECTIONS;
 use agent_store::SERVER_SERVICE;
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
@@ -29,7 +30,6 @@ use tokio::sync::Semaphore;
 use super::answer::{AnswerBuilder, at_port, authoritative, instance_alias, node_alias};
 use super::cache::ServiceInstances;
 use super::catalog::{Catalog, DENIAL_TIME, read, read_cacheable};
-use super::connections::connections_max;
 use super::counters::Counters;
 use super::domain::Name;
 use super::lookup::{Lookup, Zone};
@@ -106,7 +106,7 @@ impl Responder {
             live: ArcSwap::from_pointee(live),
             datacenter,
             in_flight: InFlight::default(),
-            connections: Semaphore::new(connections_max()),
+            connections: Semaphore::new(DNS_CONNECTIONS.max()),
             counters: Counters::default(),
             seed: SmallRng::from_os_rng().next_u64(),
             domain_query: metrics::histogram!("consul.dns.domain_query"),

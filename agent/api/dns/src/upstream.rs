@@ -18,8 +18,6 @@ const PORT: u16 = 53;
 const SUCCESS: u16 = 0;
 const NAME_ERROR: u16 = 3;
 const TRUNCATED: u8 = 0x02;
-/// The most records that a recursor's response adds to an answer from the catalog.
-const ALIAS_RECORDS_MAX: usize = 64;
 
 /// The kind of a packet that arrives from a recursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +157,7 @@ pub(super) fn alias_records(packet: &[u8]) -> Vec<Record> {
         };
         Some(Record { owner: convert_name(&record.name)?, ttl: record.ttl, data })
     };
-    message.answers.iter().filter_map(record).take(ALIAS_RECORDS_MAX).collect()
+    message.answers.iter().filter_map(record).collect()
 }
 
 fn convert_name(name: &hickory_proto::rr::Name) -> Option<Name> {

@@ -7,9 +7,6 @@ use agent_runtime::resolver::{self, LookupError};
 
 use super::tcp::StreamFailure;
 
-/// Limit on the addresses of one name.
-const ADDRESSES_MAX: usize = 64;
-
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ResolveError {
     #[error("missing ']' in address")]
@@ -37,7 +34,7 @@ pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketA
         Err(cause) => return Err(ResolveError::Lookup { host: host.to_owned(), server: name_server().await, cause }),
     };
     let mut addresses = Vec::new();
-    for address in found.into_iter().take(ADDRESSES_MAX) {
+    for address in found {
         if !addresses.contains(&address) {
             addresses.push(address);
         }
@@ -71,12 +68,7 @@ fn to_port(text: &str) -> Result<u16, ResolveError> {
 
 /// The first name server as Go prints it, such as ` on 10.0.0.2:53`.
 async fn name_server() -> String {
-    let Ok(text) = tokio::fs::read_to_string("/etc/resolv.conf").await else { return String::new() };
-    text.lines()
-        .filter_map(|line| line.trim().strip_prefix("nameserver"))
-        .map(|server| format!(" on {}:53", server.trim()))
-        .next()
-        .unwrap_or_default()
+    resolver::name_servers().await.first().map(|server| format!(" on {server}")).unwrap_or_default()
 }
 
 /// Go's text for a failed stream.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use agent_runtime::limits::RPC_CALLS;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use agent_tls::RpcClient;
@@ -35,8 +36,6 @@ use super::wire::{
 };
 use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent, legacy};
 
-/// The most calls in flight on one connection. Further ones fail without being sent.
-pub(super) const IN_FLIGHT_MAX: usize = 4_096;
 /// A peer that reads nothing for this long is given up, and so is one that sends nothing while a call is overdue.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
 /// The most bytes that the kernel holds before it sends them. A small frame cannot overtake those.
@@ -278,9 +277,10 @@ impl Shared {
         if pending.is_closed {
             return Err(Unsent::Closed);
         }
-        if pending.calls.len() >= IN_FLIGHT_MAX {
+        if pending.calls.len() >= RPC_CALLS.max() {
+            RPC_CALLS.reached();
             metrics::counter!("quorate.rpc.over_limit").increment(1);
-            return Err(Unsent::TooMany(IN_FLIGHT_MAX));
+            return Err(Unsent::TooMany(RPC_CALLS.max()));
         }
         let (sender, outcome) = oneshot::channel();
         pending.calls.insert(request.id(), PendingCall { outcome: sender, sent_at: None });

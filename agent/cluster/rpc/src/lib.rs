@@ -35,7 +35,7 @@ use shared_time::Moment;
 
 pub use self::connection::{Calls, Connection, flush};
 pub use self::consul_calls::{AUTO_ENCRYPT_SIGN, ConsulAnswer, read_message};
-pub use self::pool::{LONG_CALLS_MAX, Pool};
+pub use self::pool::Pool;
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;
 pub use self::wire::{FRAME_BYTES_MAX, WelcomeError};

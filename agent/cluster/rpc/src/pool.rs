@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::connection::{Calls, IN_FLIGHT_MAX};
+use super::connection::Calls;
 use super::consul_calls::ConsulConnections;
 use super::{Connection, DialError, Error, Priority, Refusal, RefusalCode, Service, Unsent};
 
@@ -29,11 +29,9 @@ const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A failed address that nobody has dialled for this long is forgotten.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
-/// The number of connections for long calls to each address.
+/// The number of connections for long calls to each address. They hold the limit of blocking queries, and a third more
+/// for calls that were given up and whose cancellation is still on its way.
 const LONG_CALL_CONNECTIONS: usize = 2;
-/// The number of long calls that always fit. The rest of the connections' capacity is for calls that were given up and
-/// whose cancellation is still on its way.
-pub const LONG_CALLS_MAX: usize = LONG_CALL_CONNECTIONS * IN_FLIGHT_MAX * 3 / 4;
 
 /// The number of the connection for calls that must not be repeated.
 const UNREPEATABLE: usize = 3 + LONG_CALL_CONNECTIONS;
@@ -208,7 +206,7 @@ impl Pool {
         self.call_over((address, priority, 0), service, payload, within).await
     }
 
-    /// Like [`Pool::call`], for a response that may take minutes. Up to [`LONG_CALLS_MAX`] such calls have connections
+    /// Like [`Pool::call`], for a response that may take minutes. Such calls have connections
     /// of their own, so that they do not use up the capacity for others.
     pub async fn call_long(
         &self,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
+use agent_runtime::limits::RPC_CALLS;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
@@ -23,7 +24,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 use tokio_util::codec::FramedRead;
 
-use super::connection::{Calls, IN_FLIGHT_MAX, set_socket_options};
+use super::connection::{Calls, set_socket_options};
 use super::outbox::{Outbox, write_frames};
 use super::stream::{self, Halves, ReadHalf, Stream};
 use super::wire::{self, Codec, Frame, PROTOCOL, WireError};
@@ -39,8 +40,8 @@ const HANDSHAKES_MAX: usize = 128;
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
 /// The most connections of a server. Each of HashiCorp's clients has two, and all clients may use the same server.
 const CONNECTIONS_MAX: usize = 65_536;
-/// The most requests in progress from one address, over all its connections.
-const REQUESTS_PER_ADDRESS_MAX: usize = 4 * IN_FLIGHT_MAX;
+/// One address may have as many requests in progress as this many connections hold.
+const FULL_CONNECTIONS_PER_ADDRESS_MAX: usize = 4;
 /// The total size of the requests in progress on one connection. Beyond it the next request is not read.
 const REQUEST_KIB_MAX: usize = (FRAME_BYTES_MAX >> 10) + 1_024;
 
@@ -96,7 +97,7 @@ impl Server {
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             handshakes_per_address: ConnectionLimit::new(HANDSHAKES_PER_ADDRESS_MAX),
             connections_per_address: ConnectionLimit::new(limits.connections_per_address_max),
-            requests_per_address: ConnectionLimit::new(REQUESTS_PER_ADDRESS_MAX),
+            requests_per_address: ConnectionLimit::new(FULL_CONNECTIONS_PER_ADDRESS_MAX * RPC_CALLS.max()),
             tasks: tasks.clone(),
         }
     }
@@ -376,10 +377,11 @@ fn start_request(
         tracing::warn!(target: "agent.server.rpc", %peer, "request of a server refused: the peer's certificate is not one of a server");
         return Err(RefusalCode::NoService);
     }
-    let has_room = connection.lock().len() < IN_FLIGHT_MAX;
+    let has_room = connection.lock().len() < RPC_CALLS.max();
     let permit = if has_room { server.requests_per_address.try_acquire(peer.ip()) } else { None };
     let permit = permit.ok_or_else(|| {
         metrics::counter!("quorate.rpc.over_limit").increment(1);
+        RPC_CALLS.reached();
         RefusalCode::Busy
     })?;
     let (cancel, cancelled) = oneshot::channel();

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use agent_runtime::limits::{BLOCKING_QUERIES, RPC_CALLS};
 use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
 use agent_tls::settings::TlsInterface;
@@ -293,7 +294,7 @@ async fn requests_over_the_limit_of_a_connection_are_refused() {
     let fixture = Fixture::new().await;
     let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
     let mut bytes = BytesMut::from(&b"\x40\x01\x02\x01"[..]);
-    let many = u64::try_from(connection::IN_FLIGHT_MAX).expect("a number") + 1;
+    let many = u64::try_from(RPC_CALLS.max()).expect("a number") + 1;
     for id in 0..many {
         bytes.put_slice(b"\0\0\0\x0e\0");
         bytes.put_u64(id);
@@ -306,20 +307,20 @@ async fn requests_over_the_limit_of_a_connection_are_refused() {
     stream.read_exact(&mut refusal).await.expect("a refusal");
     assert_eq!((refusal[4], refusal[13]), (2, 2), "a refusal, busy: {refusal:?}");
     drop(stream);
-    fixture.until_dropped(connection::IN_FLIGHT_MAX).await;
+    fixture.until_dropped(RPC_CALLS.max()).await;
 }
 
 #[tokio::test]
 async fn long_calls_cancelled_together_all_drop_their_handlers() {
     let fixture = Fixture::new().await;
     let call = || fixture.pool.call_long(fixture.address, Service::Backend, Bytes::new(), LONG);
-    let calls: Vec<_> = (0..LONG_CALLS_MAX).map(|_| call()).collect();
-    let all = u32::try_from(LONG_CALLS_MAX).expect("a number");
+    let calls: Vec<_> = (0..BLOCKING_QUERIES.max()).map(|_| call()).collect();
+    let all = u32::try_from(BLOCKING_QUERIES.max()).expect("a number");
     tokio::select! {
         answers = futures_util::future::join_all(calls) => panic!("answered: {:?}", answers.first()),
         begun = fixture.begun.acquire_many(all) => begun.expect("all begun").forget(),
     }
-    fixture.until_dropped(LONG_CALLS_MAX).await;
+    fixture.until_dropped(BLOCKING_QUERIES.max()).await;
 }
 
 #[tokio::test]
@@ -336,27 +337,27 @@ async fn long_calls_fit_again_after_those_of_one_connection_ended() {
             calls.push(call);
         }
     };
-    begin(&mut calls, LONG_CALLS_MAX).await;
+    begin(&mut calls, BLOCKING_QUERIES.max()).await;
     // The calls alternate between the connections, so dropping every other call ends all calls of one connection.
     let mut is_first = false;
     calls.retain(|_| {
         is_first = !is_first;
         !is_first
     });
-    begin(&mut calls, LONG_CALLS_MAX / 2).await;
-    assert_eq!(calls.len(), LONG_CALLS_MAX);
+    begin(&mut calls, BLOCKING_QUERIES.max() / 2).await;
+    assert_eq!(calls.len(), BLOCKING_QUERIES.max());
 }
 
 #[tokio::test]
 async fn long_calls_leave_capacity_for_others() {
     let fixture = Fixture::new().await;
-    let long =
-        (0..LONG_CALLS_MAX).map(|_| fixture.pool.call_long(fixture.address, Service::Backend, Bytes::new(), LONG));
+    let long = (0..BLOCKING_QUERIES.max())
+        .map(|_| fixture.pool.call_long(fixture.address, Service::Backend, Bytes::new(), LONG));
     let others = async {
-        let all = u32::try_from(LONG_CALLS_MAX).expect("a number");
+        let all = u32::try_from(BLOCKING_QUERIES.max()).expect("a number");
         fixture.begun.acquire_many(all).await.expect("all begun").forget();
         let answer = fixture.ask(Service::Raft, b"other", LONG).await;
-        fixture.gate.add_permits(LONG_CALLS_MAX);
+        fixture.gate.add_permits(BLOCKING_QUERIES.max());
         answer
     };
     let (answers, other) = tokio::join!(futures_util::future::join_all(long), others);

@@ -6,18 +6,15 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use tokio::sync::Semaphore;
 
+use crate::limits::LARGE_READS;
 use crate::scope::PerAgent;
+use crate::turns::{Stalled, Turns};
 
 /// The heaviest work that runs in place: about a millisecond. A change of threads takes a tenth of that.
 const LIGHT_WEIGHT_MAX: usize = 512 << 10;
-/// Heavy work waits this long for a core.
-pub const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long [`free_shared`] waits before it drops a value. Short requests that share the value end within this time.
 const FREE_DELAY: Duration = Duration::from_millis(100);
 
@@ -25,24 +22,17 @@ const FREE_DELAY: Duration = Duration::from_millis(100);
 const URGENT_THREADS_PER_CORE: usize = 4;
 
 /// One permit for each core to run heavy work. More threads than cores would only take time from the workers.
-static PERMITS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(cores()));
-static URGENT_PERMITS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(cores() * URGENT_THREADS_PER_CORE));
-
-/// The error for heavy work that got no core in time, and has not begun.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("other large requests have kept all cores busy for {} s", WAIT_MAX.as_secs())]
-pub struct Overloaded;
+static PERMITS: PerAgent<Turns> = PerAgent::new(|| Turns::new(&LARGE_READS));
+static URGENT_PERMITS: PerAgent<Semaphore> =
+    PerAgent::new(|| Semaphore::new(LARGE_READS.max() * URGENT_THREADS_PER_CORE));
 
 /// Runs the first step of a read. Heavy work waits until a core is free of other heavy work, and is refused if that
-/// takes too long.
-pub async fn try_run<T>(weight: usize, work: impl FnOnce() -> T) -> Result<T, Overloaded> {
+/// work stalls.
+pub async fn try_run<T>(weight: usize, work: impl FnOnce() -> T) -> Result<T, Stalled> {
     if !is_heavy(weight) {
         return Ok(work());
     }
-    let Some(_permit) = permit().await else {
-        metrics::counter!("quorate.rpc.reads_refused").increment(1);
-        return Err(Overloaded);
-    };
+    let _permit = PERMITS.take(1).await.inspect_err(|_| metrics::counter!("quorate.rpc.reads_refused").increment(1))?;
     Ok(off_worker(work))
 }
 
@@ -52,9 +42,9 @@ pub async fn run<T>(weight: usize, work: impl FnOnce() -> T) -> T {
     if !is_heavy(weight) {
         return work();
     }
-    match permit().await {
-        Some(_permit) => off_worker(work),
-        None => run_now(weight, work),
+    match PERMITS.take(1).await {
+        Ok(_permit) => off_worker(work),
+        Err(Stalled) => run_now(weight, work),
     }
 }
 
@@ -89,14 +79,6 @@ impl<T: Default + Send + 'static> Drop for Heavy<T> {
 
 fn is_heavy(weight: usize) -> bool {
     weight > LIGHT_WEIGHT_MAX
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-fn permit() -> BoxFuture<'static, Option<SemaphorePermit<'static>>> {
-    async { timeout(WAIT_MAX, PERMITS.acquire()).await.ok()?.ok() }.boxed()
 }
 
 /// Hands this worker's other tasks to a new thread, and does the work.
@@ -156,17 +138,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn with_all_cores_taken_a_read_is_refused_and_other_work_runs() {
         Scope::enter_new();
-        let _taken = PERMITS.try_acquire_many(cores() as u32).unwrap();
+        let _taken = PERMITS.take(usize::MAX).await.unwrap();
         let began = tokio::time::Instant::now();
         assert_eq!(try_run(LIGHT_WEIGHT_MAX, || began.elapsed()).await, Ok(Duration::ZERO));
-        assert_eq!(try_run(usize::MAX, || ()).await, Err(Overloaded));
-        assert_eq!(run(usize::MAX, || began.elapsed()).await, WAIT_MAX * 2);
+        assert_eq!(try_run(usize::MAX, || ()).await, Err(Stalled));
+        assert_eq!(run(usize::MAX, || began.elapsed()).await, crate::turns::STALL_TIME_MAX * 2);
     }
 
     #[tokio::test]
     async fn urgent_work_takes_a_permit_and_runs_without_one_too() {
         Scope::enter_new();
-        let all = cores() * URGENT_THREADS_PER_CORE;
+        let all = LARGE_READS.max() * URGENT_THREADS_PER_CORE;
         assert_eq!(run_now(usize::MAX, || URGENT_PERMITS.available_permits()), all - 1);
         let _taken = URGENT_PERMITS.try_acquire_many(all as u32).unwrap();
         assert_eq!(run_now(usize::MAX, || URGENT_PERMITS.available_permits()), 0);

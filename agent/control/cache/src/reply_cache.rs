@@ -11,11 +11,12 @@ use std::time::Duration;
 use agent_backend::calls::Read;
 use agent_backend::{ETag, Error, LazyAnswer, Reply, Throttled};
 use agent_runtime::bulk;
+use agent_runtime::limits::RENDERINGS;
+use agent_runtime::turns::Turns;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use tokio::sync::{Mutex as AsyncMutex, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::Mutex as AsyncMutex;
 
 use crate::Encoded;
 
@@ -32,17 +33,13 @@ const EVICTIONS: &str = "quorate.cache.replies.evicted";
 /// copy rows from the last one.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The longest time that a request waits for its reply to be rendered. It is far above the wait when 10,000 clients
-/// reconnect at once.
-const WAIT_MAX: Duration = Duration::from_secs(30);
-
 /// The cache of rendered replies. A key must name the call and everything else that its rendering depends on, except
 /// the token.
 pub struct ReplyCache {
     entries: SharedCache<String, Arc<Entry>>,
     /// Limits concurrent renderings. Requests wait here, not in the queue of the runtime, where thousands would delay
     /// Raft's heartbeats.
-    permits: Semaphore,
+    permits: Turns,
 }
 
 #[derive(Default)]
@@ -98,15 +95,13 @@ fn weight(renderings: &[Rendering]) -> usize {
 
 impl Default for ReplyCache {
     fn default() -> Self {
-        // Allow one rendering fewer than there are cores, so that one thread stays free for other work.
-        let permits = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
         let entries = WeightedCache::shared(Limits {
             entries: KEYS_MAX,
             weight: BYTES_MAX,
             idle_time: IDLE_TIME_MAX,
             eviction_counter: EVICTIONS,
         });
-        Self { entries, permits: Semaphore::new(permits) }
+        Self { entries, permits: Turns::new(&RENDERINGS) }
     }
 }
 
@@ -153,17 +148,16 @@ impl ReplyCache {
         if let Some(body) = entry.renderings.lock().find(etag) {
             return Ok(body);
         }
-        let deadline = Instant::now() + WAIT_MAX;
         let overloaded = |_| {
             metrics::counter!("quorate.rpc.reads_refused").increment(1);
             Error::from(Throttled::Elsewhere)
         };
-        let _turn = timeout_at(deadline, entry.turn.lock()).await.map_err(overloaded)?;
+        let _turn = entry.turn.lock().await;
         let before = entry.renderings.lock().clone();
         if let Some(body) = before.find(etag) {
             return Ok(body);
         }
-        let _permit = timeout_at(deadline, self.permits.acquire()).await.map_err(overloaded)?;
+        let _permit = self.permits.take(1).await.map_err(overloaded)?;
         // The next holder of the permit would otherwise run on this thread at once, ahead of all other tasks.
         tokio::task::yield_now().await;
         let new = Rendering { index, etag, body: render(before.base_for(index).as_ref())? };
@@ -242,7 +236,7 @@ mod tests {
         let cache = ReplyCache::default();
         let cached = at(1);
         get(&cache, "k", cached, "a").await;
-        cache.permits.forget_permits(usize::MAX);
+        let _taken = cache.permits.take(usize::MAX).await;
         assert_eq!(get(&cache, "k", cached, "b").await, "a");
         let refused = cache.cached_or("k", 2, at(2).1, |_| Ok::<_, Error>(Encoded::default())).await;
         assert!(refused.is_err_and(|error| error.is_throttled_by_one()));

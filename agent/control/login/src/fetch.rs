@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::limits::LOGINS;
 use agent_runtime::resolver;
 use reqwest::{Client, RequestBuilder, Url, redirect};
 use rustls::pki_types::CertificateDer;
@@ -18,9 +19,6 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 const REDIRECTS_MAX: usize = 3;
 /// The most logins that ask the provider of one auth method at a time, each on a connection. Further ones wait.
 const ASKING_MAX: usize = 512;
-/// The most logins of one auth method that ask its provider or wait for their turn. They take at most half of the calls
-/// of a connection between agents, so that other requests pass while a provider hangs.
-const WAITING_MAX: usize = 2_048;
 
 /// Why a request to a provider failed. No text quotes the response, because anybody can cause these errors and read
 /// them.
@@ -44,7 +42,7 @@ pub enum FetchError {
     TooLong,
     #[error("the answer is no {0}")]
     Unexpected(&'static str),
-    #[error("{WAITING_MAX} logins wait for the identity provider, try again later")]
+    #[error("{} logins wait for the identity provider, try again later", LOGINS.max())]
     Busy,
 }
 
@@ -109,12 +107,13 @@ impl Provider {
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
         let client = if is_loopback { builder.no_proxy() } else { builder }.build();
         let client = client.map_err(|error| FetchError::Unreachable(error.to_string()))?;
-        Ok(Self { client, waiting: Semaphore::new(WAITING_MAX), asking: Semaphore::new(ASKING_MAX) })
+        Ok(Self { client, waiting: Semaphore::new(LOGINS.max()), asking: Semaphore::new(ASKING_MAX) })
     }
 
     /// Waits for a login's turn to ask the provider. Fails if too many are waiting.
     pub(super) async fn turn(&self) -> Result<Turn<'_>, FetchError> {
         let waiting = self.waiting.try_acquire().map_err(|_| {
+            LOGINS.reached();
             metrics::counter!("quorate.acl.login_over_limit").increment(1);
             FetchError::Busy
         })?;
@@ -163,7 +162,7 @@ mod tests {
         let provider = Provider::without_redirects(None).expect("a client");
         let begin = || provider.turn().boxed();
         let mut asking: Vec<_> = (0..ASKING_MAX).map(|_| begin().now_or_never().expect("no wait")).collect();
-        let mut waiting: Vec<_> = (ASKING_MAX..WAITING_MAX).map(|_| begin()).collect();
+        let mut waiting: Vec<_> = (ASKING_MAX..LOGINS.max()).map(|_| begin()).collect();
         assert!(asking.iter().all(Result::is_ok));
         assert!(waiting.iter_mut().all(|login| login.now_or_never().is_none()));
         assert!(matches!(begin().now_or_never(), Some(Err(FetchError::Busy))));

@@ -15,6 +15,7 @@ use agent_backend::operations::snapshot::{OpenSnapshot, OpenedSnapshot, ReadSnap
 use agent_backend::server::{Handler, Invocation, LocalServer};
 use agent_backend::{AttemptError, Consistency, Reply};
 use agent_runtime::clock;
+use agent_runtime::limits::SNAPSHOT_DOWNLOADS;
 use agent_store::Store;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -32,15 +33,13 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 2;
 /// A reader that has requested no chunk for this long counts as gone.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// The most snapshots that are read at the same time. Each keeps its view of the state in memory.
-const EXPORTS_MAX: usize = 64;
 
 /// A chunk of an archive, or `None` at the end of the archive.
 type Chunk = Result<Option<Bytes>, ExportError>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum ExportError {
-    #[error("{EXPORTS_MAX} snapshots are being saved already, try again later")]
+    #[error("{} snapshots are being saved already, try again later", SNAPSHOT_DOWNLOADS.max())]
     TooMany,
     #[error("the snapshot was read too slowly: save it again")]
     TooSlow,
@@ -106,7 +105,10 @@ impl Exports {
         {
             let mut open = self.0.lock();
             open.retain(|_, reading| now.since(*reading.last_read.lock()) < IDLE_TIME_MAX);
-            if open.values().filter(|reading| !reading.is_finished.load(Ordering::Relaxed)).count() >= EXPORTS_MAX {
+            if open.values().filter(|reading| !reading.is_finished.load(Ordering::Relaxed)).count()
+                >= SNAPSHOT_DOWNLOADS.max()
+            {
+                SNAPSHOT_DOWNLOADS.reached();
                 metrics::counter!("quorate.snapshot.refused").increment(1);
                 return Err(ExportError::TooMany);
             }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use agent_config::check_definition::Check;
 use agent_config::service_definition::ServiceDefinition;
+use agent_runtime::limits::REGISTRATIONS;
 use agent_store::command::Secret;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
@@ -16,10 +17,6 @@ use tokio::sync::oneshot;
 use super::record::{self, LINE_BYTES_MAX, RecordRef};
 use super::registry::{InitialStatus, RegistrationError, Registry};
 use super::state::Source;
-
-/// The most requests that may wait for the disk. Further ones are refused and counted. Each waits on a
-/// connection or a stream, which costs more than its place here.
-const QUEUE_MAX: usize = 65_536;
 
 /// Requests written with one sync.
 const BATCH_MAX: usize = 256;
@@ -79,7 +76,8 @@ impl CommitQueue {
     pub(super) fn push(&self, change: Change) -> Result<(oneshot::Receiver<Outcome>, bool), RegistrationError> {
         let (answer, outcome) = oneshot::channel();
         let mut queue = self.lock();
-        if queue.requests.len() >= QUEUE_MAX {
+        if queue.requests.len() >= REGISTRATIONS.max() {
+            REGISTRATIONS.reached();
             metrics::counter!("quorate.local.changes_refused").increment(1);
             return Err(RegistrationError::QueueFull);
         }
@@ -250,12 +248,12 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_and_is_drained_in_batches_by_the_first_caller() {
         let queue = CommitQueue::default();
-        let drains: Vec<_> = (0..QUEUE_MAX).map(|_| queue.push(change()).expect("room").1).collect();
+        let drains: Vec<_> = (0..REGISTRATIONS.max()).map(|_| queue.push(change()).expect("room").1).collect();
         assert_eq!(drains.iter().filter(|drains| **drains).count(), 1, "the first");
         assert!(drains[0] && matches!(queue.push(change()), Err(RegistrationError::QueueFull)));
         let batches: Vec<_> =
             std::iter::repeat_with(|| queue.next_batch().0.len()).take_while(|len| *len > 0).collect();
-        assert_eq!(batches, [BATCH_MAX; QUEUE_MAX / BATCH_MAX]);
+        assert_eq!(batches, vec![BATCH_MAX; REGISTRATIONS.max() / BATCH_MAX]);
         assert!(queue.push(change()).expect("room").1, "nobody drains it any more");
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use agent_runtime::limits::EVENT_STREAMS;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use shared_events::{
@@ -31,8 +32,6 @@ const ELECTIONS_MAX: usize = 100;
 const READER_QUEUE_MAX: usize = 1_024;
 /// Agents whose relayed events are deduplicated; a cluster has far fewer servers.
 const ORIGINS_MAX: usize = 256;
-/// Maximum number of open streams.
-const READERS_MAX: usize = 256;
 
 /// One event, encoded once for all readers.
 #[derive(Debug)]
@@ -115,7 +114,7 @@ pub struct Subscription {
 
 /// The limit of open streams is reached. Retry when a stream has ended.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too many event streams: {READERS_MAX} are open")]
+#[error("too many event streams: {} are open", EVENT_STREAMS.max())]
 pub struct TooManyReaders;
 
 /// The sending side of a [`Reader`].
@@ -264,7 +263,8 @@ impl Bus {
     /// that ID or, if these are no longer buffered, with `reset` and the snapshot.
     pub fn subscribe(&self, filter: Filter, since: Option<&EventId>) -> Result<Subscription, TooManyReaders> {
         let mut inner = self.lock();
-        if inner.subscribers.len() >= READERS_MAX {
+        if inner.subscribers.len() >= EVENT_STREAMS.max() {
+            EVENT_STREAMS.reached();
             return Err(TooManyReaders);
         }
         let frames = match since {

@@ -194,7 +194,9 @@ fn snapshot_keeps_the_last_hundred_elections() {
 #[test]
 fn number_of_streams_is_limited() {
     let bus = bus();
-    let open: Vec<_> = (0..READERS_MAX).map(|_| bus.subscribe(all(), None).expect("a stream")).collect();
+    let open: Vec<_> = (0..agent_runtime::limits::EVENT_STREAMS.max())
+        .map(|_| bus.subscribe(all(), None).expect("a stream"))
+        .collect();
     assert!(bus.subscribe(all(), None).is_err());
     drop(open);
     assert!(bus.subscribe(all(), None).is_ok());

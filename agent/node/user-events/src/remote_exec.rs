@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use agent_backend::calls::kv::KvGet;
 use agent_backend::{Backend, Consistency, ReadOptions};
+use agent_runtime::limits::REMOTE_COMMANDS;
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::{self, Program, Subprocess, shell_words};
 use agent_runtime::tasks::Tasks;
@@ -22,9 +23,6 @@ use tokio::time::timeout;
 
 use crate::payload::ConsulEvent;
 
-/// Commands that run at the same time. Further ones wait.
-const RUNNING_MAX: usize = 8;
-const WAITING_MAX: usize = 32;
 /// The size of one part of a command's output, as in Consul. An incomplete part waits `PART_TIME` for more.
 const PART_BYTES: usize = 4096;
 const PART_TIME: Duration = Duration::from_millis(500);
@@ -74,15 +72,19 @@ impl Error {
 
 /// Starts the task that runs commands. Returns the sender for the events that announce them.
 pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
-    let (events, mut announced) = mpsc::channel::<ConsulEvent>(WAITING_MAX);
+    let (events, mut announced) = mpsc::channel::<ConsulEvent>(REMOTE_COMMANDS.max());
     let host = Arc::new(settings);
     let group = tasks.clone();
     tasks.spawn("remote exec", async move {
         let token = group.token();
-        let slots = Arc::new(Semaphore::new(RUNNING_MAX));
+        let slots = Arc::new(Semaphore::new(REMOTE_COMMANDS.max()));
         loop {
-            let next = async { Some((announced.recv().await?, Arc::clone(&slots).acquire_owned().await.ok()?)) };
-            let Some(Some((event, slot))) = token.run_until_cancelled(next).await else { return };
+            let Some(Some(event)) = token.run_until_cancelled(announced.recv()).await else { return };
+            // A command cannot wait, since `exec` gives up on a node that does not acknowledge it within seconds.
+            let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+                REMOTE_COMMANDS.reached();
+                continue;
+            };
             let host = Arc::clone(&host);
             let token = token.clone();
             group.spawn("remote command", async move {

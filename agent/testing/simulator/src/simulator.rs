@@ -134,6 +134,8 @@ impl Simulator {
             command.env_remove(name);
         }
         command.env(SEED_VARIABLE, seed.to_string()).env("TMPDIR", directory).env("TZ", "UTC");
+        // Makes agents resolve names by the C library, which the simulator replaces.
+        command.env("LOCALDOMAIN", "");
         // Hides the instruction RDRAND from aws-lc, which would mix it into the keys of TLS.
         command.env("OPENSSL_ia32cap", "~0x4000000000000000");
         // Lets glibc's allocator keep freed memory. Page faults otherwise take half the time of a test with large values.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use agent_backend::views::HealthQuery;
 use agent_backend::{Backend, Call, Error, LazyAnswer, ReadOptions, Reuse};
+use agent_runtime::limits::SUBSCRIBERS;
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -22,9 +23,6 @@ use super::state::{Encoding, State};
 const WAIT: Duration = Duration::from_secs(1);
 /// The pause after each published change, so that a burst of changes becomes few messages.
 const PAUSE: Duration = Duration::from_millis(10);
-
-/// The most views of a server, and the most subscriptions of Consul clients.
-const SUBSCRIBERS_MAX: usize = 65_536;
 
 /// The latest result of a feed; `None` before the first read.
 type Published = Option<Result<Arc<State>, Error>>;
@@ -47,7 +45,7 @@ pub(super) struct Feed {
 
 impl Default for Feeds {
     fn default() -> Self {
-        let permits = || Arc::new(Semaphore::new(SUBSCRIBERS_MAX));
+        let permits = || Arc::new(Semaphore::new(SUBSCRIBERS.max()));
         Self { by_query: Arc::default(), views: permits(), consul_subscribers: permits() }
     }
 }
@@ -59,8 +57,9 @@ impl Feeds {
             Encoding::Consul => &self.consul_subscribers,
         };
         let _permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
+            SUBSCRIBERS.reached();
             metrics::counter!("quorate.rpc.queries_refused").increment(1);
-            Error::TooManyWaiting(SUBSCRIBERS_MAX)
+            Error::TooManyWaiting(SUBSCRIBERS.max())
         })?;
         let start = || {
             let states = watch::Sender::new(None);

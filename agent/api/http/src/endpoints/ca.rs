@@ -13,9 +13,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
-/// The size limit of a CA configuration, far above a key with a chain of certificates.
-const CONFIGURATION_BYTES_MAX: usize = 256 << 10;
-
 static CONFIGURATION: Struct = Struct {
     name: "",
     go_type: "structs.CAConfiguration",
@@ -37,7 +34,7 @@ pub(super) async fn configuration(mut request: ApiRequest) -> Result<Response, E
         return response::json(&request, &agent_ca::configuration(&request.backend, options).await?);
     }
     request.require_scope(Scope::Operator, Access::Write).await?;
-    let fields = request.take_fields(CONFIGURATION_BYTES_MAX, &CONFIGURATION).await?;
+    let fields = request.take_fields(&CONFIGURATION).await?;
     agent_ca::configure(&request.backend, fields.deserialize().map_err(|error| Error::DecodeBody(error.to_string()))?)
         .await?;
     Ok(response::empty())

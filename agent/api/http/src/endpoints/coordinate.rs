@@ -21,8 +21,6 @@ use crate::handler::response::{self, QueryMeta};
 /// How long a client waits for a server to say whether there is a leader. The coordinates come from the client's own
 /// gossip, so a server that hangs must not delay them for long.
 const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
-/// The size limit of a request body, far above the size of a coordinate update.
-const UPDATE_BYTES_MAX: usize = 64 << 10;
 
 fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
     if request.context.discovery.coordinates { Ok(()) } else { Err(Error::CoordinatesDisabled) }
@@ -132,7 +130,7 @@ fn to_coordinate(fields: &Fields) -> Result<Coordinate, Error> {
 
 pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
-    let update = request.take_fields(UPDATE_BYTES_MAX, &UPDATE).await?;
+    let update = request.take_fields(&UPDATE).await?;
     if request.params.datacenter().is_none() && !update.str("Datacenter").is_empty() {
         request.backend = request.backend.clone().in_datacenter(update.str("Datacenter"));
     }

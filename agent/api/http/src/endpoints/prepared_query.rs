@@ -18,9 +18,6 @@ use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
 use crate::handler::uuid_param;
 
-/// The size limit of a request body, far above the size of a prepared query.
-const BODY_BYTES_MAX: usize = 512 << 10;
-
 static QUERY: Struct = Struct {
     name: "PreparedQuery",
     go_type: "structs.PreparedQuery",
@@ -101,7 +98,7 @@ pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorRe
     if request.method == Method::GET {
         return list(&request).await;
     }
-    let fields = request.take_fields(BODY_BYTES_MAX, &QUERY).await?;
+    let fields = request.take_fields(&QUERY).await?;
     if !fields.text("ID").is_empty() {
         let reason = "ID must be empty when creating a new prepared query";
         return Err(request.as_leader_error(Error::RejectedByServer(reason.to_owned())).into());
@@ -191,7 +188,7 @@ async fn id_to_change(request: &ApiRequest, fields: &Fields) -> Result<Uuid, Err
 }
 
 async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = request.take_fields(BODY_BYTES_MAX, &QUERY).await?;
+    let fields = request.take_fields(&QUERY).await?;
     let id = id_to_change(&request, &fields).await?;
     let query = match define(&request, &fields, id).await? {
         Ok(query) => query,

@@ -19,8 +19,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
-/// The size limit of a request body, far above the size of a session.
-const BODY_BYTES_MAX: usize = 64 << 10;
 const LOCK_DELAY: Duration = Duration::from_secs(15);
 /// Consul reads a lock delay below this number as seconds, and any other as nanoseconds.
 const NANOSECONDS_MIN: i64 = 1000;
@@ -49,7 +47,7 @@ static SERVICE_CHECK: Struct = Struct {
 };
 
 pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let body = request.take_json().await?;
     let fields = match &*body {
         b"" => Fields::default(),
         body => unmarshal::parse(body, &SESSION).map_err(Error::from)?,

@@ -32,7 +32,7 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
     // Consul limits the body by the larger of the two settings, since `kv_max_value_size` once was the only one.
     let limit = request.context.kv.txn_max_request_len.max(request.context.kv.max_value_size);
     let length = request.content_length();
-    let body = request.take_json(limit).await.map_err(|error| match (error, length) {
+    let body = request.take_json_up_to(limit).await.map_err(|error| match (error, length) {
         (Error::DefinitionTooLarge(_), Some(length)) => Error::TxnTooLarge { length, limit },
         (Error::DefinitionTooLarge(_), None) => Error::TxnBodyTooLarge(limit),
         (other, _) => other,

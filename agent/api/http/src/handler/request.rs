@@ -28,6 +28,8 @@ use super::params::Params;
 pub(crate) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a blocking query may take to read the current state at shutdown.
 const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
+/// The size limit of all JSON bodies but transactions. Real ones are far smaller, and every server may have to store them.
+const JSON_BYTES_MAX: usize = 1 << 20;
 
 /// A request whose endpoint accepts its method.
 pub(crate) struct ApiRequest {
@@ -315,13 +317,17 @@ impl ApiRequest {
     }
 
     /// Receives and parses the body.
-    pub(crate) async fn take_fields(&mut self, bytes_max: usize, target: &'static Struct) -> Result<Fields, Error> {
-        let body = self.take_json(bytes_max).await?;
+    pub(crate) async fn take_fields(&mut self, target: &'static Struct) -> Result<Fields, Error> {
+        let body = self.take_json().await?;
         Ok(unmarshal::parse(&body, target)?)
     }
 
     /// Like [`Self::take_body`], for a body that will be decoded.
-    pub(crate) async fn take_json(&mut self, limit: usize) -> Result<Bytes, Error> {
+    pub(crate) async fn take_json(&mut self) -> Result<Bytes, Error> {
+        self.take_json_up_to(JSON_BYTES_MAX).await
+    }
+
+    pub(crate) async fn take_json_up_to(&mut self, limit: usize) -> Result<Bytes, Error> {
         let body = self.take_body(limit).await.map_err(|error| match error {
             Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(limit),
             other => other,

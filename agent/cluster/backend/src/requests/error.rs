@@ -176,8 +176,8 @@ impl Throttled {
     }
 }
 
-impl From<agent_runtime::bulk::Overloaded> for Error {
-    fn from(_: agent_runtime::bulk::Overloaded) -> Self {
+impl From<agent_runtime::turns::Stalled> for Error {
+    fn from(_: agent_runtime::turns::Stalled) -> Self {
         crate::requests::Throttled::Elsewhere.into()
     }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use agent_runtime::limits::Limit;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The time between two polls of a query, for which it keeps its slot.
@@ -12,6 +13,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLLING_MAX: usize = 1_024;
 
 pub(super) struct BlockingLimit {
+    limit: &'static Limit,
     held: Semaphore,
     polling: Semaphore,
     /// The name of the metric that counts the polls.
@@ -26,14 +28,15 @@ pub(super) struct Slot<'a> {
 }
 
 impl BlockingLimit {
-    pub(super) fn new(held_max: usize, counter: &'static str) -> Self {
-        Self { held: Semaphore::new(held_max), polling: Semaphore::new(POLLING_MAX), counter }
+    pub(super) fn new(limit: &'static Limit, counter: &'static str) -> Self {
+        Self { limit, held: Semaphore::new(limit.max()), polling: Semaphore::new(POLLING_MAX), counter }
     }
 
     pub(super) async fn slot(&self) -> Slot<'_> {
         if let Ok(_permit) = self.held.try_acquire() {
             return Slot { is_poll: false, _permit };
         }
+        self.limit.reached();
         metrics::counter!(self.counter).increment(1);
         Slot { is_poll: true, _permit: self.polling.acquire().await.expect("the semaphore is never closed") }
     }

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use agent_gossip::Gossip;
 use agent_runtime::clock;
+use agent_runtime::limits::{DATACENTER_CALLS, DATACENTER_QUERIES};
+use agent_runtime::turns::{Turn, Turns};
 use parking_lot::Mutex;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, MemberStatus};
 use shared_time::Moment;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::requests::consul::{Caller, Server};
 use crate::requests::{AnsweredBy, AttemptError, Error};
@@ -26,10 +27,6 @@ use crate::routing::route::{DATACENTER_UNREACHABLE, Destination};
 use crate::routing::router::{Router, Waiter};
 use crate::routing::server_pool::hold_time_max;
 
-/// The limits on calls in progress to one datacenter. `BLOCKING_MAX` applies to the blocking queries of callers, and
-/// separately to those of agent caches. `CALLS_MAX` applies to all other calls.
-const BLOCKING_MAX: usize = 4_096;
-const CALLS_MAX: usize = 1_024;
 const OVER_LIMIT: &str = "quorate.federation.over_limit";
 /// If a call is given up after its server has been silent for this long, the next call goes to another server.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
@@ -45,7 +42,7 @@ struct Link {
     preferred: AtomicUsize,
     blocking: BlockingLimit,
     cache_refreshes: BlockingLimit,
-    calls: Arc<Semaphore>,
+    calls: Turns,
 }
 
 impl Federation {
@@ -78,9 +75,9 @@ impl Federation {
         let preferred = || AtomicUsize::new(uuid::Uuid::new_v4().as_bytes()[0].into());
         let new = || Link {
             preferred: preferred(),
-            blocking: BlockingLimit::new(BLOCKING_MAX, OVER_LIMIT),
-            cache_refreshes: BlockingLimit::new(BLOCKING_MAX, OVER_LIMIT),
-            calls: Arc::new(Semaphore::new(CALLS_MAX)),
+            blocking: BlockingLimit::new(&DATACENTER_QUERIES, OVER_LIMIT),
+            cache_refreshes: BlockingLimit::new(&DATACENTER_QUERIES, OVER_LIMIT),
+            calls: Turns::new(&DATACENTER_CALLS),
         };
         Arc::clone(links.entry(datacenter.to_owned()).or_insert_with(|| Arc::new(new())))
     }
@@ -127,7 +124,7 @@ pub(crate) struct CrossDcCall<'a> {
     is_blocking: bool,
     /// The link to the datacenter, with the permit of a call that does not block. None on a client, whose own servers
     /// relay the request.
-    link: Option<(Arc<Link>, Option<OwnedSemaphorePermit>)>,
+    link: Option<(Arc<Link>, Option<Turn>)>,
 }
 
 impl<'a> CrossDcCall<'a> {
@@ -140,7 +137,8 @@ impl<'a> CrossDcCall<'a> {
         let federation = router.federation().ok_or(Error::NoPath)?;
         let servers = federation.servers(datacenter)?;
         let link = federation.link(datacenter);
-        let permit = (!is_blocking).then(|| Arc::clone(&link.calls).try_acquire_owned()).transpose().map_err(|_| {
+        let permit = if is_blocking { None } else { Some(link.calls.take(1).await) };
+        let permit = permit.transpose().map_err(|_| {
             metrics::counter!(OVER_LIMIT).increment(1);
             Error::RateExceeded
         })?;

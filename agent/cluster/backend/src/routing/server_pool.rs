@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_rpc::{Priority, Service};
+use agent_runtime::limits::BLOCKING_QUERIES;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{bulk, clock, conditions};
 use agent_store::FORMAT;
@@ -96,7 +97,7 @@ impl ServerPool {
             probes: Probes::new(tasks),
             latency_ms: AtomicU64::new(0),
             lost_at: Mutex::default(),
-            blocking_limit: BlockingLimit::new(agent_rpc::LONG_CALLS_MAX, "quorate.backend.forwarded_over_limit"),
+            blocking_limit: BlockingLimit::new(&BLOCKING_QUERIES, "quorate.backend.forwarded_over_limit"),
             outage: Outage::new(),
             rate,
             call_limits: Mutex::default(),
@@ -149,7 +150,7 @@ impl ServerPool {
         // `limits.rpc_client_timeout` applies only to ordinary reads and writes. Operations such as a restore keep
         // their own time limits.
         let configured = if exchange.is_limited() { self.call_limits().timeout } else { None };
-        let queued = if exchange.is_scan() { agent_runtime::bulk::WAIT_MAX } else { Duration::ZERO };
+        let queued = if exchange.is_scan() { agent_runtime::turns::STALL_TIME_MAX } else { Duration::ZERO };
         configured.unwrap_or(hold + if exchange.is_slow() { WRITE_TIME_MAX } else { queued })
     }
 

@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use agent_raft::{OnApplied, Raft};
 use agent_runtime::clock;
+use agent_runtime::limits::WRITES;
 use agent_runtime::tasks::Tasks;
 use agent_store::{Store, TooLarge};
 use futures_util::FutureExt;
@@ -54,9 +55,6 @@ use crate::server::request_limits::Limiter;
 use crate::server::watches::Watches;
 
 pub use self::handlers::{Handler, Invocation, LoginValidator};
-
-/// The most writes of clients that one server has in progress. Thousands at once would delay Raft's heartbeats.
-const WRITES_MAX: usize = 256;
 
 /// Returns the newest format of the state that the server with this ID reads. None if gossip does not know the server.
 type FormatOf = Box<dyn Fn(&str) -> Option<u32> + Send + Sync>;
@@ -120,7 +118,7 @@ impl LocalServer {
             rng: Mutex::new(SmallRng::from_os_rng()),
             health,
             latencies: Latencies::new(),
-            write_permits: Semaphore::new(WRITES_MAX),
+            write_permits: Semaphore::new(WRITES.max()),
             limiter: Limiter::default(),
             handlers: Handlers::default(),
             login_validator: OnceLock::new(),

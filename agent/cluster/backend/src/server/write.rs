@@ -187,6 +187,7 @@ impl LocalServer {
                 .and_then(Result::ok),
         };
         permit.ok_or_else(|| {
+            agent_runtime::limits::WRITES.reached();
             metrics::counter!("quorate.rpc.writes_refused").increment(1);
             Throttled::Elsewhere.into()
         })

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use agent_rpc::{Handler, LONG_CALLS_MAX, Limits, Pool, Refusal, RefusalCode, Service};
+use agent_rpc::{Handler, Limits, Pool, Refusal, RefusalCode, Service};
 use agent_runtime::clock;
+use agent_runtime::limits::BLOCKING_QUERIES;
 use agent_runtime::tasks::Tasks;
 use futures_util::FutureExt;
 use shared_events::MemberStatus;
@@ -80,7 +81,7 @@ async fn blocking_queries_beyond_the_connections_of_a_client_poll_until_the_chan
         serve(call)
     });
     let reads = start_reads(&client_of(counting, &server.tasks).await, 10_000, index);
-    until(|| calls.load(Ordering::Relaxed) > LONG_CALLS_MAX + 2_000).await;
+    until(|| calls.load(Ordering::Relaxed) > BLOCKING_QUERIES.max() + 2_000).await;
     server.backend.write(set("a", "new")).await.expect("written");
     timeout(PATIENCE, reads.join_all()).await.expect("all are answered");
     server.end().await;

@@ -40,6 +40,7 @@ impl AgentCache {
         reads: Frequency,
     ) -> Option<States> {
         let Some((states, sender)) = self.0.subscriptions.admit(key, reads) else {
+            agent_runtime::limits::SUBSCRIPTIONS.reached();
             metrics::counter!("quorate.cache.over_limit").increment(1);
             return None;
         };

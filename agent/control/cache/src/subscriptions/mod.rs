@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use agent_backend::{Error, Reply};
 use agent_runtime::clock;
+use agent_runtime::limits::SUBSCRIPTIONS;
 use lru::LruCache;
 use parking_lot::Mutex;
 use shared_time::Moment;
@@ -20,8 +21,6 @@ use self::connection::Connections;
 use crate::store::Key;
 use crate::{Answer, Cached};
 
-/// The most subscriptions of an agent. Each holds a stream or a blocking query on a server.
-const SUBSCRIPTIONS_MAX: usize = 4_096;
 /// How many times as often as the least recently read subscription a request must be read to replace it. Without that
 /// margin, requests that are equally frequent would replace each other, at the cost of several reads each time.
 const REPLACEMENT_FACTOR: f64 = 4.0;
@@ -100,7 +99,7 @@ impl Subscriptions {
             reads.count();
             return Some((states.clone(), None));
         }
-        if table.len() >= SUBSCRIPTIONS_MAX {
+        if table.len() >= SUBSCRIPTIONS.max() {
             let (_, (_, oldest)) = table.peek_lru()?;
             if reads.recent() <= REPLACEMENT_FACTOR * oldest.recent() {
                 return None;
@@ -138,11 +137,11 @@ mod tests {
             (0..reads).for_each(|_| frequency.count());
             subscriptions.admit(&Key::numbered(number, 0), frequency).is_some()
         };
-        assert!((0..SUBSCRIPTIONS_MAX).all(|number| admits(number, 1)));
-        assert_eq!([1, 2, 5].map(|reads| admits(SUBSCRIPTIONS_MAX, reads)), [false, false, true]);
+        assert!((0..SUBSCRIPTIONS.max()).all(|number| admits(number, 1)));
+        assert_eq!([1, 2, 5].map(|reads| admits(SUBSCRIPTIONS.max(), reads)), [false, false, true]);
         assert_eq!([0, 1].map(|number| subscriptions.find(&Key::numbered(number, 0)).is_some()), [false, true]);
         subscriptions.table.lock().iter_mut().for_each(|(_, (_, frequency))| frequency.reads /= 8.0);
-        assert!(admits(SUBSCRIPTIONS_MAX + 1, 1), "nobody has read the others for three half-lives");
-        assert_eq!(subscriptions.table.lock().len(), SUBSCRIPTIONS_MAX);
+        assert!(admits(SUBSCRIPTIONS.max() + 1, 1), "nobody has read the others for three half-lives");
+        assert_eq!(subscriptions.table.lock().len(), SUBSCRIPTIONS.max());
     }
 }

@@ -3,13 +3,12 @@
 //! The log shows an error with its sources, after `Context::describe` has removed the secrets.
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::str::FromStr;
 use std::time::Duration;
 
-use hickory_proto::op::ResponseCode;
+use agent_runtime::resolver::QueryError;
 use reqwest::{StatusCode, Url};
 use shared_client::Failure;
 use shared_x509::identity::IdentityError;
@@ -87,8 +86,8 @@ pub(super) enum Error {
 
     #[error("nameserver must be an IP address, or one with a port")]
     SrvInvalidNameServer,
-    #[error("look up {name}")]
-    SrvLookup { name: String, source: LookupError },
+    #[error(transparent)]
+    SrvLookup(QueryError),
     #[error("{0} has no SRV records: check service, proto and domain")]
     SrvNoRecords(String),
 
@@ -162,21 +161,6 @@ pub(super) enum PluginError {
     Failed { command: String, exit: ExitStatus },
     #[error("the output of {command}")]
     InvalidOutput { command: String, source: serde_json::Error },
-}
-
-/// Why a query for SRV records has no response. With several name servers, it is the error of the last one.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum LookupError {
-    #[error(transparent)]
-    InvalidName(#[from] hickory_proto::ProtoError),
-    #[error("{resolv_conf} has no name server")]
-    NoServer { resolv_conf: &'static str },
-    #[error("{server}: {code}")]
-    Refused { server: SocketAddr, code: ResponseCode },
-    #[error("{server}")]
-    Io { server: SocketAddr, source: io::Error },
-    #[error("{server} does not answer")]
-    Timeout { server: SocketAddr },
 }
 
 #[derive(Debug, thiserror::Error)]

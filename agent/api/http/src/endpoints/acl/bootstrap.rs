@@ -9,9 +9,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// The size limit of a request body, far above the size of a secret.
-const BODY_BYTES_MAX: usize = 4 << 10;
-
 static BODY: Struct = Struct {
     name: "BootstrapRequest",
     go_type: "api.BootstrapRequest",
@@ -22,7 +19,7 @@ static BODY: Struct = Struct {
 /// `/v1/acl/bootstrap`, which needs no token. To permit a further bootstrap, the leader reads the index from its file
 /// `acl-bootstrap-reset`.
 pub(crate) async fn bootstrap(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let body = request.take_json().await?;
     let fields = (!body.trim_ascii().is_empty()).then(|| unmarshal::parse(&body, &BODY)).transpose()?;
     let write = Bootstrap::new(fields.unwrap_or_default().str("BootstrapSecret"));
     match request.backend.apply(write.map_err(|error| Error::BadRequest(error.to_string()))?).await? {

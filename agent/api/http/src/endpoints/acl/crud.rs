@@ -18,9 +18,6 @@ use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
 use crate::handler::uuid_param;
 
-/// The size limit of a request body, far above the size of a policy.
-pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
-
 pub(super) const LINKS: GoType = GoType::List("[]structs.ACLTokenPolicyLink", &GoType::Struct(&LINK));
 
 static LINK: Struct = Struct {
@@ -75,7 +72,7 @@ pub(super) async fn read_body<T: DeserializeOwned>(
     kind: &str,
     target: &'static Struct,
 ) -> Result<T, Error> {
-    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let body = request.take_json().await?;
     let failed = |reason: &dyn Display| Error::BadRequest(format!("{kind} decoding failed: {reason}"));
     parse(&body, target).map_err(|reason| failed(&reason))?.deserialize().map_err(|reason| failed(&reason))
 }

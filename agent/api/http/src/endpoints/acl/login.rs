@@ -17,10 +17,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
-/// The size limit of a login's body, which anybody may send without a token. It is above the limits of the login's
-/// fields.
-const LOGIN_BYTES_MAX: usize = 128 << 10;
-
 const MISSING_METHOD: (StatusCode, &str) =
     (StatusCode::NOT_FOUND, "Requested auth method does not exist: ACL not found");
 const MISSING_RULE: (StatusCode, &str) =
@@ -132,7 +128,7 @@ pub(crate) async fn binding_rules(request: ApiRequest) -> Result<Response, Error
 
 /// `/v1/acl/login`
 pub(crate) async fn login(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let body = request.take_json(LOGIN_BYTES_MAX).await?;
+    let body = request.take_json().await?;
     let failed = |reason: &dyn std::fmt::Display| Error::BadRequest(format!("Failed to decode request body: {reason}"));
     let login: Login = parse(&body, &LOGIN).map_err(|it| failed(&it))?.deserialize().map_err(|it| failed(&it))?;
     response::json(&request, &Token::from(&agent_login::login(&request.backend, login).await?))

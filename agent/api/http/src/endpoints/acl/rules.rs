@@ -6,7 +6,6 @@ use serde::Serialize;
 use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field, parse_list};
 
-use super::crud::BODY_BYTES_MAX;
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
@@ -36,7 +35,7 @@ struct Decision {
 /// `/v1/acl/rules/translate`
 pub(crate) async fn translate(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_scope(Scope::Acl, Access::Read).await?;
-    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let body = request.take_json().await?;
     let translated = shared_acl::translate(&String::from_utf8_lossy(&body));
     let text = translated.map_err(|error| Error::BadRequest(format!("Failed to parse rules: {error}")))?;
     Ok(response::text(StatusCode::OK, text))
@@ -44,7 +43,7 @@ pub(crate) async fn translate(mut request: ApiRequest) -> Result<Response, Error
 
 /// `/v1/internal/acl/authorize`
 pub(crate) async fn authorize(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let body = request.take_json().await?;
     let failed = |reason| Error::BadRequest(format!("Failed to decode request body: {reason}"));
     let questions = parse_list(&body, &QUESTIONS).map_err(|error| failed(error.to_string()))?;
     if questions.len() > QUESTIONS_MAX {

@@ -14,9 +14,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// The size limit of a request body. Real definitions are far smaller, and every server has to store them.
-const BODY_BYTES_MAX: usize = 1024 * 1024;
-
 static CHECK_UPDATE: Struct = Struct {
     name: "checkUpdate",
     go_type: "agent.checkUpdate",
@@ -25,7 +22,7 @@ static CHECK_UPDATE: Struct = Struct {
 };
 
 pub(crate) async fn register_service(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = request.take_fields(BODY_BYTES_MAX, &AGENT_SERVICE).await?;
+    let fields = request.take_fields(&AGENT_SERVICE).await?;
     definition::service_name(&fields)?;
     // Consul: an unknown token is refused before the rest is validated.
     request.authorizer().await?;
@@ -92,7 +89,7 @@ async fn set_maintenance(
 }
 
 pub(crate) async fn register_check(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = request.take_fields(BODY_BYTES_MAX, &AGENT_CHECK).await?;
+    let fields = request.take_fields(&AGENT_CHECK).await?;
     definition::check_name(&fields)?;
     // Consul refuses an unknown token before it validates the rest of the check.
     request.authorizer().await?;
@@ -133,7 +130,7 @@ pub(crate) async fn fail(request: ApiRequest) -> Result<Response, ErrorResponse>
 }
 
 pub(crate) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = request.take_fields(BODY_BYTES_MAX, &CHECK_UPDATE).await?;
+    let fields = request.take_fields(&CHECK_UPDATE).await?;
     let text = fields.text("Status");
     let status = definition::parse_status(&text).flatten();
     let status = status.ok_or_else(|| Error::InvalidDefinition(format!("Invalid check status: '{text}'")))?;

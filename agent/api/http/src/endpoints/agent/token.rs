@@ -9,9 +9,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// The size limit of a request body, far above the size of a token.
-const BODY_BYTES_MAX: usize = 64 << 10;
-
 static BODY: Struct = Struct {
     name: "AgentToken",
     go_type: "api.AgentToken",
@@ -23,7 +20,7 @@ pub(crate) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
     if !request.backend.has_access_control() {
         return Err(Error::AclsDisabled.into());
     }
-    let body = request.take_fields(BODY_BYTES_MAX, &BODY).await;
+    let body = request.take_fields(&BODY).await;
     let kind = TokenKind::parse(&request.tail);
     // A client agent that still lacks its TLS certificate first tries to fetch one with the new token, since the
     // caller's token may lack `node:write`.

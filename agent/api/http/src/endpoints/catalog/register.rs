@@ -13,9 +13,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// The size limit of a request body, far above the size of a node with a service and its checks.
-const BODY_BYTES_MAX: usize = 512 << 10;
-
 pub(crate) async fn register(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = read_body(&mut request, &REGISTRATION).await?;
     let command = match registration(&fields, request.backend.datacenter()) {
@@ -46,7 +43,7 @@ pub(crate) async fn deregister(mut request: ApiRequest) -> Result<Response, Erro
 /// Reads the body, whose `Datacenter` overrides `?dc=`. As in Consul, the error for the unknown field `Namespace` adds
 /// that namespaces are an Enterprise feature.
 async fn read_body(request: &mut ApiRequest, target: &'static Struct) -> Result<Fields, Error> {
-    let fields = request.take_fields(BODY_BYTES_MAX, target).await.map_err(|error| match error {
+    let fields = request.take_fields(target).await.map_err(|error| match error {
         Error::DecodeBody(reason) if reason.ends_with("unknown field \"Namespace\"") => {
             Error::DecodeBody(format!("{reason} - Namespaces are a Consul Enterprise feature"))
         }

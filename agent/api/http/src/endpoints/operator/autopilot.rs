@@ -18,9 +18,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::{ApiRequest, ConsistencyMode};
 use crate::handler::response;
 
-/// The size limit of a request body, far above the size of any autopilot configuration.
-const BODY_BYTES_MAX: usize = 64 << 10;
-
 static CONFIGURATION: Struct = Struct {
     name: "AutopilotConfiguration",
     go_type: "api.AutopilotConfiguration",
@@ -54,7 +51,7 @@ async fn get(request: &ApiRequest) -> Result<Response, ErrorResponse> {
 
 async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let invalid = |what: &str, reason: &dyn fmt::Display| Error::BadRequest(format!("Error parsing {what}: {reason}"));
-    let body = request.take_fields(BODY_BYTES_MAX, &CONFIGURATION).await;
+    let body = request.take_fields(&CONFIGURATION).await;
     let fields = body.and_then(|body| to_fields(&body)).map_err(|error| match error {
         Error::DecodeBody(reason) => invalid("autopilot config", &reason),
         other => other,

@@ -15,8 +15,6 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-/// Size limit of the request body. It has a single key, so real ones are far smaller.
-const BODY_BYTES_MAX: usize = 64 << 10;
 /// Consul's maximum of `?relay-factor=`: the number of members that relay a response.
 const RELAYS_MAX: u8 = 5;
 
@@ -54,7 +52,7 @@ pub(crate) async fn keyring(mut request: ApiRequest) -> Result<Response, ErrorRe
     };
     let mut key = String::new();
     if action != KeyAction::List {
-        let body = request.take_fields(BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
+        let body = request.take_fields(&BODY).await.map_err(|error| match error {
             Error::DecodeBody(_) => Error::BadRequest(error.to_string()),
             other => other,
         })?;

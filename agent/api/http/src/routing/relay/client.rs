@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_rpc::{Connection, Pool, Service, payload};
 use agent_runtime::clock;
+use agent_runtime::limits::RELAYED_REQUESTS;
 use agent_runtime::scope::PerAgent;
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -17,8 +18,8 @@ use shared_events::consul_server::ConsulServer;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::protocol::{
-    Get, Head, IN_PROGRESS_MAX, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers,
-    is_request_header, is_response_header, relayed_endpoint,
+    Get, Head, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers, is_request_header,
+    is_response_header, relayed_endpoint,
 };
 use crate::handler::context::Context;
 use crate::handler::error::Error;
@@ -30,7 +31,7 @@ use crate::routing::api::Caller;
 /// The time for a response, beyond that for which the server may hold the request.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
-static IN_PROGRESS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(IN_PROGRESS_MAX));
+static IN_PROGRESS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(RELAYED_REQUESTS.max()));
 
 struct Server {
     address: SocketAddr,
@@ -84,7 +85,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
     if !server.is_quorate {
         return Err(Failure::Unsupported);
     }
-    let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(IN_PROGRESS_MAX))?;
+    let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(RELAYED_REQUESTS.max()))?;
     let hold = caller.api.context.backend.options().rpc_hold_timeout;
     let (connection, head) = match open(pool, server.address, get, hold).await {
         // Retry once after a lost connection: the new connection shows whether the server's process has exited.

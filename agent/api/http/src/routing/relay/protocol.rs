@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_runtime::limits::RELAYED_REQUESTS;
 use agent_store::command::Secret;
 use axum::http::HeaderMap;
 use bytes::Bytes;
@@ -12,9 +13,6 @@ use uuid::Uuid;
 use crate::endpoints::table::{Flag, candidates};
 use crate::handler::params::Params;
 
-/// The most relayed requests and streams in progress, in each direction. This is half of the readers that an event
-/// stream may have.
-pub(super) const IN_PROGRESS_MAX: usize = 128;
 /// How long a read waits for more of a body. An empty part then shows that the server is alive.
 pub(super) const LONG_POLL_WAIT: Duration = Duration::from_secs(1);
 
@@ -63,7 +61,12 @@ pub(super) fn relayed_endpoint(path: &str, params: &Params) -> Option<usize> {
 
 /// Takes a permit, or counts that none is left.
 pub(super) fn admit(in_progress: &'static Semaphore) -> Option<SemaphorePermit<'static>> {
-    in_progress.try_acquire().inspect_err(|_| metrics::counter!("quorate.http.relay.over_limit").increment(1)).ok()
+    let permit = in_progress.try_acquire().ok();
+    if permit.is_none() {
+        metrics::counter!("quorate.http.relay.over_limit").increment(1);
+        RELAYED_REQUESTS.reached();
+    }
+    permit
 }
 
 pub(super) fn encode_headers(headers: &HeaderMap, is_relayed: fn(&str) -> bool) -> Vec<(String, String)> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use agent_rpc::{Call, Handler, HandlerResult, Refusal, RefusalCode, payload};
 use agent_runtime::clock;
+use agent_runtime::limits::RELAYED_REQUESTS;
 use agent_runtime::scope::PerAgent;
 use agent_runtime::tasks::Tasks;
 use axum::body::{Body, BodyDataStream};
@@ -24,8 +25,8 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::protocol::{
-    Get, Head, IN_PROGRESS_MAX, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers,
-    is_request_header, is_response_header, relayed_endpoint,
+    Get, Head, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers, is_request_header,
+    is_response_header, relayed_endpoint,
 };
 use crate::handler::access::RelayedToken;
 use crate::handler::error::Error;
@@ -39,7 +40,7 @@ const PART_BYTES: usize = 256 << 10;
 /// An open response body that nobody reads is dropped after at least this time, and at most twice this time.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
-static IN_PROGRESS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(IN_PROGRESS_MAX));
+static IN_PROGRESS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(RELAYED_REQUESTS.max()));
 
 /// The RPC handler of relayed requests. Its streams end with `tasks`.
 pub fn handler(api: Arc<Api>, tasks: &Tasks) -> Handler {
