@@ -75,42 +75,44 @@ async fn serve_udp(responder: Arc<Responder>, socket: Datagrams, token: Cancella
     let mut for_recursors = FuturesUnordered::new();
     loop {
         tokio::select! {
-                    () = token.cancelled() => return,
-                    Some(()) = for_catalog.next() => {}
-                    Some(()) = for_recursors.next() => {}
-                    received = socket.receive(&mut buffer) => {
-                        // An error of `recv` concerns an earlier response (port unreachable), and is no reason to stop.
-                        let Ok((length, ends)) = received else { continue };
-                        let request = match responder.parse(&buffer[..length]) {
-                            Ok(request) => request,
-                            Err(rejection) => {
-                                // Errors of sending are ignored, here and below, because they only mean that the client cannot
-                                // be reached.
-                                if let Some(bytes) = rejection {
-                                    let _ = socket.reply(&bytes, &ends).await;
-                                }
-                                continue;
-                            }
-                        };
-        let name = request.name.clone();
-         let responder = &responder;
-                        let socket = &socket;
-                        let mut response = Box::pin(async move {
-                            let bytes = responder.respond(&request, ends.peer, Transport::Udp).await;
+            () = token.cancelled() => return,
+            Some(()) = for_catalog.next() => {}
+            Some(()) = for_recursors.next() => {}
+            received = socket.receive(&mut buffer) => {
+                // An error of `recv` concerns an earlier response (port unreachable), and is no reason to stop.
+                let Ok((length, ends)) = received else { continue };
+                let request = match responder.parse(&buffer[..length]) {
+                    Ok(request) => request,
+                    Err(rejection) => {
+                        // Errors of sending are ignored, here and below, because they only mean that the client cannot
+                        // be reached.
+                        if let Some(bytes) = rejection {
                             let _ = socket.reply(&bytes, &ends).await;
-                        });
-                        // Most responses are ready at the first poll, since a server reads its own state.
-                        let is_done = poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx).is_ready())).await;
-        if is_done { continue; }
-        let in_flight = if responder.zone.is_outside(&name) { &for_recursors } else { &for_catalog };
-        if in_flight.len() < DNS_QUERIES.max() {
-                            in_flight.push(response);
-                        } else {
-                            DNS_QUERIES.reached();
-            responder.counters.count(&responder.counters.udp_dropped, "quorate.dns.udp_dropped");
                         }
+                        continue;
                     }
+                };
+                let name = request.name.clone();
+                let responder = &responder;
+                let socket = &socket;
+                let mut response = Box::pin(async move {
+                    let bytes = responder.respond(&request, ends.peer, Transport::Udp).await;
+                    let _ = socket.reply(&bytes, &ends).await;
+                });
+                // Most responses are ready at the first poll, since a server reads its own state.
+                let is_done = poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx).is_ready())).await;
+                if is_done {
+                    continue;
                 }
+                let in_flight = if responder.zone.is_outside(&name) { &for_recursors } else { &for_catalog };
+                if in_flight.len() < DNS_QUERIES.max() {
+                    in_flight.push(response);
+                } else {
+                    DNS_QUERIES.reached();
+                    responder.counters.count(&responder.counters.udp_dropped, "quorate.dns.udp_dropped");
+                }
+            }
+        }
     }
 }
 
