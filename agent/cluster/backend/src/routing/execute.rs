@@ -107,7 +107,8 @@ impl Admitted<'_> {
         timeout(time_left, self.attempt(exchange)).await.unwrap_or(Err(Error::NoLeader))
     }
 
-    /// Whether the reply only ended a probe or a poll. The blocking query then goes on waiting, without its earlier failures.
+    /// Whether the reply only ended a probe or a poll. The blocking query then goes on waiting, without its earlier
+    /// failures.
     fn resumes_wait(&mut self, was_poll: bool, exchange: &mut dyn Exchange) -> bool {
         self.deadlines.is_probe |= was_poll;
         let resumes = exchange.is_unchanged() && self.deadlines.resume(clock::now, exchange.wait());
