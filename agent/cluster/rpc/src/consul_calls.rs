@@ -34,7 +34,7 @@ use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool,
 /// After a failed dial, calls fail at once for this long.
 const BACKOFF: Duration = Duration::from_millis(500);
 /// The most calls in progress, with those that were given up. Further ones fail without being sent.
-const CALLS_MAX: usize = 16_384;
+const CALLS_MAX: usize = 65_536;
 /// The time limit of a request for a certificate. It is long because a server may wait for a leader before it signs.
 const SIGNING_TIME_MAX: Duration = Duration::from_secs(15);
 pub const AUTO_ENCRYPT_SIGN: &str = "AutoEncrypt.Sign";

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::limits::RPC_CALLS;
 use agent_runtime::tasks::Tasks;
 use agent_tls::{Certificates, Outgoing, RpcClient};
 use bytes::Bytes;
@@ -29,9 +30,8 @@ const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A failed address that nobody has dialled for this long is forgotten.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
-/// The number of connections for long calls to each address. They hold the limit of blocking queries, and a third more
-/// for calls that were given up and whose cancellation is still on its way.
-const LONG_CALL_CONNECTIONS: usize = 2;
+/// The most connections for long calls to each address. Together they hold the limit of blocking queries.
+pub(super) const LONG_CALL_CONNECTIONS: usize = 16;
 
 /// The number of the connection for calls that must not be repeated.
 const UNREPEATABLE: usize = 3 + LONG_CALL_CONNECTIONS;
@@ -79,7 +79,7 @@ impl Slot {
     }
 }
 
-/// Counts a long call, on the connection that has the fewest, until dropped.
+/// Counts a long call, on the first connection that has room, until dropped.
 struct LongCall<'p> {
     counts: &'p Mutex<[usize; LONG_CALL_CONNECTIONS]>,
     connection: usize,
@@ -88,7 +88,9 @@ struct LongCall<'p> {
 impl<'p> LongCall<'p> {
     fn begin(counts: &'p Mutex<[usize; LONG_CALL_CONNECTIONS]>) -> Self {
         let mut all = counts.lock();
-        let connection = (0..LONG_CALL_CONNECTIONS).min_by_key(|connection| all[*connection]).unwrap_or_default();
+        // The rest is for calls that were given up and whose cancellation is still on its way.
+        let calls_max = RPC_CALLS.max() * 3 / 4;
+        let connection = all.iter().position(|calls| *calls < calls_max).unwrap_or_default();
         all[connection] += 1;
         Self { counts, connection }
     }
@@ -352,4 +354,21 @@ impl Pool {
 enum Lookup {
     Done(Dialled),
     Wait(watch::Receiver<Option<Dialled>>),
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_runtime::limits::BLOCKING_QUERIES;
+
+    use super::*;
+
+    #[test]
+    fn long_calls_fill_one_connection_after_the_other_and_reuse_the_room_of_those_that_ended() {
+        let counts = Mutex::default();
+        let mut calls: Vec<_> = (0..BLOCKING_QUERIES.max()).map(|_| LongCall::begin(&counts)).collect();
+        assert!(calls.is_sorted_by_key(|call| call.connection));
+        assert!(counts.lock().iter().all(|calls| *calls < RPC_CALLS.max()));
+        calls.retain(|call| call.connection != 5);
+        assert_eq!(LongCall::begin(&counts).connection, 5);
+    }
 }

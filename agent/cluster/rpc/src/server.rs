@@ -41,7 +41,7 @@ const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
 /// The most connections of a server. Each of HashiCorp's clients has two, and all clients may use the same server.
 const CONNECTIONS_MAX: usize = 65_536;
 /// One address may have as many requests in progress as this many connections hold.
-const FULL_CONNECTIONS_PER_ADDRESS_MAX: usize = 4;
+const FULL_CONNECTIONS_PER_ADDRESS_MAX: usize = super::pool::LONG_CALL_CONNECTIONS;
 /// The total size of the requests in progress on one connection. Beyond it the next request is not read.
 const REQUEST_KIB_MAX: usize = (FRAME_BYTES_MAX >> 10) + 1_024;
 

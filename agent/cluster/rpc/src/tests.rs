@@ -314,38 +314,13 @@ async fn requests_over_the_limit_of_a_connection_are_refused() {
 async fn long_calls_cancelled_together_all_drop_their_handlers() {
     let fixture = Fixture::new().await;
     let call = || fixture.pool.call_long(fixture.address, Service::Backend, Bytes::new(), LONG);
-    let calls: Vec<_> = (0..BLOCKING_QUERIES.max()).map(|_| call()).collect();
-    let all = u32::try_from(BLOCKING_QUERIES.max()).expect("a number");
+    let calls: Vec<_> = (0..2 * RPC_CALLS.max()).map(|_| call()).collect();
+    let all = u32::try_from(2 * RPC_CALLS.max()).expect("a number");
     tokio::select! {
         answers = futures_util::future::join_all(calls) => panic!("answered: {:?}", answers.first()),
         begun = fixture.begun.acquire_many(all) => begun.expect("all begun").forget(),
     }
-    fixture.until_dropped(BLOCKING_QUERIES.max()).await;
-}
-
-#[tokio::test]
-async fn long_calls_fit_again_after_those_of_one_connection_ended() {
-    let fixture = Fixture::new().await;
-    let call = |service| Box::pin(fixture.pool.call_long(fixture.address, service, Bytes::new(), LONG));
-    let (one, two) = tokio::join!(call(Service::Raft), call(Service::Raft));
-    assert!(one.is_ok() && two.is_ok(), "both connections are there");
-    let mut calls = Vec::new();
-    let begin = async |calls: &mut Vec<_>, count| {
-        for _ in 0..count {
-            let mut call = call(Service::Backend);
-            assert!(futures_util::poll!(&mut call).is_pending(), "refused beside {} others", calls.len());
-            calls.push(call);
-        }
-    };
-    begin(&mut calls, BLOCKING_QUERIES.max()).await;
-    // The calls alternate between the connections, so dropping every other call ends all calls of one connection.
-    let mut is_first = false;
-    calls.retain(|_| {
-        is_first = !is_first;
-        !is_first
-    });
-    begin(&mut calls, BLOCKING_QUERIES.max() / 2).await;
-    assert_eq!(calls.len(), BLOCKING_QUERIES.max());
+    fixture.until_dropped(2 * RPC_CALLS.max()).await;
 }
 
 #[tokio::test]

@@ -78,11 +78,11 @@ limits! {
     // Thousands at once would delay Raft's heartbeats.
     WRITES = "writes", Count(256), "writes in progress at a server", "wait, and get 429 after 30 s";
     REGISTRATIONS = "registrations", Count(65_536), "registrations that wait for the disk", "get 429";
-    // Three quarters of the `RPC_CALLS` of the two connections for long calls.
-    BLOCKING_QUERIES = "blocking-queries", Count(6_144), "blocking queries that an agent passes on to its servers",
-        "poll once a second";
+    // Three quarters of the `RPC_CALLS` of the 16 connections for long calls.
+    BLOCKING_QUERIES = "blocking-queries", Count(49_152), "blocking queries that an agent passes on to its servers",
+        "take turns to poll, 1,024 a second";
     DATACENTER_QUERIES = "datacenter-queries", Count(4_096),
-        "blocking queries to one other datacenter, and as many for agent caches", "poll once a second";
+        "blocking queries to one other datacenter, and as many for agent caches", "take turns to poll, 1,024 a second";
     DATACENTER_CALLS = "datacenter-calls", Count(1_024), "other requests in progress to one other datacenter",
         "wait their turn";
     SUBSCRIPTIONS = "subscriptions", Count(4_096), "cached queries that an agent keeps current",
@@ -91,7 +91,7 @@ limits! {
         "are refused";
     RPC_CALLS = "rpc-calls", Count(4_096), "calls in progress on one connection between agents",
         "are refused, and repeated";
-    RPC_STREAMS = "rpc-streams", Count(16_384), "streams from one address of Consul's agents", "are reset";
+    RPC_STREAMS = "rpc-streams", Count(65_536), "streams from one address of Consul's agents", "are reset";
     SNAPSHOT_DOWNLOADS = "snapshot-downloads", Count(64), "snapshot downloads from a server", "get 500";
     // Half of `RPC_CALLS`, so that other requests pass while a provider hangs.
     LOGINS = "logins", Count(2_048), "logins that wait for the provider of one auth method", "get 503";

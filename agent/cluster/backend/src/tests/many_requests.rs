@@ -80,7 +80,7 @@ async fn blocking_queries_beyond_the_connections_of_a_client_poll_until_the_chan
         counted.fetch_add(1, Ordering::Relaxed);
         serve(call)
     });
-    let reads = start_reads(&client_of(counting, &server.tasks).await, 10_000, index);
+    let reads = start_reads(&client_of(counting, &server.tasks).await, BLOCKING_QUERIES.max() + 1_000, index);
     until(|| calls.load(Ordering::Relaxed) > BLOCKING_QUERIES.max() + 2_000).await;
     server.backend.write(set("a", "new")).await.expect("written");
     timeout(PATIENCE, reads.join_all()).await.expect("all are answered");
