@@ -15,6 +15,7 @@ use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::limits::{RECURSOR_QUERIES, RECURSOR_SOCKETS};
 use agent_runtime::resolver::{self, LookupError, SilentServers};
+use futures_util::FutureExt;
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
@@ -133,16 +134,6 @@ impl InFlight {
         Flight { in_flight: self, query, response: Arc::clone(response) }
     }
 
-    /// Returns the recursors in the order in which they are asked for one query.
-    fn in_order(&self, recursors: &Recursors) -> Vec<SocketAddr> {
-        let mut addrs = recursors.addrs.clone();
-        if recursors.is_random {
-            addrs.shuffle(&mut SmallRng::from_os_rng());
-        }
-        self.silent.move_last(&mut addrs);
-        addrs
-    }
-
     fn register_socket(&self, addr: SocketAddr) -> RegisteredSocket<'_> {
         self.with(|state| state.sockets.insert(addr));
         RegisteredSocket { in_flight: self, addr }
@@ -188,12 +179,34 @@ impl RecursorClient<'_> {
     pub(super) async fn forward(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
         let _permit = self.acquire().ok()?;
         let flight = self.in_flight.flight(request, Some(transport));
-        flight.response.get_or_init(|| self.ask_in_turn(request, transport)).await.clone()
+        flight
+            .response
+            .get_or_init(|| self.ask(|recursors| self.ask_in_turn(recursors, request, transport)))
+            .await
+            .clone()
     }
 
-    async fn ask_in_turn(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
+    /// Passes the recursors to `ask_in_turn`, in the order in which they are asked for one query.
+    async fn ask<F: Future<Output = Option<Vec<u8>>>>(
+        &self,
+        ask_in_turn: impl Fn(Vec<SocketAddr>) -> F,
+    ) -> Option<Vec<u8>> {
+        let mut addrs = self.recursors.addrs.clone();
+        if self.recursors.is_random {
+            addrs.shuffle(&mut SmallRng::from_os_rng());
+        }
+        let ask_in_turn = |recursors| ask_in_turn(recursors).map(|response| response.ok_or(()));
+        self.in_flight.silent.ask(addrs, ask_in_turn, |packet| upstream::is_nxdomain(packet)).await.ok()
+    }
+
+    async fn ask_in_turn(
+        &self,
+        recursors: Vec<SocketAddr>,
+        request: &Request,
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
         let question = question_text(request);
-        for recursor in &self.in_flight.in_order(self.recursors) {
+        for recursor in &recursors {
             let start = clock::now();
             let answer = self.exchange(*recursor, request, transport).await;
             let rtt = clock::now().since(start);
@@ -230,13 +243,14 @@ impl RecursorClient<'_> {
         let Some(owner) = Name::from_parts(&[name]) else { return Vec::new() };
         let request = Request { recursion_desired: true, ..Request::internal(owner, RecordType::A) };
         let flight = self.in_flight.flight(&request, None);
-        let response = flight.response.get_or_init(|| self.ask_for_alias(&request)).await;
+        let response =
+            flight.response.get_or_init(|| self.ask(|recursors| self.ask_for_alias(recursors, &request))).await;
         response.as_deref().map(upstream::alias_records).unwrap_or_default()
     }
 
-    async fn ask_for_alias(&self, request: &Request) -> Option<Vec<u8>> {
+    async fn ask_for_alias(&self, recursors: Vec<SocketAddr>, request: &Request) -> Option<Vec<u8>> {
         let name = request.name.to_string();
-        for recursor in &self.in_flight.in_order(self.recursors) {
+        for recursor in &recursors {
             let start = clock::now();
             let mut answer = self.exchange(*recursor, request, Transport::Udp).await;
             if let Ok((Verdict::Answer { is_truncated: true }, _)) = answer {
@@ -288,7 +302,8 @@ impl RecursorClient<'_> {
         if self.in_flight.free_sockets.available_permits() == 0 {
             RECURSOR_SOCKETS.reached();
         }
-        let _socket_permit = self.in_flight.free_sockets.acquire().await;
+        let permit = timeout(limit, self.in_flight.free_sockets.acquire()).await;
+        let _permit = permit.map_err(|_| io::Error::other(format!("the limit is {RECURSOR_SOCKETS}")))?;
         let began = clock::now();
         let exchanged = match transport {
             Transport::Udp => timeout(limit, self.over_udp(recursor, request, id)).await,

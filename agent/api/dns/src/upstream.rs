@@ -145,6 +145,11 @@ pub(super) fn relay(request: &Request, mut packet: Vec<u8>, limit: usize, compre
     packet
 }
 
+/// Whether a response says that its name does not exist.
+pub(super) fn is_nxdomain(packet: &[u8]) -> bool {
+    packet.get(3).is_some_and(|flags| u16::from(flags & 0x0f) == NAME_ERROR)
+}
+
 /// The A, AAAA and CNAME records of a recursor's response.
 pub(super) fn alias_records(packet: &[u8]) -> Vec<Record> {
     let Ok(message) = Message::from_vec(packet) else { return Vec::new() };

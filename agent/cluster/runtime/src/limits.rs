@@ -94,8 +94,8 @@ limits! {
     RPC_STREAMS = "rpc-streams", Count(65_536), "streams from one address of Consul's agents", "are reset";
     SNAPSHOT_DOWNLOADS = "snapshot-downloads", Count(64), "snapshot downloads from a server", "get 500";
     // Half of `RPC_CALLS`, so that other requests pass while a provider hangs.
-    LOGINS = "logins", Count(2_048), "logins that wait for the provider of one auth method", "get 503";
-    EVENT_STREAMS = "event-streams", Count(256), "readers of an agent's event stream", "get 429";
+    LOGINS = "logins", Count(2_048), "logins that wait for the provider of one auth method", "get 500";
+    EVENT_STREAMS = "event-streams", Count(256), "readers of an agent's event stream", "get 503";
     // Half of `EVENT_STREAMS`.
     RELAYED_REQUESTS = "relayed-requests", Count(128), "relayed requests from an agent, and as many at a server",
         "get 502";
@@ -104,9 +104,10 @@ limits! {
     DNS_QUERIES = "dns-queries", Count(16_384),
         "queries of one UDP socket that wait for the catalog, and as many for recursors", "get no response";
     RECURSOR_QUERIES = "recursor-queries", Count(16_384), "DNS queries that wait for recursors", "get SERVFAIL";
-    RECURSOR_SOCKETS = "recursor-sockets", Sockets(8_192), "exchanges with recursors at a time", "wait their turn";
+    RECURSOR_SOCKETS = "recursor-sockets", Sockets(8_192), "exchanges with recursors at a time",
+        "wait for up to `recursor_timeout`";
     RESOLVER_THREADS = "resolver-threads", Count(500), "lookups of host names by the C library at a time",
-        "wait their turn";
+        "wait for up to a minute";
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::clock;
 use crate::scope::PerAgent;
 
 const PORT: u16 = 53;
-/// The size of UDP responses that queries announce, as Go's do. It fits into any packet of IPv6.
+/// The size of UDP responses that queries announce with `options edns0`. It fits into any packet of IPv6.
 const UDP_PAYLOAD_BYTES: u16 = 1_232;
 /// Some servers send more than they were asked for.
 const UDP_BUFFER_BYTES: usize = 4_096;
@@ -32,6 +32,7 @@ static SILENT: PerAgent<SilentServers> = PerAgent::new(SilentServers::default);
 
 #[derive(Clone, Debug)]
 pub struct NameServers {
+    /// At least one.
     addresses: Vec<SocketAddr>,
     search_domains: Vec<String>,
     options: resolv_conf::Config,
@@ -128,40 +129,52 @@ impl NameServers {
         names.iter().filter_map(|name| Name::from_ascii(name).ok()).collect()
     }
 
-    /// Asks the servers in turn until one has the records, or knows that there are none.
+    /// Returns the response to one question, unless the servers know that there are no such records.
     async fn ask(&self, question: Query) -> Result<Option<Message>, QueryError> {
         let mut servers = self.addresses.clone();
         if self.options.rotate {
             servers.shuffle(&mut SmallRng::from_os_rng());
         }
-        SILENT.move_last(&mut servers);
-        let mut result = Ok(None);
-        for server in (0..self.options.attempts.max(1)).flat_map(|_| &servers).copied() {
-            let name = || question.name().to_ascii();
-            result = self.ask_one(&question, server).await.map_err(|cause| QueryError { name: name(), server, cause });
-            match &result {
-                Ok(_) => break,
-                Err(error) => report(|| error.to_string()),
+        let is_denial = |response: &Message| response.metadata.response_code == ResponseCode::NXDomain;
+        let mut attempts = self.options.attempts.max(1);
+        loop {
+            attempts -= 1;
+            match SILENT.ask(servers.clone(), |servers| self.ask_in_turn(&question, servers), is_denial).await {
+                Ok(response) => {
+                    let has_records = response.answers.iter().any(|it| it.record_type() == question.query_type());
+                    return Ok(has_records.then_some(response));
+                }
+                Err(error) if attempts == 0 => return Err(error),
+                Err(_) => {}
             }
         }
-        result
     }
 
-    async fn ask_one(&self, question: &Query, server: SocketAddr) -> Result<Option<Message>, Cause> {
+    async fn ask_in_turn(&self, question: &Query, servers: Vec<SocketAddr>) -> Result<Message, QueryError> {
+        let mut failure = None;
+        for server in servers {
+            match self.ask_one(question, server).await {
+                Ok(response) => return Ok(response),
+                Err(cause) => {
+                    let error = failure.insert(QueryError { name: question.name().to_ascii(), server, cause });
+                    report(|| error.to_string());
+                }
+            }
+        }
+        Err(failure.expect("there is at least one name server"))
+    }
+
+    async fn ask_one(&self, question: &Query, server: SocketAddr) -> Result<Message, Cause> {
         let limit = Duration::from_secs(self.options.timeout.max(1).into());
         let began = clock::now();
         let exchanged = timeout(limit, self.exchange(question, server)).await;
         SILENT.note_exchange(server, began, exchanged.is_err());
         let response = exchanged.map_err(|_| Cause::Timeout)??;
-        let has_records = response.answers.iter().any(|record| record.record_type() == question.query_type());
-        let is_referral = response.answers.is_empty()
-            && !response.metadata.authoritative
-            && !response.metadata.recursion_available
-            && response.authorities.iter().any(|record| record.record_type() == RecordType::NS);
+        let is_referral =
+            response.answers.is_empty() && !response.metadata.authoritative && !response.metadata.recursion_available;
         match response.metadata.response_code {
             ResponseCode::NoError if is_referral => Err(Cause::Referral),
-            ResponseCode::NoError => Ok(has_records.then_some(response)),
-            ResponseCode::NXDomain => Ok(None),
+            ResponseCode::NoError | ResponseCode::NXDomain => Ok(response),
             code => Err(Cause::Code(code)),
         }
     }
@@ -172,7 +185,9 @@ impl NameServers {
         query.metadata.id = SmallRng::from_os_rng().random();
         query.metadata.recursion_desired = true;
         query.add_query(question.clone());
-        query.edns.insert(Edns::new()).set_max_payload(UDP_PAYLOAD_BYTES);
+        if self.options.edns0 {
+            query.edns.insert(Edns::new()).set_max_payload(UDP_PAYLOAD_BYTES);
+        }
         if !self.options.use_vc {
             let response = over_udp(&query, server).await?;
             if !response.metadata.truncation {
@@ -249,6 +264,7 @@ mod tests {
                 let question = message.queries[0].clone();
                 let Some(code) = code_for(&question.name().to_ascii()) else { continue };
                 message.metadata.message_type = MessageType::Response;
+                message.metadata.recursion_available = true;
                 message.metadata.response_code = code;
                 if code == ResponseCode::NoError && question.query_type() == RecordType::A {
                     let data = RData::A(std::net::Ipv4Addr::from(ADDRESS).into());

@@ -31,8 +31,27 @@ struct TrackRecord {
 }
 
 impl SilentServers {
-    /// Moves the silent servers to the end, for one query.
-    pub fn move_last(&self, servers: &mut [SocketAddr]) {
+    /// Lets `ask_in_turn` ask these servers, the silent ones last.
+    ///
+    /// The first server may know private names that the others deny, and may only have seemed silent. So it still gets
+    /// the last word on a denial, if it answers.
+    pub async fn ask<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        mut servers: Vec<SocketAddr>,
+        ask_in_turn: impl Fn(Vec<SocketAddr>) -> F,
+        is_denial: impl Fn(&T) -> bool,
+    ) -> Result<T, E> {
+        let first = servers.first().copied();
+        self.move_last(&mut servers);
+        let overtaken = first.filter(|first| servers.first() != Some(first));
+        let response = ask_in_turn(servers).await?;
+        match overtaken {
+            Some(first) if is_denial(&response) => Ok(ask_in_turn(vec![first]).await.unwrap_or(response)),
+            _ => Ok(response),
+        }
+    }
+
+    fn move_last(&self, servers: &mut [SocketAddr]) {
         let now = clock::now();
         let mut records = self.records.lock();
         servers.sort_by_cached_key(|server| {
@@ -54,5 +73,24 @@ impl SilentServers {
         } else if began >= record.noted_at {
             *record = TrackRecord { timeouts: record.timeouts.saturating_add(1), noted_at: now, turn_at: now };
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_seemed_silent_is_asked_last_and_may_overrule_a_denial() {
+        let [private, public] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let silent = SilentServers::default();
+        for _ in 0..SILENT_AFTER {
+            silent.note_exchange(private, clock::now(), true);
+        }
+        let answering = |servers: Vec<SocketAddr>| std::future::ready(Ok::<_, ()>(servers[0]));
+        assert_eq!(silent.ask(vec![private, public], answering, |_| false).await, Ok(public));
+        assert_eq!(silent.ask(vec![private, public], answering, |_| true).await, Ok(private));
+        let only_public = |servers: Vec<_>| std::future::ready(servers.into_iter().find(|it| *it == public).ok_or(()));
+        assert_eq!(silent.ask(vec![private, public], only_public, |_| true).await, Ok(public));
     }
 }
