@@ -226,11 +226,11 @@ impl Logs {
         }
     }
 
-    /// Writes the counts of the folded lines, and begins a new period.
+    /// Writes the counts of the folded lines, each with the time of its last line, and begins a new period.
     fn write_counts(&self) {
         let ended = std::mem::take(&mut *lock(&self.inner.throttle));
         for line in ended.into_counts() {
-            self.accept(LogLine { at: clock::wall(), ..line });
+            self.accept(line);
         }
     }
 
@@ -570,6 +570,19 @@ mod tests {
                 "[WARN]  agent: plain"
             ]
         );
+    }
+
+    #[test]
+    fn a_count_has_the_time_of_the_last_folded_line() {
+        let logs = installed();
+        let mut tail = logs.subscribe(Level::Info);
+        for second in 1..=7 {
+            let line = LogLine::new(WallTime::from_micros(second * 1_000_000), Level::Info, "agent", "down".to_owned());
+            lock(&logs.inner.throttle).admit("statement", line);
+        }
+        logs.write_counts();
+        let count = tail.queue.try_recv().expect("a line");
+        assert_eq!((&*count.message, count.at), ("down: repeated=2", WallTime::from_micros(7_000_000)));
     }
 
     #[test]
