@@ -82,6 +82,8 @@ struct Shared {
     pending: Mutex<PendingCalls>,
     has_frames: Notify,
     liveness: Arc<Liveness>,
+    /// Like `liveness`, but only by the bytes that arrive.
+    replies: Arc<Liveness>,
     closed: CancellationToken,
 }
 
@@ -90,6 +92,8 @@ struct PendingCalls {
     outbox: Outbox<()>,
     /// The latest `sent_at` of the calls that were answered.
     latest_answered: Option<Instant>,
+    /// The ID of the last frame that began to leave.
+    latest_begun: Option<u64>,
     is_closed: bool,
 }
 
@@ -97,6 +101,8 @@ struct PendingCall {
     outcome: oneshot::Sender<CallOutcome>,
     /// Set when the request begins to leave.
     sent_at: Option<Instant>,
+    /// Set when the next frame begins to leave. An earlier version has then got the whole request.
+    followed_at: Option<Instant>,
 }
 
 enum CallOutcome {
@@ -133,14 +139,17 @@ impl Connection {
             calls: BTreeMap::new(),
             outbox: Outbox::new(version),
             latest_answered: None,
+            latest_begun: None,
             is_closed: false,
         };
         let shared = Arc::new(Shared {
             pending: Mutex::new(pending),
             has_frames: Notify::new(),
             liveness: Arc::default(),
+            replies: Arc::default(),
             closed: CancellationToken::new(),
         });
+        let read = Watched::new(read, Arc::clone(&shared.replies));
         let read = Box::new(Watched::new(read, Arc::clone(&shared.liveness)));
         let write = Box::new(Watched::new(write, Arc::clone(&shared.liveness)));
         let token = tasks.token();
@@ -244,14 +253,20 @@ impl Inner {
     /// The end of a call, as far as is known now.
     fn expiry(&self, id: u64, start: Instant, within: Duration) -> Instant {
         let pending = self.shared.lock();
-        let sent_at = pending.calls.get(&id).and_then(|call| call.sent_at);
-        // An earlier version drops a late handler without a notice. It replies in order, so no reply is on its way once
-        // it has answered a request from after the time limit.
-        let is_passed_over = sent_at.is_some_and(|at| pending.latest_answered > Some(at + within));
-        if self.version < VERSION_INTERLEAVED && is_passed_over {
-            return start;
+        let call = pending.calls.get(&id);
+        let sent_at = call.and_then(|call| call.sent_at);
+        let expiry = self.shared.liveness.expiry(sent_at.unwrap_or(start), within);
+        if self.version >= VERSION_INTERLEAVED {
+            return expiry;
         }
-        self.shared.liveness.expiry(sent_at.unwrap_or(start), within)
+        // An earlier version drops a late handler without a notice. It replies in order, so no reply is on its way once
+        // it has answered a request from after the time limit, or while it only reads further requests.
+        let is_passed_over = sent_at.is_some_and(|at| pending.latest_answered > Some(at + within));
+        match call.and_then(|call| call.followed_at) {
+            _ if is_passed_over => start,
+            Some(followed_at) => expiry.min(self.shared.replies.expiry(followed_at, within)),
+            None => expiry,
+        }
     }
 }
 
@@ -283,7 +298,7 @@ impl Shared {
             return Err(Unsent::TooMany(RPC_CALLS.max()));
         }
         let (sender, outcome) = oneshot::channel();
-        pending.calls.insert(request.id(), PendingCall { outcome: sender, sent_at: None });
+        pending.calls.insert(request.id(), PendingCall { outcome: sender, sent_at: None, followed_at: None });
         pending.outbox.push(request, ());
         drop(pending);
         self.has_frames.notify_one();
@@ -292,8 +307,11 @@ impl Shared {
 
     fn fill(&self, bytes: &mut BytesMut) {
         let now = Instant::now();
-        let PendingCalls { calls, outbox, .. } = &mut *self.lock();
+        let PendingCalls { calls, outbox, latest_begun, .. } = &mut *self.lock();
         outbox.fill(bytes, |id| {
+            if let Some(previous) = latest_begun.replace(id).and_then(|id| calls.get_mut(&id)) {
+                previous.followed_at = Some(now);
+            }
             if let Some(call) = calls.get_mut(&id) {
                 call.sent_at = Some(now);
             }
@@ -309,16 +327,15 @@ impl Shared {
         }
     }
 
-    /// Ends a call that has no outcome yet: withdraws its request, or cancels it if it has begun to leave.
+    /// Ends a call that has no outcome yet: withdraws its request, and cancels it if it has begun to leave.
     fn give_up(&self, id: u64) {
         let mut pending = self.lock();
         let Some(call) = pending.calls.remove(&id) else { return };
         let sent = call.sent_at.is_some();
+        pending.outbox.withdraw(id);
         if sent {
             pending.outbox.push(Frame::Cancel { id }, ());
             self.has_frames.notify_one();
-        } else {
-            pending.outbox.withdraw(id);
         }
         let _ = call.outcome.send(CallOutcome::Expired { sent });
     }

@@ -24,7 +24,9 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_yamux::{Config, Control, Session};
 
+use super::answer_order::AnswerOrder;
 use super::connection::{Calls, dial_error, flush, open_stream};
+use super::liveness::Watched;
 use super::msgpack::{Scan, StructWriter, decode};
 use super::server::CONSUL_TLS;
 use super::stream::Stream;
@@ -97,6 +99,7 @@ impl Slot {
 pub(super) struct Connection {
     control: Control,
     link: Arc<YamuxLink>,
+    answers: Arc<AnswerOrder>,
     closed: CancellationToken,
     is_encrypted: bool,
     opened_at: Moment,
@@ -130,7 +133,7 @@ impl Connection {
         });
         let opened_at = clock::now();
         let has_answered = Arc::default();
-        Self { control, link, closed, is_encrypted, opened_at, has_answered, _in_use }
+        Self { control, link, answers: Arc::default(), closed, is_encrypted, opened_at, has_answered, _in_use }
     }
 
     /// None: the connection has ended.
@@ -138,7 +141,7 @@ impl Connection {
         Some(self.link.stream(self.control.clone().open_stream().await.ok()?))
     }
 
-    /// Makes a call on a new stream. The server has `within` for its answer, and more while it is heard.
+    /// Makes a call on a new stream. The server has `within` for its answer. The time on the link is added.
     pub(super) async fn call(
         &self,
         address: SocketAddr,
@@ -153,10 +156,14 @@ impl Connection {
             if liveness.timeout(within, sending).await.ok_or(Error::TimedOut(address))? != Some(true) {
                 return Err(Error::Closed(address));
             }
-            liveness
-                .timeout(within, read_answer(address, &mut stream, bytes_max))
-                .await
-                .ok_or(Error::TimedOut(address))?
+            let expected = self.answers.expect();
+            let mut watched = Watched::new(&mut stream, Arc::clone(&expected));
+            let answer = tokio::select! {
+                biased;
+                answer = liveness.timeout(within, read_answer(address, &mut watched, bytes_max)) => answer,
+                () = expected.passed_over(within) => None,
+            };
+            answer.ok_or(Error::TimedOut(address))?
         };
         let answer = exchange.await;
         // Without a shutdown the stream is reset, which frees the rest of the answer at the server.
@@ -175,8 +182,8 @@ struct Header {
 }
 
 impl Pool {
-    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`, which is extended while the server
-    /// is heard. `arguments` are MessagePack.
+    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`, which is extended while the call
+    /// may wait for the link. `arguments` are MessagePack.
     pub fn call_consul<'a>(
         &'a self,
         (address, calls): Key,

@@ -6,6 +6,7 @@
 //! translates them for earlier versions. A connection that begins with a TLS handshake has the same protocol inside, so
 //! a server with a certificate serves plain and encrypted connections together.
 
+mod answer_order;
 mod connection;
 mod consul_calls;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use shared_time::Moment;
 
 pub use self::connection::{Calls, Connection, flush};
 pub use self::consul_calls::{AUTO_ENCRYPT_SIGN, ConsulAnswer, read_message};
+pub use self::liveness::OVERTIME_MAX;
 pub use self::pool::Pool;
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;

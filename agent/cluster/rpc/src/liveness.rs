@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use super::connection::STALL_MAX;
 
 /// A call ends this long after its time limit, however lively its peer is. 1 Mbit/s carries 2.7 GB in that time.
-const OVERTIME_MAX: Duration = Duration::from_secs(6 * 3_600);
+pub const OVERTIME_MAX: Duration = Duration::from_secs(6 * 3_600);
 
 pub(super) struct Liveness {
     heard_at: Mutex<Instant>,

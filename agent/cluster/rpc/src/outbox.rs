@@ -27,8 +27,8 @@ pub(super) struct Outbox<T> {
 struct Lane<T> {
     /// By the ID of the call, so that the oldest call is served first.
     waiting: BTreeMap<u64, (Frame, T)>,
-    /// The rest of the frame that has begun to leave.
-    rest: Option<Chain<Bytes, Bytes>>,
+    /// The ID and the rest of the frame that has begun to leave.
+    rest: Option<(u64, Chain<Bytes, Bytes>)>,
 }
 
 impl<T> Outbox<T> {
@@ -41,10 +41,14 @@ impl<T> Outbox<T> {
         self.lanes[lane_of(frame.length())].waiting.insert(frame.id(), (frame, kept));
     }
 
-    /// Removes the frame of this call, unless it has begun to leave.
+    /// Removes the frame of this call. One that has begun to leave ends with an empty part, which makes the peer drop
+    /// it. An earlier version gets it whole, before any other frame.
     pub(super) fn withdraw(&mut self, id: u64) {
         for lane in &mut self.lanes {
             lane.waiting.remove(&id);
+            if let Some((_, rest)) = lane.rest.as_mut().filter(|(begun, _)| self.can_interleave && *begun == id) {
+                *rest = Bytes::new().chain(Bytes::new());
+            }
         }
     }
 
@@ -72,16 +76,16 @@ impl<T> Outbox<T> {
             if frame.length() <= PART_BYTES {
                 frame.write(into);
             } else {
-                lane.rest = Some(frame.into_bytes());
+                lane.rest = Some((id, frame.into_bytes()));
             }
         }
-        let Some(rest) = &mut lane.rest else { return };
+        let Some((_, rest)) = &mut lane.rest else { return };
         let length = rest.remaining().min(PART_BYTES);
         if self.can_interleave {
             write_part_head(self.turn, length, into);
         }
         into.put(rest.take(length));
-        lane.rest.take_if(|rest| !rest.has_remaining());
+        lane.rest.take_if(|(_, rest)| !rest.has_remaining());
     }
 }
 
@@ -148,8 +152,22 @@ mod tests {
             outbox.fill(&mut sent, drop);
             outbox.push(reply(4, 20_000), ());
             outbox.push(reply(5, 10), ());
-            outbox.withdraw(1);
             outbox.withdraw(2);
+            drain(&mut outbox, &mut sent);
+            assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), expected, "version {version}");
+        }
+    }
+
+    #[test]
+    fn a_withdrawn_frame_never_arrives_after_a_later_one() {
+        for (version, expected) in [(VERSION_INTERLEAVED, &[2, 3][..]), (VERSION_TAGGED, &[1, 2, 3])] {
+            let mut outbox = Outbox::new(version);
+            outbox.push(reply(1, 300_000), ());
+            let mut sent = BytesMut::new();
+            outbox.fill(&mut sent, drop);
+            outbox.withdraw(1);
+            outbox.push(reply(2, 10), ());
+            outbox.push(reply(3, 300_000), ());
             drain(&mut outbox, &mut sent);
             assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), expected, "version {version}");
         }

@@ -216,7 +216,7 @@ async fn calls_end_within_their_limit_after_the_peer_falls_silent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hanging_handler_times_out_while_other_calls_are_answered() {
-    for (peer, limit) in [(Peer::Current, LIMIT), (Peer::Earlier, 2 * LIMIT)] {
+    for (peer, limit) in [(Peer::Current, LIMIT), (Peer::Earlier, 2 * LIMIT), (Peer::Yamux, 5 * LIMIT / 2)] {
         let fixture = Fixture::new(peer);
         let others = async {
             while fixture.call(0, Some(0)).await.is_ok() {
@@ -230,6 +230,34 @@ async fn a_hanging_handler_times_out_while_other_calls_are_answered() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_handler_times_out_while_large_answers_to_later_calls_fill_the_link() {
+    let fixture = Fixture::new(Peer::Yamux);
+    let others = join_all((0..4).map(async |_| while fixture.call(0, Some(50_000)).await.is_ok() {}));
+    tokio::select! {
+        _ = others => panic!("the other calls failed"),
+        outcome = tokio::time::timeout(3 * LIMIT, fixture.call(0, None)) => {
+            assert!(matches!(outcome, Ok(Err(Error::TimedOut(_)))), "{outcome:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_handler_of_an_earlier_version_times_out_while_further_requests_are_read() {
+    let fixture = Fixture::new(Peer::Earlier);
+    let others = join_all((0..20).map(|_| fixture.call(500_000, None)));
+    let (outcome, _) = tokio::join!(tokio::time::timeout(2 * LIMIT, fixture.call(0, None)), others);
+    assert!(matches!(outcome, Ok(Err(Error::TimedOut(_)))), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rest_of_a_request_that_was_given_up_is_not_sent() {
+    let fixture = Fixture::new(Peer::Current);
+    assert!(tokio::time::timeout(LIMIT, fixture.call(4_000_000, Some(0))).await.is_err());
+    // This request is in the same lane.
+    assert!(matches!(tokio::time::timeout(2 * LIMIT, fixture.call(1_100_000, Some(0))).await, Ok(Ok(()))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ use tokio_util::codec::Framed;
 use super::*;
 
 const LONG: Duration = Duration::from_secs(30);
-const LIMITS: Limits = Limits { handshake: LONG, connections_per_address_max: 8 };
+const LIMITS: Limits = Limits { handshake: LONG, connections_per_address_max: 100 };
 
 struct Drops(Arc<AtomicUsize>);
 

@@ -7,7 +7,7 @@
 //!   reply    payload
 //!   refusal  code u8 | text
 //!   cancel   empty: the caller has given up
-//!   part     the next bytes of a large frame; the id is its lane (since version 3)
+//!   part     the next bytes of a large frame, or none if the frame is given up; the id is its lane (since version 3)
 //!   expired  empty: the time of the request has passed, and its handler was dropped (since version 3)
 //! ```
 
@@ -109,6 +109,9 @@ impl Codec {
         part.advance(1);
         let lane = usize::try_from(part.get_u64()).map_err(|_| WireError::Lane)?;
         let bytes = self.lanes.get_mut(lane).ok_or(WireError::Lane)?;
+        if part.is_empty() {
+            *bytes = BytesMut::new();
+        }
         bytes.extend_from_slice(&part);
         let Some(length) = announced_length(bytes, self.payload_bytes_max)? else { return Ok(None) };
         // With one frame of each lane, all incomplete frames take little more memory than the largest.

@@ -1,6 +1,5 @@
 //! Carries calls of Consul's RPC to one server.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,13 +20,14 @@ pub(crate) struct ConsulTransport<'a> {
 }
 
 impl ConsulTransport<'_> {
-    /// Pings the server from the time `after` on, so that calls to it go on while it lives. A server that relays a call
-    /// sends nothing until it has the whole answer, and has a time limit of its own.
-    pub(crate) async fn keep_heard(&self, after: Duration) -> Infallible {
+    /// Pings the server from the time `after` on, until a ping times out.
+    pub(crate) async fn until_silent(&self, after: Duration) -> agent_rpc::Error {
         sleep(after).await;
         loop {
-            let _ = self.call("Status.Ping", EMPTY.to_vec()).await;
-            sleep(NETWORK_TIME_MAX).await;
+            match self.call("Status.Ping", EMPTY.to_vec()).await {
+                Err(silence @ agent_rpc::Error::TimedOut(_)) => return silence,
+                _ => sleep(NETWORK_TIME_MAX).await,
+            }
         }
     }
 }

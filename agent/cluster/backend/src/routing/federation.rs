@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use agent_gossip::Gossip;
+use agent_rpc::OVERTIME_MAX;
 use agent_runtime::clock;
 use agent_runtime::limits::{DATACENTER_CALLS, DATACENTER_QUERIES};
 use agent_runtime::turns::{Turn, Turns};
@@ -19,7 +20,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_time::Moment;
 
 use crate::requests::consul::{Caller, Server};
-use crate::requests::{AnsweredBy, AttemptError, Error};
+use crate::requests::{AnsweredBy, AttemptError, Error, classify_rpc_error};
 use crate::routing::blocking_limit::BlockingLimit;
 use crate::routing::consul_transport::ConsulTransport;
 use crate::routing::exchange::Exchange;
@@ -169,12 +170,16 @@ impl<'a> CrossDcCall<'a> {
         let address = self.servers[position % self.servers.len()];
         let link = self.link.as_ref().map(|(link, _)| &**link);
         let relay_time = router.servers().response_time_max(exchange, &router.options);
-        let mut within = relay_time;
-        if link.is_none() {
+        let hold_time = hold_time_max(&router.options);
+        // Quorate's servers limit the time of a call that they relay, and send nothing until they have its whole answer.
+        let is_limited_by_relay = link.is_none() && router.servers().is_quorate(address);
+        let within = match link {
+            Some(_) => relay_time,
+            None if is_limited_by_relay => relay_time + OVERTIME_MAX,
             // A client waits longer than the server that relays its request, so that the server reports a time-out
             // first.
-            within += hold_time_max(&router.options);
-        }
+            None => relay_time + hold_time,
+        };
         let lost = async {
             match router.federation() {
                 Some(federation) => federation.lost(datacenter, address).await,
@@ -186,13 +191,14 @@ impl<'a> CrossDcCall<'a> {
         let is_for_cache = router.waiter == Waiter::Cache;
         let connections = router.servers().connections();
         let transport = &ConsulTransport { connections, address, calls: exchange.calls(), within };
+        let pings = ConsulTransport { within: hold_time, ..*transport };
         let server = Server { transport, caller, is_for_cache };
         let next = position + 1;
         let watched = if self.is_blocking { None } else { link };
         let _watchdog = Watchdog { link: watched, next, silent_at: clock::now() + SILENCE_MAX };
         let result = tokio::select! {
             result = exchange.execute_by_consul_rpc(&server, &router.options) => result,
-            never = transport.keep_heard(relay_time), if link.is_none() => match never {},
+            silence = pings.until_silent(relay_time), if is_limited_by_relay => Err(classify_rpc_error(silence)),
             () = lost => Err(AttemptError::MaybeApplied(Error::Unreachable(DATACENTER_UNREACHABLE.to_owned()))),
         };
         if let Err(AttemptError::NotApplied(error) | AttemptError::MaybeApplied(error)) = &result {

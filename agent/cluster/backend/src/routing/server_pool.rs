@@ -234,6 +234,10 @@ impl ServerPool {
         self.lock().order.first().is_some_and(|server| !server.is_quorate)
     }
 
+    pub(super) fn is_quorate(&self, address: SocketAddr) -> bool {
+        self.lock().order.iter().any(|server| server.address == address && server.is_quorate)
+    }
+
     /// The servers of Quorate that read this format of the state.
     pub(crate) fn addresses_for(&self, format: u32) -> Vec<SocketAddr> {
         self.lock().order.iter().filter(|it| it.is_quorate && it.format >= format).map(|it| it.address).collect()
