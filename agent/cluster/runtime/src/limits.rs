@@ -80,9 +80,10 @@ limits! {
     REGISTRATIONS = "registrations", Count(65_536), "registrations that wait for the disk", "get 429";
     // Three quarters of the `RPC_CALLS` of the 16 connections for long calls.
     BLOCKING_QUERIES = "blocking-queries", Count(49_152), "blocking queries that an agent passes on to its servers",
-        "take turns to poll, 1,024 a second";
-    DATACENTER_QUERIES = "datacenter-queries", Count(4_096),
-        "blocking queries to one other datacenter, and as many for agent caches", "take turns to poll, 1,024 a second";
+        "wait their turn, at most for their `wait`";
+    DATACENTER_QUERIES = "datacenter-queries", Count(16_384),
+        "blocking queries to one other datacenter, and as many for agent caches",
+        "wait their turn, at most for their `wait`";
     DATACENTER_CALLS = "datacenter-calls", Count(1_024), "other requests in progress to one other datacenter",
         "wait their turn";
     SUBSCRIPTIONS = "subscriptions", Count(4_096), "cached queries that an agent keeps current",

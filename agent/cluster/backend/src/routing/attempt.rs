@@ -6,12 +6,10 @@ use agent_runtime::clock;
 use futures_util::FutureExt;
 use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::acl::identity::Resolved;
 use crate::requests::{AttemptError, Consistency, Error, RequestKind};
-use crate::routing::blocking_limit::{POLL_INTERVAL, Slot};
-use crate::routing::deadlines::PROBE_WAIT;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::execute::Admitted;
 use crate::routing::route::{self, Destination, Origin, Route};
@@ -26,10 +24,7 @@ const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
 /// The end of an attempt.
 pub(super) enum Ending {
     /// The exchange has its reply.
-    Answered {
-        /// The request is a blocking query that was not held, for lack of a slot.
-        was_poll: bool,
-    },
+    Answered,
     /// Nothing was sent, and the route has to be chosen again.
     Rerouted,
     /// This server's staleness has changed while it held a blocking query. That is no failure of the request.
@@ -64,11 +59,10 @@ impl Admitted<'_> {
             let _ = timeout(time_left, router.servers().outage().wait()).boxed().await;
         }
         let is_sent = !is_confirmed && matches!(route, Route::ToLeader(_) | Route::ToServer(_) | Route::ToAnyServer);
-        let slot = match exchange.wait() {
+        let _slot = match exchange.wait() {
             Some(wait) if is_sent => self.blocking_slot(wait).boxed().await,
             _ => None,
         };
-        let was_poll = slot.as_ref().is_some_and(|slot| slot.is_poll);
 
         let result = match route {
             _ if router.may_reach_other_cluster(&route, self.kind) => Err(AttemptError::NotApplied(Error::NoLeader)),
@@ -86,11 +80,8 @@ impl Admitted<'_> {
             Route::ToServer(id) => router.send_to_server(&id.to_string(), exchange).boxed().await,
             Route::ToAnyServer => self.send_to_any(exchange).await,
         };
-        if was_poll && exchange.is_unchanged() {
-            sleep(POLL_INTERVAL.min(self.deadlines.wait_left(clock::now()))).boxed().await;
-        }
         Ok(match result {
-            Ok(()) => Ending::Answered { was_poll },
+            Ok(()) => Ending::Answered,
             Err(failure @ AttemptError::NotApplied(_)) if watches_staleness => Ending::Interrupted(failure),
             Err(failure) => Ending::Failed(failure),
         })
@@ -104,17 +95,13 @@ impl Admitted<'_> {
         is_retry && (unanswered >= servers.count() || servers.outage().has_waiters())
     }
 
-    /// Waits until a blocking query may be sent to another server, and shortens its `wait` if it has to poll.
-    async fn blocking_slot(&self, wait: &mut Duration) -> Option<Slot<'_>> {
+    /// Waits until a blocking query may be sent to another server, and shortens its `wait` by that time.
+    async fn blocking_slot(&self, wait: &mut Duration) -> Option<SemaphorePermit<'_>> {
         let limit = match &self.remote {
             Some(remote) => remote.blocking_limit()?,
             None => self.router.servers().blocking_limit(),
         };
-        let slot = limit.slot().await;
-        if slot.is_poll {
-            *wait = PROBE_WAIT;
-        }
-        Some(slot)
+        limit.slot(wait, self.deadlines.wait_until.since(clock::now()), &self.router.options).await
     }
 
     /// Returns the staleness of this server's state for a stale read of this datacenter. Any other request does not

@@ -20,8 +20,8 @@ pub(super) struct Deadlines {
     /// The deadline for finding a leader. No retry begins after it, and no attempt waits longer for a leader.
     pub(super) hold_until: Moment,
     /// The end of the caller's wait. For a request that does not block, its start.
-    wait_until: Moment,
-    pub(super) is_probe: bool,
+    pub(super) wait_until: Moment,
+    is_probe: bool,
     /// Whether the request is for another datacenter. The reply to a probe, an attempt with a shortened wait, is then
     /// returned to the caller instead of resuming the wait.
     is_remote: bool,
@@ -53,7 +53,7 @@ impl Deadlines {
             return false;
         }
         let Some(wait) = wait else { return false };
-        *wait = self.wait_left(now()).max(PROBE_WAIT);
+        *wait = self.wait_until.since(now()).max(PROBE_WAIT);
         *wait > PROBE_WAIT
     }
 
@@ -64,11 +64,6 @@ impl Deadlines {
         *wait = PROBE_WAIT;
         self.is_probe = !self.is_remote;
         self.hold_until = self.hold_until.max(self.wait_until.min(now) + options.rpc_hold_timeout);
-    }
-
-    /// The rest of the caller's wait.
-    pub(super) fn wait_left(&self, now: Moment) -> Duration {
-        self.wait_until.since(now)
     }
 
     /// The start of a request that does not block.

@@ -40,8 +40,8 @@ impl Router {
                 request.attempt(exchange).await?
             };
             match ending {
-                Ending::Answered { was_poll } if request.resumes_wait(was_poll, exchange) => continue,
-                Ending::Answered { .. } => break,
+                Ending::Answered if request.resumes_wait(exchange) => continue,
+                Ending::Answered => break,
                 Ending::Rerouted => {}
                 Ending::Interrupted(failure) => request.begin_again(&failure, exchange).boxed().await,
                 Ending::Failed(failure) => request.record_failure(failure, exchange).boxed().await,
@@ -107,10 +107,8 @@ impl Admitted<'_> {
         timeout(time_left, self.attempt(exchange)).await.unwrap_or(Err(Error::NoLeader))
     }
 
-    /// Whether the reply only ended a probe or a poll. The blocking query then goes on waiting, without its earlier
-    /// failures.
-    fn resumes_wait(&mut self, was_poll: bool, exchange: &mut dyn Exchange) -> bool {
-        self.deadlines.is_probe |= was_poll;
+    /// Whether the reply only ended a probe. The blocking query then goes on waiting, without its earlier failures.
+    fn resumes_wait(&mut self, exchange: &mut dyn Exchange) -> bool {
         let resumes = exchange.is_unchanged() && self.deadlines.resume(clock::now, exchange.wait());
         if resumes {
             exchange.discard_reply();

@@ -33,7 +33,7 @@ async fn client_of(handler: Handler, tasks: &Tasks) -> Backend {
     server.address = "127.0.0.1".to_owned();
     server.tags.insert("port".to_owned(), listener.local_addr().expect("an address").port().to_string());
     server.tags.insert("state".to_owned(), agent_store::FORMAT.to_string());
-    let limits = Limits { handshake: PATIENCE, connections_per_address_max: 8 };
+    let limits = Limits { handshake: PATIENCE, connections_per_address_max: 100 };
     agent_rpc::serve(listener, vec![(Service::Backend, handler)], None, limits, Default::default(), tasks);
     let (_, members) = watch::channel(Arc::new(vec![server]));
     let servers = ServerPool::start(Pool::new(None, tasks), members, "dc1".to_owned(), String::new(), tasks);
@@ -70,7 +70,7 @@ async fn a_server_holds_70_000_blocking_queries() {
 }
 
 #[tokio::test]
-async fn blocking_queries_beyond_the_connections_of_a_client_poll_until_the_change() {
+async fn blocking_queries_beyond_the_connections_of_a_client_wait_without_asking() {
     let server = Server::alone().await;
     let (index, _) = server.backend.write(set("a", "old")).await.expect("written");
     let calls = Arc::new(AtomicUsize::new(0));
@@ -80,8 +80,16 @@ async fn blocking_queries_beyond_the_connections_of_a_client_poll_until_the_chan
         counted.fetch_add(1, Ordering::Relaxed);
         serve(call)
     });
-    let reads = start_reads(&client_of(counting, &server.tasks).await, BLOCKING_QUERIES.max() + 1_000, index);
-    until(|| calls.load(Ordering::Relaxed) > BLOCKING_QUERIES.max() + 2_000).await;
+    let client = client_of(counting, &server.tasks).await;
+    let reads = start_reads(&client, BLOCKING_QUERIES.max() + 1_000, index);
+    until(|| server.watches.counts().waiting == BLOCKING_QUERIES.max()).await;
+    let before = calls.load(Ordering::Relaxed);
+    let start = clock::now();
+    let options = ReadOptions { min_index: index, wait: Duration::from_millis(200), ..ReadOptions::STALE };
+    let reply = timeout(PATIENCE, client.call(get("a"), options)).await.expect("its wait ends").expect("read");
+    assert_eq!(value(&reply), Some(&b"old"[..]));
+    assert!(clock::now().since(start) >= options.wait);
+    assert!(calls.load(Ordering::Relaxed) < before + 1_000, "{calls:?} calls, {before} before");
     server.backend.write(set("a", "new")).await.expect("written");
     timeout(PATIENCE, reads.join_all()).await.expect("all are answered");
     server.end().await;
