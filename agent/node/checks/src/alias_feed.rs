@@ -149,11 +149,7 @@ async fn read_local(mut local: LocalChecks, mut publisher: Publisher) {
         if let Some(node) = (local.read)() {
             publisher.publish(joins, Ok(Ranking::new("", node)));
         }
-        let change = async {
-            let changed = local.changes.changed().await;
-            sleep(READING_INTERVAL_MIN).await;
-            changed
-        };
+        let change = sleep(READING_INTERVAL_MIN).then(|()| local.changes.changed());
         let woken = tokio::select! {
             changed = change => changed,
             joined = publisher.joins.changed() => joined,
