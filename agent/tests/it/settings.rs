@@ -1,5 +1,7 @@
 //! The effect of single keys and flags on a running agent.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -125,6 +127,22 @@ fn entry_fetch_rate_holds_refreshes_back_until_a_reload_lifts_it() {
     assert_eq!(client.put("/v1/agent/reload", "").status, 200);
     eventually("the refresh", cached, |count| *count == 3);
     assert_eq!(shown_burst(), 2);
+}
+
+#[test]
+fn many_reloads_at_once_all_succeed() {
+    simulate!();
+    let dir = scratch();
+    let server = server(dir.path(), &[]);
+    let send = |_| {
+        let mut connection = TcpStream::connect(server.http()).unwrap();
+        connection.write_all(b"PUT /v1/agent/reload HTTP/1.0\r\n\r\n").unwrap();
+        connection
+    };
+    for connection in (0..50).map(send).collect::<Vec<_>>() {
+        let response = std::io::read_to_string(connection).unwrap();
+        assert!(response.contains(" 200 OK"), "{response}");
+    }
 }
 
 #[test]

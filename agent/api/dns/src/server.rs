@@ -153,6 +153,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_connection_beyond_the_limit_is_closed_and_reported() {
+        let tasks = Tasks::new();
+        let (handle, address) = serve_without_servers(([127, 0, 0, 1], 1).into(), &tasks).await;
+        handle.responder.connections.forget_permits(usize::MAX);
+        let connection = tokio::net::TcpStream::connect(address).await.unwrap();
+        assert_eq!(connection.peek(&mut [0]).await.unwrap(), 0);
+        assert_eq!(handle.counters().tcp_dropped(), 1);
+        assert!(agent_runtime::conditions::current().iter().any(|it| it.subject == "dns-connections"));
+        assert!(tasks.end(PATIENCE).await);
+    }
+
+    #[tokio::test]
     async fn queries_that_wait_for_the_catalog_leave_room_for_many_outside_the_domain() {
         const OUTSIDE: usize = 600;
         let tasks = Tasks::new();

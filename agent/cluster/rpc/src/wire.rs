@@ -3,12 +3,6 @@
 //! hello    0x40 | lowest version u8 | highest version u8 | priority u8
 //! welcome  0x40 | version u8 (0: none in common) | lowest u8 | highest u8
 //! frame    length u32 (of the rest) | kind u8 | id u64 | body
-//!   request  service u8 | time left in ms u32 | payload
-//!   reply    payload
-//!   refusal  code u8 | text
-//!   cancel   empty: the caller has given up
-//!   part     the next bytes of a large frame, or none if the frame is given up; the id is its lane (since version 3)
-//!   expired  empty: the time of the request has passed, and its handler was dropped (since version 3)
 //! ```
 
 use agent_runtime::bulk;
@@ -50,11 +44,18 @@ const FIRST_LANE_BYTES: usize = 1 << 10;
 const KEPT_BYTES_MAX: usize = 1 << 20;
 const NEW_BUFFER_BYTES: usize = 8 << 10;
 
+// The kinds of frames, with their bodies.
+/// `service u8 | time left in ms u32 | payload`
 const REQUEST: u8 = 0;
+/// `payload`
 const REPLY: u8 = 1;
+/// `code u8 | text`
 const REFUSAL: u8 = 2;
+/// Empty: the caller has given up.
 const CANCEL: u8 = 3;
+/// The next bytes of a large frame, or none if the frame is given up. The ID is its lane. Since version 3.
 const PART: u8 = 4;
+/// Empty: the time of the request has passed, and its handler was dropped. Since version 3.
 const EXPIRED: u8 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

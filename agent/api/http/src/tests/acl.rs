@@ -171,8 +171,8 @@ async fn a_refusal_names_what_is_missing_or_too_large() {
     }
     let anonymous = Client { server: &server, token: String::new() };
     anonymous.refused("POST /v1/acl/logout", "", 401, "Supplied token does not exist").await;
-    let too_large = "Request body too large, max size: 131072 bytes";
-    anonymous.refused("POST /v1/acl/login", " ".repeat(131_073), 413, too_large).await;
+    let too_large = "Request body too large, max size: 1048576 bytes";
+    anonymous.refused("POST /v1/acl/login", " ".repeat((1 << 20) + 1), 413, too_large).await;
     server.shut_down().await;
 }
 

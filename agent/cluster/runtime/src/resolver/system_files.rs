@@ -15,7 +15,7 @@ use crate::scope::PerAgent;
 /// The files are read again after this time, as in Go.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-static LAST_READ: PerAgent<Mutex<Option<(Moment, Arc<SystemFiles>)>>> = PerAgent::new(Mutex::default);
+static LAST_READ: PerAgent<Mutex<Option<Arc<SystemFiles>>>> = PerAgent::new(Mutex::default);
 
 /// A source of `nsswitch.conf` that the agent asks itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,23 +31,24 @@ pub(super) struct SystemFiles {
     pub(super) name_servers: NameServers,
     is_resolv_conf_understood: bool,
     own_name: String,
+    read_at: Moment,
 }
 
 impl SystemFiles {
     pub(super) async fn current() -> Arc<Self> {
         let mut last_read = LAST_READ.lock().await;
-        if let Some((at, files)) = &*last_read
-            && clock::now().since(*at) < AGE_MAX
+        if let Some(files) = &*last_read
+            && clock::now().since(files.read_at) < AGE_MAX
         {
             return Arc::clone(files);
         }
         let texts = tokio::join!(read("/etc/nsswitch.conf"), read("/etc/hosts"), read("/etc/resolv.conf"));
         let (Some(switch), Some(hosts), Some(resolv_conf)) = texts else {
-            return last_read.as_ref().map_or_else(|| Arc::new(Self::parse("", "", "", "")), |it| Arc::clone(&it.1));
+            return last_read.clone().unwrap_or_else(|| Arc::new(Self::parse("", "", "", "")));
         };
         let own_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let files = Arc::new(Self::parse(&switch, &hosts, &resolv_conf, &own_name));
-        *last_read = Some((clock::now(), Arc::clone(&files)));
+        *last_read = Some(Arc::clone(&files));
         files
     }
 
@@ -64,6 +65,7 @@ impl SystemFiles {
                 && config.sortlist.is_empty()
                 && !config.nameservers.iter().any(has_zone),
             own_name: canonical(own_name),
+            read_at: clock::now(),
         }
     }
 
