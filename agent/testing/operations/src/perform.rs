@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::data_loss::quorum_at;
 use crate::judge::{Failure, Forfeits};
 use crate::programs::{Key, Programs};
-use crate::site::{Role, Site, address, copy_directory, data_dir, keys_on_disk, remove_directory};
+use crate::site::{Role, Site, address, cluster_of, copy_directory, data_dir, keys_on_disk, remove_directory};
 use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
 use crate::strict::Workload;
 
@@ -526,7 +526,12 @@ impl Run {
     /// Starts a new cluster on these hosts in place of the current servers.
     pub(crate) fn replace_servers(&mut self, hosts: &[&str], snapshot: Option<&str>) {
         let Some(datacenter) = hosts.first().map(|host| datacenter_of(host)) else { return };
-        for old in self.site.servers(datacenter) {
+        let servers = self.site.servers(datacenter);
+        // These may have joined the cluster of the servers that they were to replace, which is then replaced too.
+        let clusters: Vec<_> = servers.iter().filter_map(|server| cluster_of(server)).collect();
+        let mut former = self.site.with_role(Role::Outsider);
+        former.retain(|host| is_server(host) && cluster_of(host).is_some_and(|id| clusters.contains(&id)));
+        for old in [servers, former].concat() {
             self.site.machine(&old).role = Role::Replaced;
         }
         self.forfeit(datacenter, []);

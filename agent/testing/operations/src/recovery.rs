@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::judge::{self, Failure, Kind};
 use crate::perform::Run;
 use crate::programs::{KEY_PREFIX, Key, SERVICE, Seen};
-use crate::site::{Role, address, data_dir, keys_on_disk, remove_directory, request, resolve};
+use crate::site::{Role, address, cluster_of, data_dir, keys_on_disk, remove_directory, request, resolve};
 use crate::steps::{PRIMARY, SECONDARY, datacenter_of, is_server, other_than};
 
 /// The time in which everything must serve again. The longest wait on the way is anti-entropy's minute.
@@ -78,8 +78,7 @@ fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
     let mut servers = run.site.servers(datacenter);
     let oldest_of_all = servers.iter().filter_map(oldest).min();
     servers.retain(|server| oldest(server) == oldest_of_all);
-    let cluster_of = |server: &String| std::fs::read(data_dir(server).join("cluster-id")).ok();
-    let former: Vec<_> = run.site.with_role(Role::Outsider).iter().filter_map(cluster_of).collect();
+    let former: Vec<_> = run.site.with_role(Role::Outsider).iter().filter_map(|server| cluster_of(server)).collect();
     let has_returned = |server: &String| cluster_of(server).is_some_and(|id| former.contains(&id));
     if !servers.iter().all(has_returned) {
         servers.retain(|server| !has_returned(server));

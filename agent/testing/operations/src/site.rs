@@ -357,6 +357,11 @@ pub(crate) fn keys_on_disk(directory: &Path) -> BTreeSet<Key> {
     texts.iter().flat_map(|text| text.split(KEY_PREFIX).skip(1)).filter_map(Key::parse).collect()
 }
 
+/// Returns the cluster ID in a host's data directory.
+pub(crate) fn cluster_of(host: &str) -> Option<Vec<u8>> {
+    fs::read(data_dir(host).join("cluster-id")).ok()
+}
+
 /// Reads a file up to its first block of zeros.
 fn used_part(path: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
