@@ -225,6 +225,11 @@ impl Run {
                 break;
             }
             self.install_founders(&founders, step.has("bootstrap"));
+            // As in Consul, nobody finds a server without join addresses once the others have joined each other.
+            if step.has("no-join") {
+                self.start(founders[0]);
+                sleep(Duration::from_millis(100));
+            }
             for client in clients.iter().filter(|host| datacenter_of(host) == datacenter) {
                 self.programs.start(client, &self.site.install(client, Role::Member).host);
             }
