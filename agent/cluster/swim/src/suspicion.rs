@@ -29,6 +29,8 @@ pub(super) struct Suspicion {
     pub(super) is_refused: bool,
     /// The only evidence is probes of ours that no helper has answered.
     pub(super) is_uncorroborated: bool,
+    /// Since when other members are known to be in reach, through which the suspect can learn of the suspicion.
+    in_reach_since: Moment,
 }
 
 impl Suspicion {
@@ -41,6 +43,7 @@ impl Suspicion {
             suspected_by: vec![from],
             is_refused: false,
             is_uncorroborated: false,
+            in_reach_since: start,
         }
     }
 
@@ -68,12 +71,20 @@ impl Suspicion {
         true
     }
 
+    /// Notes evidence from another member. If it is the first, the suspect still gets the shortest timeout to refute.
+    pub(super) fn corroborate(&mut self, now: Moment) {
+        if std::mem::take(&mut self.is_uncorroborated) {
+            self.in_reach_since = now;
+        }
+    }
+
     /// When the member counts as failed.
     pub(super) fn deadline(&self) -> Moment {
         if self.is_uncorroborated {
             return self.start + self.max;
         }
-        self.start + timeout(self.min, self.max, self.confirmations_expected, self.confirmations())
+        let timeout = timeout(self.min, self.max, self.confirmations_expected, self.confirmations());
+        (self.start + timeout).max(self.in_reach_since + self.min)
     }
 }
 
@@ -124,6 +135,19 @@ mod tests {
         assert!(suspicion.confirm("c"));
         assert!(!suspicion.confirm("d"), "as many as were expected have spoken");
         assert_eq!(suspicion.deadline(), Moment::default() + second);
+    }
+
+    #[test]
+    fn a_late_first_confirmation_leaves_the_suspect_time_to_refute() {
+        let second = Duration::from_secs(1);
+        let mut suspicion = Suspicion::new(Moment::default(), Name::from("a"), second, 6 * second, 2);
+        suspicion.is_uncorroborated = true;
+        let back_at = Moment::default() + 5 * second;
+        for (accuser, at) in [("b", back_at), ("c", back_at + second / 2)] {
+            suspicion.corroborate(at);
+            assert!(suspicion.confirm(accuser));
+            assert_eq!(suspicion.deadline(), back_at + second);
+        }
     }
 
     #[test]

@@ -243,7 +243,10 @@ impl Swim {
         }
         if let Some(suspicion) = &mut member.suspicion {
             suspicion.is_refused = probe.map_or(suspicion.is_refused, |probe| probe.is_refused);
-            suspicion.is_uncorroborated &= probe.map_or(accusation.from == &*self.me, |probe| probe.is_isolated);
+            let is_only_our_word = probe.map_or(accusation.from == &*self.me, |probe| probe.is_isolated);
+            if !is_only_our_word {
+                suspicion.corroborate(now);
+            }
             let is_confirmed = suspicion.confirm(accusation.from);
             self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), suspicion.deadline().max(now));
             if is_confirmed {
