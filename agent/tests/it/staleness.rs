@@ -57,11 +57,11 @@ fn register(server: &Agent, status: &str) {
     put(server, "catalog/register", &body);
 }
 
-/// Writes more than the segment that a server with a full disk has allocated.
-fn fill_segment(leader: &Agent) {
+/// Makes 17 writes of 4 MiB to this many keys: more than the segment that a server with a full disk has allocated.
+fn fill_segment(leader: &Agent, keys: usize) {
     let value = "v".repeat(4 << 20);
-    for _ in 0..17 {
-        eventually("a write", || leader.put(&format!("/v1/kv/ballast?{ROOT}"), &value).status, |it| *it == 200);
+    for key in (0..keys).cycle().take(17) {
+        eventually("a write", || leader.put(&format!("/v1/kv/ballast{key}?{ROOT}"), &value).status, |it| *it == 200);
     }
 }
 
@@ -154,7 +154,7 @@ fn a_follower_that_applies_nothing_leaves_discovery_and_tokens_to_the_leader() {
         let at_server = ["cached", "max_stale=1h", "max_stale=1h", "max_stale=1h"].map(|mode| wait_at(&full, mode));
         let on_own_state = wait_at(&full, "stale");
         disk.fill();
-        fill_segment(&leader);
+        fill_segment(&leader, 1);
         let deletion = format!("DELETE /v1/acl/token/{TOKEN_ACCESSOR}?{ROOT}");
         assert_eq!(http_request(&leader.http(), &deletion, "", Duration::from_secs(60)).unwrap().status, 200);
         register(&leader, "critical");
@@ -193,10 +193,10 @@ fn a_follower_that_applies_nothing_leaves_discovery_and_tokens_to_the_leader() {
 fn a_new_server_answers_nothing_from_a_part_of_the_history() {
     let scratch = scratch();
     let dir = scratch.path();
-    // The disk holds only the first segment of the log.
+    // The disk holds neither the whole log nor a snapshot of the state.
     let _disk = SmallDisk::new(dir.join("learner/data"), 66);
     let leader = start(dir, "leader", None, &["-server", "-bootstrap", "-hcl=autopilot { max_trailing_logs = 1 }"]);
-    fill_segment(&leader);
+    fill_segment(&leader, 17);
     register(&leader, "passing");
     let learner = start(dir, "learner", None, &["-server", &join_flag(&leader)]);
     eventually("a part of the log", || learner.get(&format!("/v1/agent/self?{ROOT}")).status, |it| *it == 200);
