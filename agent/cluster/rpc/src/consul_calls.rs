@@ -136,7 +136,7 @@ impl Connection {
         Self { control, link, answers: Arc::default(), closed, is_encrypted, opened_at, has_answered, _in_use }
     }
 
-    /// None: the connection has ended.
+    /// None: the connection is closed.
     pub(super) async fn open_stream(&self) -> Option<YamuxStream> {
         Some(self.link.stream(self.control.clone().open_stream().await.ok()?))
     }

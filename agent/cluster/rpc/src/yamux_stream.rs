@@ -56,7 +56,7 @@ impl YamuxLink {
         YamuxStream { handle, link: Arc::clone(self) }
     }
 
-    /// Sends a message on one of the streams. False when that has ended or is not read. The caller ends the wait when
+    /// Sends a message on one of the streams. False when that is closed or is not read. The caller ends the wait when
     /// the connection closes.
     pub async fn send(&self, stream: &mut (impl AsyncWrite + Unpin), mut message: BytesMut) -> bool {
         let lane = lane_of(message.len());

@@ -16,7 +16,7 @@ pub struct Limit {
     size: Size,
     /// The things that are counted, in the plural.
     subject: &'static str,
-    /// What happens to further ones.
+    /// The effect on work that exceeds the limit.
     beyond: &'static str,
 }
 

@@ -124,7 +124,7 @@ impl Feed {
 }
 
 impl Follower {
-    /// Waits for the next reading. `None` if the feed has ended.
+    /// Waits for the next reading. `None` if the feed has stopped.
     async fn next(&mut self) -> Option<Arc<Result<Ranking, Error>>> {
         loop {
             self.readings.changed().await.ok()?;

@@ -161,6 +161,7 @@ impl NameServers {
                 }
             }
         }
+        // A `resolv.conf` without name servers stands for the loopback, so the list is never empty.
         Err(failure.expect("there is at least one name server"))
     }
 
