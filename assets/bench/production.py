@@ -7,6 +7,7 @@ import math
 import os
 import random
 import socket
+import statistics
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -54,6 +55,7 @@ KEY = "a key"
 STALE_KEY = "a key, ?stale"
 HEALTH_READS = (HEALTH, CHANGING_HEALTH, CACHED_HEALTH)
 SKEWED_READS = (HEALTH, CACHED_HEALTH)
+FILLED_READS = (HEALTH, CACHED_HEALTH)
 READS = (*HEALTH_READS, DNS, LIST, KEY, STALE_KEY)
 WRITES = "writes"
 AUDITED_WRITES = "writes with the audit log"
@@ -80,6 +82,11 @@ def many(read: str) -> str:
 def skewed(read: str) -> str:
     """Returns the name of the case in which a few names are hot, and most are rare."""
     return f"{read}: skewed"
+
+
+def filling(read: str) -> str:
+    """Returns the name of the row with the first read of each pair of name and token, before the case `many`."""
+    return f"{many(read)}, filling"
 
 
 CASES = (*map(one, READS), *map(many, READS), *map(skewed, SKEWED_READS), WRITES, AUDITED_WRITES, REFERENCE)
@@ -258,8 +265,10 @@ class Bench:
                 continue
             requests = [(read.path(name), token.secret) for name, token in pairs]
             self.requests_file.write_text("".join(f"{path} {secret}\n" for path, secret in requests))
-            if case == many(CACHED_HEALTH):
-                yield case, CACHE_FILL, 100 * self.fill_cache(requests) / len(requests)
+            # Consul's client keeps nothing of a plain read.
+            keeps_answers = read.title == CACHED_HEALTH or self.run.name != "Consul"
+            if case in map(many, FILLED_READS) and keeps_answers:
+                yield from self.fill_cache(filling(read.title), requests)
             # The first name is asked for with each token, which would show an answer that two tokens share.
             checked = [*(pairs if case == one(read.title) else all_pairs)[:TOKENS], pairs[-1]]
             samples = self.measure(case, self.random_reads, partial(self.check_rows, read, checked))
@@ -305,25 +314,31 @@ class Bench:
                 wrong = sorted(set(rows) ^ set(expected))[:3]
                 raise BenchError(f"{request}: {len(rows)} rows instead of {len(expected)}; they differ in {wrong}")
 
-    def fill_cache(self, requests: Sequence[tuple[str, str]]) -> int:
-        """Sends each request once, until the time limit. Returns the number of those sent.
+    def fill_cache(self, case: str, requests: Sequence[tuple[str, str]]) -> Samples:
+        """Sends each request once, until the time limit.
 
         Without this, a short load would measure only the misses of a program that fills its cache slowly.
         """
-        deadline = now() + CACHE_FILL_LIMIT_S
+        start = now()
+        before_s = cpu_s(self.cluster.agents)
 
-        def send(lane: int) -> int:
+        def send(lane: int) -> list[float]:
             http = Http(self.cluster.client.address)
-            sent = 0
+            times_ms = []
             for path, secret in requests[lane::CACHE_FILL_CONNECTIONS]:
-                if now() > deadline:
+                sent_at = now()
+                if sent_at > start + CACHE_FILL_LIMIT_S:
                     break
                 http.send("GET", path, token=secret)
-                sent += 1
-            return sent
+                times_ms.append((now() - sent_at) * 1e3)
+            return times_ms
 
         with ThreadPoolExecutor(CACHE_FILL_CONNECTIONS) as pool:
-            return sum(pool.map(send, range(CACHE_FILL_CONNECTIONS)))
+            times_ms = [time_ms for lane in pool.map(send, range(CACHE_FILL_CONNECTIONS)) for time_ms in lane]
+        yield case, RATE, len(times_ms) / (now() - start)
+        yield case, P99, statistics.quantiles(times_ms, n=100, method="inclusive")[-1]
+        yield case, CPU, (cpu_s(self.cluster.agents) - before_s) * 1e6 / len(times_ms)
+        yield case, CACHE_FILL, 100 * len(times_ms) / len(requests)
 
     def dns(self) -> Samples:
         def load(seconds: int) -> Load:

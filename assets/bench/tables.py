@@ -123,6 +123,7 @@ def production_tables(medians: Medians) -> str:
     one = [row(read, production.one(read)) for read in production.READS]
     one += [row(case, case) for case in (production.WRITES, production.AUDITED_WRITES)]
     many = [row(read, production.many(read)) for read in production.READS]
+    many += [row(f"{read}, while the client fills", production.filling(read)) for read in production.FILLED_READS]
     parts = [markdown(["one name, one token", *head], one), markdown(["500 names, 20 tokens", *head], many)]
     skewed = [row(read, production.skewed(read)) for read in production.SKEWED_READS]
     parts.append(markdown(["the same, with a few hot names", *head], skewed))
@@ -134,7 +135,7 @@ def production_tables(medians: Medians) -> str:
         f"HAProxy passes {figure(proxied)} requests a second by HTTP/2 and TLS to a second one that answers at once."
     )
     for name in PROGRAMS:
-        key = (name, "production", production.many(production.CACHED_HEALTH), production.CACHE_FILL)
+        key = (name, "production", production.filling(production.CACHED_HEALTH), production.CACHE_FILL)
         if (percent := medians.get(key, 100)) < 100:
             filled = f"had cached only {int(percent)} % of the pairs of name and token"
             parts.append(f"{name} {filled} after {production.CACHE_FILL_LIMIT_S} s, so its `?cached` load has misses.")
