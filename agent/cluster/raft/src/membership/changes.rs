@@ -117,6 +117,13 @@ impl Reconfiguration {
         follower.last_contact.is_some_and(|age| age < self.timing.current().silence())
     }
 
+    /// Whether more than half of these voters answer. The leader counts as one that does.
+    fn answers_as_quorum(&self, voters: &[ServerId]) -> bool {
+        let answering = self.followers().into_iter().filter(|follower| self.answers(follower));
+        let answering = answering.map(|follower| follower.id.into()).chain([*self.core.node_id()]);
+        answering.filter(|id| voters.contains(id)).count() > voters.len() / 2
+    }
+
     /// Runs `work` for at most `limit` plus two rounds of replication. The duration of those rounds is determined only
     /// once `limit` has passed, since a disk may turn out slow meanwhile.
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Result<T, Duration> {
@@ -155,11 +162,22 @@ impl Reconfiguration {
         self.change(ChangeMembers::SetNodes(node(id, name, address))).await
     }
 
+    /// Refuses to remove a voter that the quorum needs, since that change would never be committed, and would leave the
+    /// cluster without a leader until a dead voter returns.
     pub fn remove(&self, id: Uuid) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             let id = ServerId::from(id);
             let membership = self.core.metrics().borrow_watched().membership_config.clone();
             let is_voter = membership.voter_ids().any(|voter| voter == id);
+            let remaining: Vec<ServerId> = membership.voter_ids().filter(|voter| *voter != id).collect();
+            let loses_quorum = || is_voter && self.has_lease() && !self.answers_as_quorum(&remaining);
+            self.await_answers_while(loses_quorum).await;
+            if loses_quorum() {
+                return Err(ChangeError::Refused(format!(
+                    "without {}, too few voters answer for a quorum; start or remove the dead ones first",
+                    self.peers.name_of(id)
+                )));
+            }
             let ids = BTreeSet::from([id]);
             self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await
         })
@@ -234,7 +252,11 @@ impl Reconfiguration {
             return Err(ChangeError::Refused(format!("server {id} is no other voter")));
         }
         let is_candidate = |f: &Follower| voters.contains(&f.id.into()) && to.is_none_or(|id| id == f.id.into());
-        self.await_first_answer(is_candidate).await;
+        let has_no_answer = || {
+            let mut candidates = self.followers().into_iter().filter(is_candidate).peekable();
+            candidates.peek().is_some() && candidates.all(|follower| follower.last_contact.is_none())
+        };
+        self.await_answers_while(has_no_answer).await;
         let mut followers = self.followers();
         followers.retain(|f| is_candidate(f) && self.answers(f));
         followers.sort_by_key(|f| (self.state.borrow().is_outvoted(&f.id.to_string()), std::cmp::Reverse(f.matched)));
@@ -254,14 +276,10 @@ impl Reconfiguration {
         })))
     }
 
-    /// Gives a new leader the time to hear from one of the servers that could take over the leadership.
-    async fn await_first_answer(&self, is_candidate: impl Fn(&Follower) -> bool) {
-        let has_no_answer = || {
-            let mut candidates = self.followers().into_iter().filter(&is_candidate).peekable();
-            candidates.peek().is_some() && candidates.all(|follower| follower.last_contact.is_none())
-        };
+    /// Gives a new leader the time to hear from its followers.
+    async fn await_answers_while(&self, lacks_answers: impl Fn() -> bool) {
         let mut metrics = self.core.metrics();
-        let answer = async { while has_no_answer() && metrics.changed().await.is_ok() {} };
+        let answer = async { while lacks_answers() && metrics.changed().await.is_ok() {} };
         let _ = timeout(self.timing.current().silence(), answer).await;
     }
 
