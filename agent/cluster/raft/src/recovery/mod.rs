@@ -87,7 +87,7 @@ impl Recovery {
         snapshots: &Arc<Snapshots>,
     ) -> Result<(), OpenError> {
         let io = |source| OpenError::Io { dir: self.dir.clone(), source };
-        let (mut machine, last) = replay(log, snapshots).await.map_err(io)?;
+        let Replayed { mut machine, last, addresses } = replay(log, snapshots).await.map_err(io)?;
         let (_, old) = machine.applied_state().await.map_err(io)?;
         let Some(last) = last else {
             return Err(refuse(&self.dir, "this server's Raft log is empty, so there is nothing to recover"));
@@ -97,7 +97,10 @@ impl Recovery {
         let listed = listed.map_err(|why| refuse(&self.dir, &why))?;
         let membership = to_membership(&listed, id, name, &old_peers).map_err(|why| refuse(&self.dir, &why))?;
         if let Some(cluster) = machine.cluster_id() {
-            let origin = Origin::keep(&self.dir, Origin::new(cluster, &old_peers)).await.map_err(io)?;
+            // A listed server may have been removed without learning of it, and must get the same ID as this one.
+            let of_listed = listed.iter().filter_map(|server| addresses.get(&server.id.into()));
+            let known = old_peers.iter().map(|peer| &peer.address).chain(of_listed).cloned().collect();
+            let origin = Origin::keep(&self.dir, Origin::new(cluster, known)).await.map_err(io)?;
             machine.replace_cluster_id(origin.recovered_cluster(&listed));
         }
         machine.replace_membership(StoredMembership::new(Some(last), membership)).await.map_err(io)?;
@@ -122,17 +125,26 @@ fn refuse(dir: &Path, why: &(impl std::fmt::Display + ?Sized)) -> OpenError {
     ))
 }
 
+struct Replayed {
+    machine: StateMachine,
+    last: Option<LogId>,
+    /// The last address of each server in any of the replayed configurations.
+    addresses: BTreeMap<ServerId, String>,
+}
+
 /// Replays the log up to the entry that the new configuration replaces: the last committed one that is known, or the
 /// last configuration in the log if that is later. Entries after it stay in the log, and are kept if the new leader has
 /// them: differences between the servers' logs are resolved by ordinary Raft replication.
-async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<(StateMachine, Option<LogId>)> {
+async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<Replayed> {
     let mut machine =
         StateMachine::new(Arc::new(PublishedStore::default()), Arc::new(|_, _| {}), Arc::clone(snapshots));
     if let Some(body) = snapshots.newest() {
         machine.install_snapshot(&body.openraft_meta(), body.clone()).await?;
     }
     let mut log = log.clone();
-    let mut next = next_index(machine.applied_state().await?.0);
+    let (applied, first) = machine.applied_state().await?;
+    let mut addresses: BTreeMap<_, _> = addresses_in(first.membership()).collect();
+    let mut next = next_index(applied);
     let end = next_index(log.get_log_state().await?.last_log_id);
     let mut replay_end = next_index(log.read_committed().await?).min(end);
     for from in (replay_end.max(next)..end).step_by(BATCH as usize) {
@@ -143,11 +155,20 @@ async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<(State
     while next < replay_end {
         let entries = read_batch(&mut log, next, replay_end).await?;
         next += entries.len() as u64;
+        for entry in &entries {
+            if let Payload::Membership(membership) = &entry.payload {
+                addresses.extend(addresses_in(membership));
+            }
+        }
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         machine.apply(futures_util::stream::iter(entries)).await?;
     }
-    let (applied, _) = machine.applied_state().await?;
-    Ok((machine, applied))
+    let (last, _) = machine.applied_state().await?;
+    Ok(Replayed { machine, last, addresses })
+}
+
+fn addresses_in(membership: &Membership) -> impl Iterator<Item = (ServerId, String)> {
+    membership.nodes().map(|(id, peer)| (*id, peer.address.clone()))
 }
 
 pub(crate) fn next_index(id: Option<LogId>) -> u64 {

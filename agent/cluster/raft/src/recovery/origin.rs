@@ -10,7 +10,7 @@ use std::{fs, io};
 use agent_runtime::atomic_file;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use shared_events::{RaftPeer, RaftState};
+use shared_events::RaftState;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -26,8 +26,8 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) fn new(cluster: Uuid, peers: &[RaftPeer]) -> Self {
-        Self { cluster, addresses: peers.iter().map(|peer| peer.address.clone()).collect() }
+    pub(super) fn new(cluster: Uuid, addresses: BTreeSet<String>) -> Self {
+        Self { cluster, addresses }
     }
 
     /// Returns the origin of an earlier attempt, or else stores and returns `current`.
