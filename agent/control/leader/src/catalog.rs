@@ -70,7 +70,11 @@ pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealt
             let id = node_id(member);
             is_running(member) && !id.is_empty() && holders.get(id).is_some_and(|holder| *holder != name)
         };
-        let members = representatives(namesakes, node).filter(|member| !is_clone(member));
+        // The end of another agent with this name says nothing about the node, whose own agent may still join.
+        let is_stopped_namesake = |member: &&MemberState| {
+            !context.knows_all_members && !is_running(member) && node.is_some_and(|node| has_other_id(node, member))
+        };
+        let members = representatives(namesakes, node).filter(|it| !is_clone(it) && !is_stopped_namesake(it));
         for member in members {
             // A member that has returned with a new ID gets its name only once the former node is critical.
             let is_replaced = |node: &&NodeHealth| {
@@ -357,6 +361,17 @@ mod tests {
         assert!(
             world.settle(&[original(MemberStatus::Failed), clone]).contains(&("renamed".to_owned(), Reason::Joined))
         );
+    }
+
+    #[test]
+    fn the_end_of_a_namesake_counts_only_when_all_agents_have_had_time_to_join() {
+        const OTHER_ID: &str = "50e4a748-2192-161a-0510-9bf59fe950b5";
+        for (status, reason) in [(MemberStatus::Left, Reason::Left), (MemberStatus::Failed, Reason::Failed)] {
+            let mut world = check_story(&[(client("web", ID, MemberStatus::Alive), Some(Reason::Joined))]);
+            let namesake = [client("web", OTHER_ID, status)];
+            assert_eq!(plan(&context(false), &namesake, &world.catalog()), []);
+            assert_eq!(world.settle(&namesake), [("web".to_owned(), reason)]);
+        }
     }
 
     #[test]
