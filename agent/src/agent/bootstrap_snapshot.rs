@@ -5,6 +5,7 @@ use std::time::Duration;
 use agent_config::Config;
 use agent_datadir::Origin;
 use agent_gossip::{ForeignServerError, Gossip};
+use agent_raft::Raft;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
@@ -47,6 +48,18 @@ pub(super) fn log(config: &Config, origin: &Origin) {
                 tracing::warn!(target: "agent.server", "bootstrap_snapshot: {warning}");
             }
         }
+    }
+}
+
+/// Warns if a leader gives this server a state that does not stem from the snapshot with this restore index.
+pub(super) async fn warn_if_unused(raft: Raft, restore_index: u64) {
+    let has_leaders_state = raft.state().wait_for(|_| !raft.has_only_seed()).await.is_ok();
+    if has_leaders_state && raft.store().restore_index() != restore_index {
+        tracing::warn!(
+            target: "agent.server",
+            "bootstrap_snapshot was not used: this server has joined a running cluster with another state; if the \
+             file is meant to replace that state, run the command snapshot restore with it"
+        );
     }
 }
 

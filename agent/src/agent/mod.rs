@@ -287,7 +287,11 @@ async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String], si
 async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
     // Parse the watches first, so that an invalid one fails the start before any socket is bound.
     let watches = watch_definitions(&start.config)?;
+    let restore_index = seed.as_ref().map(|seed| seed.store.restore_index());
     let mut running = build(start, seed, tasks).await?;
+    if let Some((raft, index)) = running.raft.clone().zip(restore_index) {
+        running.workers.spawn_until_end("bootstrap snapshot", bootstrap_snapshot::warn_if_unused(raft, index));
+    }
     if start.snapshot.is_some() {
         bootstrap_snapshot::rejoin(&running).await?;
     }

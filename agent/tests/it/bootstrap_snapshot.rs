@@ -176,7 +176,9 @@ fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
     }
     one.put("/v1/kv/key", "latest");
     fs::create_dir_all(backups.path("two/raft/wal")).unwrap();
-    assert_eq!(first_value(&backups.launch("two", "-bootstrap-expect=3 old.snap")), "latest");
+    let two = backups.launch("two", "-bootstrap-expect=3 old.snap");
+    assert_eq!(first_value(&two), "latest");
+    logs(&two, "bootstrap_snapshot was not used");
     assert_eq!(names(&backups.path("two/raft/set-aside/001-consul")), ["wal"]);
 }
 

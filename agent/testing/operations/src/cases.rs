@@ -40,6 +40,11 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     // Only s3 has the last writes, and s4 and s5 are a quorum without it.
     ("passed", "form s1 s2 s3 s4 s5 c1; kill s4 s5; wait 3; kill s1 s2 s3; retire s1 s2; peers s3 s4 s5"),
     ("passed", "form s1 s2 s3 c1 bootstrap; join s1 c1; kill s1 s2 s3; wipe s1; start s1; wait 30; start s2 s3"),
+    // s3 does not learn of its removal, and is the only listed server that keeps its address.
+    (
+        "passed",
+        "form s1 s2 s3 c1 join-name; interrupt s3; wait 3; kill s1 s2; retire s2; move s1 s4; peers s3 s4; start s3 s4",
+    ),
     // Replacements
     (
         "passed",
@@ -66,7 +71,17 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ),
     ("passed", "form s1 s2 s3 c1; kill s2 s3; stop s1; peers s1; start s1; add s4 s5"),
     ("passed", "form s1 c1 t1 t2 t3 d1; silence t1 t2 t3; rebuild t4 t5 t6"),
+    (
+        "passed after advice: snapshot restore",
+        "form s1 c1 join-clients; save s1; kill s1; rebuild s2; wait 20; restore s3 s4 s5; stop s4 s5; wipe s3 s4 s5; \
+         wait 20; start s3; join s3 c1; wait 20",
+    ),
     ("passed", "form s1 s2 s3 c1; add s4; catch-up s4; wait 12; leave s1"),
+    ("passed", "form s1 s2 s3 s4 c1; retire s3; wait 5; interrupt s1 s2 s4; wait 10"),
+    (
+        "passed after advice: correct retry_join",
+        "form s1 c1 firewall; stop s1; wait 7; move s1 s2; await; interrupt s2",
+    ),
     ("passed", "form s1 s2 s3 c1; silence s3; add s4 s5; wait 15; leave s1; transfer s2; wait 1; heal"),
     ("passed", "form s1 c1; add s2; catch-up s2; leave s1"),
     ("passed", "form s1 c1; add s2; catch-up s2; stop s1; wait 10; retire s1"),
@@ -91,6 +106,11 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ),
     ("passed", "form s1 s2 s3 c1; clone c1 x1 same-name; wait 3; cut c1 s1; cut c1 s2; cut c1 s3; wait 20; stop x1"),
     ("passed", "form s1 c1 dead-join firewall; kill s1; start s1; wait 3; clone c1 x1 same-name; wait 3; stop x1"),
+    (
+        "passed",
+        "form s1 s2 s3 c1; power-cut s1 s2 s3; wait 10; clone c1 x1 same-name; wait 6; rename s1; start s1; wait 2.5; \
+         stop x1; start s2; wait 3",
+    ),
     ("passed", "form s1 c1; kill s1; dev x1 c1; wait 6; start s1"),
     ("passed", "form s1 s2 s3 c1; kill s1 s2 s3; dev x1 c1; wait 6; start s1 s2 s3"),
     ("passed", "form s1 c1; kill s1; dev x1 c1; wait 0.5; start s1; wait 20; kill x1"),

@@ -521,6 +521,19 @@ impl Run {
         self.replace_servers(&step.hosts(), Some(SNAPSHOT));
     }
 
+    /// Replaces the state of the running cluster by the saved snapshot, and so gives up all other writes.
+    pub(crate) fn restore_in_place(&mut self, server: &str) {
+        if self.site.command(server, &format!("snapshot restore {SNAPSHOT}")) {
+            // The acknowledgements of the last writes before the restore may still be on their way.
+            sleep(Duration::from_secs(1));
+            let history = self.programs.history();
+            let written = history.acknowledged.iter().filter(|(_, seen)| datacenter_of(&seen.client) == PRIMARY);
+            let written: BTreeSet<Key> = written.map(|(key, _)| *key).collect();
+            drop(history);
+            self.forfeit(PRIMARY, &written - &self.saved.clone().unwrap_or_default());
+        }
+    }
+
     fn rebuild(&mut self, step: &Step) {
         if step.hosts().iter().any(|host| datacenter_of(host) == PRIMARY) {
             self.restored.clear();

@@ -71,18 +71,21 @@ fn restore_node_id(run: &mut Run, host: &str, line: &str) {
     run.start(host);
 }
 
-/// Returns the servers that have the oldest writes, or all if none has data. Of these it leaves out those that have
-/// joined the cluster of former servers, if others have not.
+/// Returns the servers that have the oldest writes, or all if none has data. If these are of several clusters, it
+/// prefers one without former servers, and then the one with the newest write.
 fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
     let oldest = |server: &String| keys_on_disk(&data_dir(server)).first().copied();
     let mut servers = run.site.servers(datacenter);
     let oldest_of_all = servers.iter().filter_map(oldest).min();
     servers.retain(|server| oldest(server) == oldest_of_all);
-    let former: Vec<_> = run.site.with_role(Role::Outsider).iter().filter_map(|server| cluster_of(server)).collect();
-    let has_returned = |server: &String| cluster_of(server).is_some_and(|id| former.contains(&id));
-    if !servers.iter().all(has_returned) {
-        servers.retain(|server| !has_returned(server));
-    }
+    let former = [Role::Outsider, Role::Replaced].map(|role| run.site.with_role(role)).concat();
+    let former: Vec<_> = former.iter().filter(|host| is_server(host)).filter_map(|host| cluster_of(host)).collect();
+    let rank = |server: &String| {
+        let cluster = cluster_of(server)?;
+        Some((!former.contains(&cluster), keys_on_disk(&data_dir(server)).last().copied(), cluster))
+    };
+    let meant = servers.iter().filter_map(rank).max().map(|(.., cluster)| cluster);
+    servers.retain(|server| cluster_of(server).is_none_or(|cluster| Some(cluster) == meant));
     servers
 }
 
@@ -161,7 +164,7 @@ impl Run {
                 self.heal_all_but(&[]);
                 continue;
             }
-            let may_follow = self.may_need_advice && followed.len() < ADVICE_ROUNDS_MAX;
+            let may_follow = followed.len() < ADVICE_ROUNDS_MAX;
             let Some((advice, host, line)) = self.find_advice(&followed).filter(|_| may_follow) else {
                 self.judge_responses()?;
                 return Err(Failure { kind: Kind::NoRecovery, text: obstacle.to_string() });
@@ -174,6 +177,7 @@ impl Run {
             followed.push((advice.name, host));
         }
         self.note("  everything serves");
+        self.restore_unused_snapshot()?;
         // The manual's last step of a replacement, without which a client returns to the former servers in an outage.
         if !self.site.with_role(Role::Replaced).is_empty() {
             self.correct_join_addresses();
@@ -188,6 +192,20 @@ impl Run {
         self.has_started_cold = false;
         self.missed_at_start.clear();
         Ok(())
+    }
+
+    /// Follows the warning of a server that has joined a running cluster in place of starting one from the snapshot, if
+    /// that cluster lacks its keys. Consul needs this command in every restore.
+    fn restore_unused_snapshot(&mut self) -> Result<(), Failure> {
+        let has_warned = |server: &String| self.site.log(server).contains("run the command snapshot restore");
+        let Some(server) = self.site.servers(PRIMARY).into_iter().find(has_warned) else { return Ok(()) };
+        if self.keys(&server, "consistent").is_none_or(|stored| self.restored.is_subset(&stored)) {
+            return Ok(());
+        }
+        self.note(format_args!("  restores the snapshot that {server} has not used"));
+        self.restore_in_place(&server);
+        self.followed.insert("snapshot restore");
+        self.await_service().map_err(|it| Failure { kind: Kind::NoRecovery, text: it.to_string() })
     }
 
     fn is_replaced_server_in_use(&self) -> bool {
@@ -234,7 +252,13 @@ impl Run {
         };
         let pairs = ADVICE.iter().flat_map(|advice| members.iter().map(move |host| (advice, host)));
         pairs.filter(|(advice, host)| is_new(advice, host)).find_map(|(advice, host)| {
-            if advice.name == "correct retry_join" && !self.site.has_stale_joins(host) {
+            let applies = match advice.name {
+                // Consul's client, too, is stranded for good once the servers have moved from all its join addresses.
+                "correct retry_join" if !self.may_need_advice => self.site.joins_no_server(host),
+                "correct retry_join" => self.site.has_stale_joins(host),
+                _ => self.may_need_advice,
+            };
+            if !applies {
                 return None;
             }
             let line = self

@@ -263,8 +263,14 @@ impl Site {
 
     /// Whether the agent runs with other join addresses than it would get now.
     pub(crate) fn has_stale_joins(&self, name: &str) -> bool {
-        let written = fs::read_to_string(format!("{name}.json")).unwrap_or_default();
-        serde_json::from_str::<Value>(&written).is_ok_and(|old| old["retry_join"] != self.config(name)["retry_join"])
+        written_joins(name).is_some_and(|written| written != self.config(name)["retry_join"])
+    }
+
+    /// Whether the agent runs with stale join addresses, none of which has a server now.
+    pub(crate) fn joins_no_server(&self, name: &str) -> bool {
+        let written = written_joins(name).unwrap_or_default();
+        let is_joined = |server: &String| written.as_array().into_iter().flatten().any(|it| *it == address(server));
+        self.has_stale_joins(name) && !self.servers(datacenter_of(name)).iter().any(is_joined)
     }
 
     fn config(&self, name: &str) -> Value {
@@ -327,6 +333,12 @@ impl Site {
         let configured = self.machines[name].settings["node_id"].as_str().map(str::to_owned);
         configured.or_else(|| fs::read_to_string(data_dir(name).join("node-id")).ok().map(|id| id.trim().to_owned()))
     }
+}
+
+/// Returns the `retry_join` of an agent's last start.
+fn written_joins(name: &str) -> Option<Value> {
+    let mut config: Value = serde_json::from_str(&fs::read_to_string(format!("{name}.json")).ok()?).ok()?;
+    Some(config["retry_join"].take())
 }
 
 /// ACLs that deny, verified TLS and a gossip key.
