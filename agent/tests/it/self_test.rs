@@ -331,6 +331,11 @@ fn a_server_keeps_the_calls_that_it_has_denied_to_a_client() {
     let denials = misses.iter().filter(|miss| miss.method == "RPC" && miss.target.starts_with("KVS."));
     let denials: Vec<_> = denials.map(|miss| (miss.code.as_str(), miss.accessor_id.as_str())).collect();
     assert_eq!(denials, [("Permission denied", ACCESSOR), ("ACL not found", "")], "{misses:?}");
+
+    assert_eq!(client.get(&format!("/v1/kv/b?token={SECRET}")).status, 403);
+    let lacked: Vec<String> = self_test(&server).misses.into_iter().flat_map(|miss| miss.permissions).collect();
+    let of_keys: Vec<&String> = lacked.iter().filter(|it| it.starts_with("key:")).collect();
+    assert_eq!(of_keys, [r#"key:read "b""#, r#"key:read "a""#]);
 }
 
 #[test]

@@ -54,6 +54,8 @@ pub struct Miss {
     pub outcome: Outcome,
     /// The HTTP status, the DNS response code or the refusal of a call; empty if the caller has not waited for it.
     pub code: String,
+    /// The latest permissions for whose lack a call was refused, newest first, such as `key:write "app/db"`.
+    pub permissions: Vec<String>,
     /// The duration of the slowest repetition of the request.
     pub milliseconds: u64,
     pub address: String,

@@ -268,7 +268,7 @@ impl WriteTxn<'_> {
         if let Some(row) = self.catalog.nodes.get_mut(&**node) {
             Arc::make_mut(row).checks.insert(Arc::clone(&id), Arc::clone(&check));
         }
-        self.catalog.status_changes.record(node, &id, old.as_ref().map(|old| old.fields.status), check.fields.status);
+        self.catalog.status_changes.record(node, &id, old.as_ref().map(|old| old.fields.status), &check);
         if let Some(old) = old {
             self.touch_check(node, &old);
         } else {

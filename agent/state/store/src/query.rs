@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shared_api::changes::HealthChanges;
 use uuid::Uuid;
 
 use super::list::{CheckAges, ListPage, ListQuery};
@@ -89,5 +90,10 @@ impl Store {
     /// The times of the last status changes, as far as this server has applied them.
     pub fn check_ages(&self, is_visible: &dyn Fn(&Check) -> bool) -> CheckAges {
         self.catalog.status_changes.ages(&self.catalog, self.time, is_visible)
+    }
+
+    /// The status changes of the last hour, as far as this server has applied them.
+    pub fn health_changes(&self) -> HealthChanges {
+        self.catalog.status_changes.last_hour(self.time)
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use imbl::Vector;
+use shared_api::changes::{HealthChange, HealthChanges, WINDOW_US};
 use shared_time::WallTime;
 
 use super::catalog::Catalog;
@@ -17,6 +18,8 @@ use super::record::{Check, CheckStatus};
 const CHANGES_MAX: usize = 4_096;
 /// The period in which changes are counted, in microseconds.
 const RECENT: i64 = 10 * 60 * 1_000_000;
+/// The bytes that are kept of a check's output.
+const OUTPUT_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 struct StatusChange {
@@ -25,8 +28,8 @@ struct StatusChange {
     node: Name,
     /// The check's ID in lower case.
     check: Name,
-    /// The check got its first status, which is no flap.
-    is_registration: bool,
+    /// `None` if the check got its first status, which is no flap.
+    transition: Option<Arc<HealthChange>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -52,17 +55,31 @@ impl StatusChanges {
         self.complete_since.get_or_insert(now);
     }
 
-    /// Records a change of a check's status, and does nothing if `new` equals `old`. `old` is `None` for a new check.
-    pub(super) fn record(&mut self, node: &Name, check: &Name, old: Option<CheckStatus>, new: CheckStatus) {
-        if old == Some(new) {
+    /// Records a change of a check's status, and does nothing if it still is `old`. `old` is `None` for a new check.
+    pub(super) fn record(&mut self, node: &Name, id: &Name, old: Option<CheckStatus>, check: &Check) {
+        if old == Some(check.fields.status) {
             return;
         }
         if self.changes.len() == CHANGES_MAX {
             self.complete_since = self.changes.pop_front().map(|dropped| dropped.at);
         }
-        let node = Arc::clone(node);
-        let check = Arc::clone(check);
-        self.changes.push_back(StatusChange { at: self.now, node, check, is_registration: old.is_none() });
+        let transition = old.map(|old| Arc::new(transition(self.now, old, check)));
+        self.changes.push_back(StatusChange {
+            at: self.now,
+            node: Arc::clone(node),
+            check: Arc::clone(id),
+            transition,
+        });
+    }
+
+    /// The changes of the hour before `now`, which is the time of the state.
+    pub(super) fn last_hour(&self, now: i64) -> HealthChanges {
+        let start = now.saturating_sub(WINDOW_US);
+        let recent = self.changes.iter().filter(|change| change.at >= start);
+        HealthChanges {
+            since: WallTime::from_micros(self.complete_since.unwrap_or(now).max(start)),
+            changes: recent.filter_map(|change| change.transition.clone()).collect(),
+        }
     }
 
     /// The last change of each visible check of the catalog. `now` is the time of the state.
@@ -91,12 +108,25 @@ impl StatusChanges {
         let mut by_check: HashMap<(&str, &str), (i64, u32)> = HashMap::with_capacity(self.changes.len());
         for change in self.changes.iter().rev() {
             let (_, recent) = by_check.entry((&change.node, &change.check)).or_insert((change.at, 0));
-            *recent += u32::from(!change.is_registration && self.now - change.at <= RECENT);
+            *recent += u32::from(change.transition.is_some() && self.now - change.at <= RECENT);
         }
         let history = |check: &Arc<Check>| {
             let (changed_at, recent) = *by_check.get(&(&*fold(&check.node), &*fold(&check.fields.id)))?;
             Some(CheckHistory { node: check.node.clone(), check: check.fields.id.clone(), changed_at, recent })
         };
         checks.filter_map(history).collect()
+    }
+}
+
+fn transition(at: i64, old: CheckStatus, check: &Check) -> HealthChange {
+    let output = check.fields.output.lines().next().unwrap_or_default();
+    HealthChange {
+        time: WallTime::from_micros(at),
+        node: check.node.clone(),
+        check_id: check.fields.id.clone(),
+        service_name: check.service_name.clone(),
+        from: old.as_str().to_owned(),
+        status: check.fields.status.as_str().to_owned(),
+        output: output[..output.floor_char_boundary(OUTPUT_BYTES_MAX)].to_owned(),
     }
 }

@@ -1,5 +1,6 @@
 //! `/v1/changes`: the objects that changed in the last hour. Quorate's own. A change has no value and no secret.
 
+mod health;
 mod log;
 
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
+pub use self::health::{HealthChange, HealthChanges};
 pub use self::log::{ChangeLog, WINDOW_US};
 use crate::kv_history::Author;
 

@@ -1,6 +1,6 @@
 //! `/v1/changes`: the objects that changed in the last hour. Quorate's own.
 
-use agent_backend::calls::health::ListCheckAges;
+use agent_backend::calls::health::{ListCheckAges, ListHealthChanges};
 use agent_backend::operations::changes::ListChanges;
 use axum::response::Response;
 use shared_api::changes::{Kind, Object};
@@ -32,6 +32,15 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
     let mut ages = reply.answer;
     ages.checks.retain(|check| !request.context.is_blocked(&checks_path(&check.node)));
     response::json_with_meta(&request, meta, &ages)
+}
+
+/// `/v1/changes/health`: lists the status changes of checks in the last hour.
+pub(crate) async fn health(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let reply = request.read(ListHealthChanges, request.read_params()?).await.map_err(conflict)?;
+    let meta = QueryMeta::new(&reply);
+    let mut recent = reply.answer;
+    recent.changes.retain(|change| !request.context.is_blocked(&checks_path(&change.node)));
+    response::json_with_meta(&request, meta, &recent)
 }
 
 fn checks_path(node: &str) -> String {

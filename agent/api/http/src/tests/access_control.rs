@@ -164,6 +164,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/event/list", "", r#"event "deploy" { policy = "read" }"#, Filtered("deploy")),
     ("GET /v1/health/checks/web", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes/checks", "", READ_WEB_ON_NODE, Filtered("web-up")),
+    ("GET /v1/changes/health", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes", "", r#"key "a" { policy = "read" }"#, Filtered("\"a\"")),
     ("GET /v1/changes", "", r#"acl = "read""#, Filtered("global-management")),
@@ -300,11 +301,12 @@ pub(super) async fn server() -> TestServer {
     server.write(AclCommand::AddBuiltin(AclBuiltin::AnonymousToken)).await;
     let text = str::to_owned;
     let service = ServiceFields { id: text("web"), name: text("web"), weights: (1, 1), ..Default::default() };
-    let status = CheckStatus::Passing;
-    let check = CheckFields { id: text("web-up"), service_id: text("web"), status, ..CheckFields::default() };
-    let node = NodeFields { name: text("one"), ..NodeFields::default() };
-    let registration = Registration { node, skip_node_update: true, service: Some(service), checks: vec![check] };
-    server.write(registration).await;
+    for status in [CheckStatus::Critical, CheckStatus::Passing] {
+        let check = CheckFields { id: text("web-up"), service_id: text("web"), status, ..CheckFields::default() };
+        let node = NodeFields { name: text("one"), ..NodeFields::default() };
+        let service = Some(service.clone());
+        server.write(Registration { node, skip_node_update: true, service, checks: vec![check] }).await;
+    }
     server.write(Command::Kv(KvCommand::Set { key: text("a"), value: "v".into(), flags: 0 })).await;
     let id = SESSION.parse().expect("a UUID");
     let session = SessionFields { id, name: text("mine"), node: text("one"), ttl: text("60s"), ..Default::default() };

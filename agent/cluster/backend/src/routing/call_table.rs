@@ -90,6 +90,7 @@ calls! {
     health::ServiceHealth,
     health::ConnectHealth,
     health::ListCheckAges,
+    health::ListHealthChanges,
     kv::KvGet,
     kv::KvList,
     kv::KvKeys,

@@ -10,18 +10,20 @@ use std::time::Duration;
 use agent_runtime::clock;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use shared_acl::Authorizer;
+use shared_acl::{Authorizer, Permission};
 use shared_api::self_test::{Miss, Outcome, SLOW};
 use shared_time::{Moment, millis};
 use tokio::time::Instant;
 
 use super::report::RESOLUTION_TIME_MAX;
-use super::subject::{may_see_tokens, without_secret};
+use super::subject::{may_see_tokens, permission_for, without_secret};
 use super::{RNG, Sample, Subject};
 use crate::requests::Error;
 use crate::traffic::Traffic;
 
 const ENTRIES_MAX: usize = 128;
+/// The most missing permissions that are kept of one caller's calls of one method.
+const PERMISSIONS_MAX: usize = 8;
 /// How long a request stays in the list. That is longer than the longest wait of a blocking query.
 const RETENTION: Duration = Duration::from_secs(15 * 60);
 
@@ -81,6 +83,8 @@ struct Entry {
     secret: Option<Box<str>>,
     outcome: Outcome,
     code: String,
+    /// The permissions that the repetitions lacked, newest first.
+    permissions: Vec<Permission>,
     longest: Duration,
     count: f64,
     last: Moment,
@@ -106,6 +110,11 @@ impl Misses {
             let known = self.0.remove(at);
             entry.count += known.count;
             entry.longest = entry.longest.max(known.longest);
+            for permission in known.permissions {
+                if entry.permissions.len() < PERMISSIONS_MAX && !entry.permissions.contains(&permission) {
+                    entry.permissions.push(permission);
+                }
+            }
         }
         let is_full = self.0.len() == ENTRIES_MAX;
         if is_full {
@@ -146,7 +155,7 @@ impl<'a> Traffic<'a> {
     pub fn note_ending(&self, ending: Ending, sample: Option<Sample>, describe: &dyn Fn() -> (Attempt, String)) {
         let misses = &self.counts.misses;
         if let Some(outcome) = ending.miss() {
-            self.add_miss(outcome, ending.took, true, describe);
+            self.add_miss(outcome, ending.took, true, describe, &|| None);
         } else if sample.is_some() && !misses.lock().0.is_empty() {
             let (attempt, _) = describe();
             let secret = self.counted_secret();
@@ -156,15 +165,25 @@ impl<'a> Traffic<'a> {
 
     /// Notes a request that has failed before its token was read.
     pub fn note_miss_without_token(&self, describe: &dyn Fn() -> (Attempt, String)) {
-        self.add_miss(Outcome::Failed, Duration::ZERO, false, describe);
+        self.add_miss(Outcome::Failed, Duration::ZERO, false, describe, &|| None);
     }
 
-    fn add_miss(&self, outcome: Outcome, took: Duration, has_token: bool, describe: &dyn Fn() -> (Attempt, String)) {
+    /// `describe` and `lacked` run only for the misses that are sampled.
+    pub(super) fn add_miss(
+        &self,
+        outcome: Outcome,
+        took: Duration,
+        has_token: bool,
+        describe: &dyn Fn() -> (Attempt, String),
+        lacked: &dyn Fn() -> Option<Permission>,
+    ) {
         let last = clock::now();
         let Some(count) = RNG.with_borrow_mut(|rng| self.counts.miss_sampler.draw(0, last, rng)) else { return };
         let (attempt, code) = describe();
         let secret = if has_token { self.counted_secret() } else { None };
-        if self.counts.misses.lock().add(Entry { attempt, secret, outcome, code, longest: took, count, last }) {
+        let permissions = Vec::from_iter(lacked());
+        let entry = Entry { attempt, secret, outcome, code, permissions, longest: took, count, last };
+        if self.counts.misses.lock().add(entry) {
             metrics::counter!("quorate.self_test.misses_evicted").increment(1);
         }
     }
@@ -183,7 +202,8 @@ impl<'a> Traffic<'a> {
             };
             let deadline = Instant::now() + RESOLUTION_TIME_MAX;
             let mut rows = Vec::new();
-            for Entry { attempt, secret, outcome, code, longest, count, last } in entries.into_iter().rev() {
+            for Entry { attempt, secret, outcome, code, permissions, longest, count, last } in entries.into_iter().rev()
+            {
                 let shown = if shows_tokens { secret.as_deref() } else { None };
                 let token = self.describe_token(shown, deadline).await;
                 let (accessor_id, token_description) =
@@ -195,6 +215,7 @@ impl<'a> Traffic<'a> {
                     query,
                     outcome,
                     code,
+                    permissions: permissions.into_iter().map(|it| permission_for(it, &reader, blocked)).collect(),
                     milliseconds: millis(longest),
                     address: attempt.client.to_canonical().to_string(),
                     accessor_id,
@@ -227,6 +248,7 @@ mod tests {
             secret: None,
             outcome,
             code: String::new(),
+            permissions: Vec::new(),
             longest: Duration::ZERO,
             count: 1.0,
             last: Moment::from_micros(second * 1_000_000),

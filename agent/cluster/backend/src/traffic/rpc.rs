@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use shared_api::self_test::{Outcome, RPC_METHOD};
 
-use super::subject::text_at;
-use super::{Attempt, Counted, Direction, Ending, Source, Subject, Target};
+use super::subject::{lacked_permission, text_at};
+use super::{Attempt, Counted, Direction, Source, Subject, Target};
 use crate::acl::identity::Identity;
 use crate::requests::Error;
 use crate::requests::operations::changes::ListChanges;
@@ -97,12 +97,11 @@ impl Traffic<'_> {
     /// Records a call that ACLs have refused, for this server's self-test. Only the client logs a denial, and its log
     /// is out of reach when its HTTP API listens on loopback.
     fn note_denial(&self, peer: IpAddr, method: &str, error: &Error) {
-        let code = match error.origin() {
-            Error::AclNotFound(_) => crate::requests::ACL_NOT_FOUND,
-            Error::PermissionDenied(_) => "Permission denied",
+        let (code, cause) = match error.origin() {
+            Error::AclNotFound(_) => (crate::requests::ACL_NOT_FOUND, ""),
+            Error::PermissionDenied(denial) => ("Permission denied", denial.cause()),
             _ => return,
         };
-        let ending = Ending { outcome: Some(Outcome::Failed), took: Duration::ZERO };
         let attempt = || Attempt {
             method: RPC_METHOD.to_owned(),
             client: peer,
@@ -110,7 +109,8 @@ impl Traffic<'_> {
             subjects: Vec::new(),
             outline: Target::new(method, ""),
         };
-        self.note_ending(ending, None, &|| (attempt(), code.to_owned()));
+        let describe = || (attempt(), code.to_owned());
+        self.add_miss(Outcome::Failed, Duration::ZERO, true, &describe, &|| lacked_permission(cause));
     }
 
     /// Counts a call of Consul's RPC, with the token in its arguments.

@@ -1,7 +1,7 @@
 //! PURE: the key, service or node that a request is about, and how much of it a token may see.
 
 use agent_rpc::msgpack::{decode, field, items};
-use shared_acl::{Access, Authorizer, Resource, Scope};
+use shared_acl::{Access, Authorizer, Permission, Resource, Scope};
 use shared_text::stray_tokens;
 
 use self::SubjectKind::{Acl, Event, Key, Node, Query, Service};
@@ -95,6 +95,32 @@ impl Subject {
         let allows = if self.is_prefix { Authorizer::allows_all_below } else { Authorizer::allows };
         allows(token, resource, &self.name, Access::Read) && !is_blocked(&[endpoint, &self.name].concat(), blocked)
     }
+}
+
+/// The permission that a denial names. Its name keeps enough bytes to show that a [`Subject`] cuts it.
+pub(super) fn lacked_permission(cause: &str) -> Option<Permission> {
+    Some(match Permission::parse(cause)? {
+        Permission::Named(resource, name, access) => {
+            Permission::Named(resource, super::cut(&name, 2 * NAME_BYTES_MAX).to_owned(), access)
+        }
+        scope @ Permission::Scope(..) => scope,
+    })
+}
+
+/// The text of a permission, with `*` for a name that the token may not read.
+pub(super) fn permission_for(mut permission: Permission, token: &Authorizer, blocked: &[String]) -> String {
+    if let Permission::Named(resource, name, _) = &mut permission {
+        let kind = match resource {
+            Resource::Key => Key,
+            Resource::Service => Service,
+            Resource::Node | Resource::Agent | Resource::Session => Node,
+            Resource::Query => Query,
+            Resource::Event => Event,
+        };
+        let subject = Subject::new(kind, name);
+        *name = if subject.is_visible(token, blocked) { subject.text() } else { "*".to_owned() };
+    }
+    permission.to_string()
 }
 
 pub(super) fn may_see_tokens(token: &Authorizer, blocked: &[String]) -> bool {

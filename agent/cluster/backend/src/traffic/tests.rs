@@ -127,3 +127,22 @@ fn subjects_have_no_ids_and_no_gossip_keys() {
     assert_eq!(subject("KVS.Get", &"中".repeat(99)), Some("中".repeat(42)));
     assert_eq!(subject(crate::requests::operations::forwarded::KEYRING_OPERATION, "secret"), None);
 }
+
+#[test]
+fn a_lacked_permission_has_its_name_only_for_those_who_may_read_it() {
+    let rules = shared_acl::Rules::parse(r#"key_prefix "app/" { policy = "read" }"#).expect("rules");
+    let reader = shared_acl::Authorizer::new([&rules], shared_acl::DefaultPolicy::Deny);
+    let blocked = ["/v1/kv/app/blocked".to_owned()];
+    for (lacked, expected) in [
+        (r#"'key:write' on "app/db""#, r#"key:write "app/db""#),
+        (r#"'key:write' on "app/0b5c1d2e-3f40-4a5b-8c6d-7e8f9a0b1c2d""#, r#"key:write "app/*""#),
+        (r#"'key:write' on "app/blocked""#, r#"key:write "*""#),
+        (r#"'key:read' on "vault/root""#, r#"key:read "*""#),
+        (r#"'service:write' on "web""#, r#"service:write "*""#),
+        ("'acl:write'", "acl:write"),
+    ] {
+        let cause = format!("token with AccessorID 'a1' lacks permission {lacked}");
+        let permission = super::subject::lacked_permission(&cause).expect("a permission");
+        assert_eq!(super::subject::permission_for(permission, &reader, &blocked), expected);
+    }
+}

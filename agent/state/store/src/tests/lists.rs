@@ -214,6 +214,21 @@ fn status_changes_of_a_check_are_counted_and_dated() {
     assert!(ages.since < age.time);
 }
 
+#[test]
+fn health_changes_outlast_their_check_and_keep_the_start_of_its_output() {
+    let mut replica = replica();
+    for (status, output) in [(CheckStatus::Critical, "é".repeat(200)), (CheckStatus::Passing, "ok\nmore".to_owned())] {
+        let mut registration = node("n1", "10.0.0.1");
+        registration.skip_node_update = true;
+        registration.checks = vec![CheckFields { output, ..check("up", "web", status) }];
+        replica.register(registration);
+    }
+    replica.apply(Command::Deregister(crate::command::Deregistration::Node { node: "n1".to_owned() }));
+    let changes = replica.store.health_changes().changes;
+    let rows: Vec<_> = changes.iter().map(|it| [&*it.service_name, &*it.from, &*it.status, &*it.output]).collect();
+    assert_eq!(rows, [["web", "passing", "critical", &"é".repeat(128)], ["web", "critical", "passing", "ok"]]);
+}
+
 /// Not a measurement: only that a large catalog is listed at all, and that no more rows than asked for leave it.
 #[test]
 fn a_page_of_a_large_catalog_is_short() {

@@ -9,6 +9,7 @@ use agent_store::query::{Check, InstanceHealth, NodeMeta};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
 use shared_acl::ReadFilter;
+use shared_api::changes::HealthChanges;
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::prepared_query::ServiceQuery;
 
@@ -183,13 +184,52 @@ impl AskConsul for ListCheckAges {
     }
 }
 
+/// Reads the status changes of checks in the last hour. Servers that started at different times may give different
+/// answers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListHealthChanges;
+
+impl Read for ListHealthChanges {
+    type Reply = HealthChanges;
+    const METHOD: &'static str = "Quorate.HealthChanges";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Checks(None)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.health_changes()
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let mut recent = store.health_changes();
+        recent.changes.retain(|change| reads_check_of(token, &change.node, &change.service_name));
+        Ok(recent)
+    }
+}
+
+impl AskConsul for ListHealthChanges {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(unsupported("the changes of health")))
+    }
+}
+
 fn readable_checks(checks: Vec<Arc<Check>>, token: &ReadFilter<'_>) -> Vec<Arc<Check>> {
     retained(checks, |check| reads_check(token, check))
 }
 
-/// Whether the token may read a check: its node, and its service unless it is a check of the node.
 fn reads_check(token: &ReadFilter<'_>, check: &Check) -> bool {
-    reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
+    reads_check_of(token, &check.node, &check.service_name)
+}
+
+/// Whether the token may read a check: its node, and its service unless it is a check of the node.
+fn reads_check_of(token: &ReadFilter<'_>, node: &str, service: &str) -> bool {
+    reads_node(token, node) && (service.is_empty() || reads_service(token, service))
 }
 
 fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {
