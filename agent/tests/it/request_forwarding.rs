@@ -169,6 +169,5 @@ fn a_long_list_of_keys_is_the_same_through_every_agent() {
             let answer = agent.get(&path);
             assert!(answer.body == whole.body && answer.index() == whole.index(), "{query} at {}", agent.address);
         }
-        assert_eq!(client.get(&path).header("transfer-encoding"), Some("chunked"));
     }
 }

@@ -417,7 +417,7 @@ async fn run_request(
         _ = cancelled => None,
     };
     connection.lock().remove(&id);
-    let bytes_max = if connection.version < wire::VERSION_TAGGED { FRAME_BYTES_MAX } else { wire::REPLY_BYTES_MAX };
+    let bytes_max = wire::reply_bytes_max(connection.version);
     let frame = match response {
         None => return,
         Some(Err(_)) if connection.version < wire::VERSION_INTERLEAVED => return,

@@ -24,9 +24,11 @@ pub(super) const HELLO_BYTES: usize = 4;
 
 /// The largest payload of a request, and of a reply in version 1. Holds the largest command of the Raft log.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
-/// The size limit of a reply. Records with field names take about twice the bytes of positional ones, and every list
-/// that fits into a reply of protocol version 1 has to fit.
-pub(super) const REPLY_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
+/// The size limit of a reply in version 2. Records with field names take about twice the bytes of positional ones, and
+/// every list that fits into a reply of version 1 has to fit.
+const TAGGED_REPLY_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
+/// The size limit of a reply, and so of a list of keys that is read through another agent.
+pub(super) const REPLY_BYTES_MAX: usize = 2 << 30;
 /// The header of a request: kind, ID, service and time left.
 const HEAD_BYTES_MAX: usize = 14;
 const HEAD_BYTES_MIN: usize = 9;
@@ -65,6 +67,15 @@ pub(super) enum Frame {
     Refusal { id: u64, refusal: Refusal },
     Cancel { id: u64 },
     Expired { id: u64 },
+}
+
+/// The size limit of the replies that a peer with this version of the protocol reads.
+pub(super) fn reply_bytes_max(version: u8) -> usize {
+    match version {
+        ..VERSION_TAGGED => FRAME_BYTES_MAX,
+        VERSION_TAGGED => TAGGED_REPLY_BYTES_MAX,
+        _ => REPLY_BYTES_MAX,
+    }
 }
 
 /// The lane of a frame of this length.

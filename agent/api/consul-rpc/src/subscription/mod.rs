@@ -112,7 +112,13 @@ impl Subscription {
     /// Waits for the frames of the next events, which may be none.
     pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
         self.refuse_if_outdated()?;
-        let read = self.read().await;
+        let backend = self.backend.clone();
+        let is_view = self.encoding == Encoding::View;
+        let read = tokio::select! {
+            biased;
+            () = backend.until_trailing(), if is_view => return Err(Status::Outdated),
+            read = self.read() => read,
+        };
         self.refuse_if_outdated()?;
         if self.feed.is_some() && self.backend.defers_to_leader() {
             // This server's state has become outdated, so discard what the feed returned. The next read goes to the

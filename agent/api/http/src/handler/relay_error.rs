@@ -26,6 +26,8 @@ pub(crate) enum Failure {
     OverLimit(usize),
     #[error("invalid response")]
     InvalidResponse,
+    #[error("this agent has stopped relaying the response")]
+    Stopped,
     #[error(transparent)]
     Rpc(agent_rpc::Error),
 }
@@ -37,7 +39,7 @@ impl Failure {
             Self::Refused => "refused",
             Self::Timeout => "timeout",
             Self::Unsupported => "unsupported",
-            Self::OverLimit(_) | Self::InvalidResponse | Self::Rpc(_) => "other",
+            Self::OverLimit(_) | Self::InvalidResponse | Self::Stopped | Self::Rpc(_) => "other",
         }
     }
 

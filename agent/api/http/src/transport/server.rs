@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::close_delimited::CloseDelimited;
 use super::connection::{Client, Listener, RequestKind, SHUTDOWN_TIMEOUT};
 use super::https::{Https, accept};
 use super::request_target::TargetEscaper;
@@ -164,7 +165,7 @@ async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listene
     let mut wire = Wire::Plain(Arc::clone(&stream));
     if let Some(buffer) = serve_fast_path(&mut wire, &stream, client, listener).await {
         let io = TargetEscaper::after(buffer, SharedStream(Arc::clone(&stream)));
-        serve_with_hyper(io, &stream, client, listener).boxed().await;
+        serve_with_hyper(io, &stream, &CloseDelimited::new(&stream), client, listener).boxed().await;
     }
 }
 
@@ -189,7 +190,12 @@ async fn serve_https(
     let unserved = serve_fast_path(&mut wire, &stream, client, listener).await;
     let Wire::Tls(mut accepted) = wire else { return };
     if let Some(buffer) = unserved {
-        serve_with_hyper(TargetEscaper::after(buffer, &mut *accepted), &stream, client, listener).boxed().await;
+        let last_body = CloseDelimited::new(&stream);
+        let io = TargetEscaper::after(buffer, &mut *accepted);
+        serve_with_hyper(io, &stream, &last_body, client, listener).boxed().await;
+        if last_body.is_incomplete() {
+            return;
+        }
     }
     // Without `close_notify`, OpenSSL takes the end of the connection for an attack.
     let _ = timeout(CLOSE_TIMEOUT, accepted.shutdown()).await;
@@ -258,13 +264,15 @@ async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener<im
 async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     io: TargetEscaper<S>,
     stream: &TcpStream,
+    last_body: &CloseDelimited<'_>,
     client: &Client,
     listener: &Listener<impl Service>,
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| {
         client.set_request(RequestKind::of(&request));
+        let version = request.version();
         let response = respond(request, client, &listener.service).boxed();
-        async move { Ok::<_, Infallible>(response.await) }
+        response.inspect(move |response| last_body.begin(version, response)).map(Ok::<_, Infallible>)
     });
     let limits = listener.service.limits();
     let mut http = hyper::server::conn::http1::Builder::new();
@@ -288,8 +296,9 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
             }
         }
     };
-    if let Err(error) = ended {
-        tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
+    match ended {
+        Ok(()) => last_body.complete(),
+        Err(error) => tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended"),
     }
 }
 

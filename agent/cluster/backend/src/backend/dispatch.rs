@@ -21,7 +21,6 @@ use crate::requests::operations::Operation;
 use crate::requests::operations::acl::{LogIn, ReplicationStatus};
 use crate::requests::operations::ca::{ConfigureCa, CreateCa, SignIntermediate, SignLeaf};
 use crate::requests::operations::changes::ListChanges;
-use crate::requests::operations::pieces::ReadPiece;
 use crate::requests::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
 use crate::requests::operations::read_index::ReadIndex;
 use crate::requests::operations::session::RenewSession;
@@ -78,13 +77,13 @@ impl Backend {
             }
             Response::from(error)
         });
-        let (weight, later_bytes) = match &response {
-            Response::Reply { answer, rest, .. } => (answer.len(), rest.as_ref().map_or(0, |rest| rest.bytes)),
-            _ => (0, 0),
+        let weight = match &response {
+            Response::Reply { answer, .. } => answer.len(),
+            _ => 0,
         };
         let response = bulk::run_now(weight, move || payload::encode(&response));
         if let Some(read) = &read {
-            self.traffic().count_sent_read(peer.ip(), read, response.len() + later_bytes);
+            self.traffic().count_sent_read(peer.ip(), read, response.len());
         }
         Ok(response)
     }
@@ -105,18 +104,12 @@ impl Backend {
             Request::Call { method, consistency, .. } if method == ReadIndex::METHOD => {
                 self.operation(origin, ReadIndex(consistency), ReadIndex::response)
             }
-            Request::Call { method, arguments, .. } if method == ReadPiece::METHOD => {
-                match ReadPiece::received(&arguments) {
-                    Some(read) => self.operation(origin, read, ReadPiece::response),
-                    None => refusal(format!("invalid arguments of {method}")),
-                }
-            }
-            Request::Call { method, arguments, consistency, min_index, wait_ms, known, rows, takes_pieces } => {
+            Request::Call { method, arguments, consistency, min_index, wait_ms, known, rows } => {
                 let Some(row) = call_table::find(&method) else {
                     return refusal(format!("a server runs an earlier version without {method}: upgrade it"));
                 };
                 let options = crate::requests::wire::options(consistency, min_index, wait_ms);
-                let requested = RequestedReuse { known, rows, takes_pieces };
+                let requested = RequestedReuse { known, rows };
                 (RequestKind::Read(consistency), (row.serve)(self.router, origin, arguments, options, requested))
             }
             Request::Read { query, consistency, min_index, wait_ms } => {

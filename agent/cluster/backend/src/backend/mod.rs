@@ -9,7 +9,6 @@ mod health_estimate;
 pub mod keyring;
 mod observation;
 pub(crate) mod permission_watch;
-mod pieces;
 mod prepared_queries;
 mod raft;
 mod released_reads;

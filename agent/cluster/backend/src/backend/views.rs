@@ -28,6 +28,15 @@ impl Backend {
         self.servers().addresses_for(VIEW_FORMAT)
     }
 
+    /// Returns once this agent is a follower that trails its leader. Views answer blocking queries that are not stale,
+    /// so they must then move to another server.
+    pub async fn until_trailing(&self) {
+        match self.local_server() {
+            Some(server) => server.until_trailing().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Moves a server to the end of the rotation, so that requests try the other servers first.
     pub fn demote_server(&self, address: SocketAddr) {
         self.servers().demote(address);

@@ -35,5 +35,4 @@ pub(crate) use self::options::{NETWORK_TIME_MAX, WRITE_TIME_MAX};
 pub use self::peers::{Peer, PeerSelector, RaftPeers};
 pub use self::rate_limit::{RateLimit, TokenBucket};
 pub use self::reply::{Consistency, ETag, ReadOptions, Reply, STATE_AGE_MAX};
-pub(crate) use self::reuse::Rest;
 pub use self::reuse::{Reuse, SharedWatch};

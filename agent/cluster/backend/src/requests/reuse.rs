@@ -4,13 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll};
 
-use serde::{Deserialize, Serialize};
-use uuid::Uuid;
-
 use crate::requests::ETag;
 use crate::requests::rows::KnownRows;
 
-/// The cached answers and rows of a caller, its shared watch, and whether it takes later pieces.
+/// The cached answers and rows of a caller, and its shared watch.
 #[derive(Clone, Copy)]
 pub struct Reuse<'a> {
     /// The tags of the answers that the caller has. Another server sends only the tag of such an answer, so the caller
@@ -18,8 +15,6 @@ pub struct Reuse<'a> {
     pub known: &'a [ETag],
     /// The rows that the caller has. The answer of another server then has their positions in their place.
     pub rows: Option<&'a KnownRows>,
-    /// Whether the caller takes a `LazyAnswer::Partial`.
-    pub takes_pieces: bool,
     /// The watch that a blocking query shares with identical ones.
     pub watch: Option<&'a Arc<dyn SharedWatch>>,
 }
@@ -28,7 +23,7 @@ impl<'a> Reuse<'a> {
     pub const NOTHING: Self = Self::of_cache(&[]);
 
     pub const fn of_cache(known: &'a [ETag]) -> Self {
-        Self { known, rows: None, takes_pieces: false, watch: None }
+        Self { known, rows: None, watch: None }
     }
 }
 
@@ -51,18 +46,4 @@ pub trait SharedWatch: Send + Sync {
 
     /// The size of this request's response, or of the one that it has received from another request.
     fn response_bytes(&self) -> &AtomicUsize;
-}
-
-/// Where the further pieces of a list are.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rest {
-    /// The server that keeps the list, and the one that has passed the reply on, which may be the same.
-    pub(crate) holder: Uuid,
-    pub(crate) via: Uuid,
-    /// The random ID of the list. It stands for the token, which has decided what the list contains.
-    pub(crate) list: Uuid,
-    /// The position of the next key.
-    pub(crate) from: usize,
-    /// The approximate size of these pieces.
-    pub bytes: usize,
 }

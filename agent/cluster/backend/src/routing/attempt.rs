@@ -27,7 +27,8 @@ pub(super) enum Ending {
     Answered,
     /// Nothing was sent, and the route has to be chosen again.
     Rerouted,
-    /// This server's staleness has changed while it held a blocking query. That is no failure of the request.
+    /// This server's staleness has changed, or it has begun to trail, while it held a blocking query. That is no
+    /// failure of the request.
     Interrupted(AttemptError),
     Failed(AttemptError),
 }

@@ -2,15 +2,18 @@
 //!
 //! In a *round*, the follower asks the leader for one read index for all the reads that wait, and applies its log up to
 //! there. If a round fails, its reads are forwarded. So is a lone read, for which a round would save no message.
+//!
+//! A follower that trails hands the blocking queries that it holds to the leader.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use shared_time::Moment;
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::requests::Consistency;
 use crate::requests::operations::read_index::ReadIndex;
@@ -120,7 +123,13 @@ impl Router {
         Some((self.follower_reads().begin(exchange.wait().is_some()), consistency))
     }
 
-    pub(super) fn start_read_rounds(&self) {
+    pub(super) fn start_follower_reads(&self) {
+        let router = self.clone();
+        self.access().tasks().spawn_until_end("watch for trailing", async move {
+            if let Some(server) = router.local() {
+                router.watch_for_trailing(server).await;
+            }
+        });
         for consistency in MODES {
             let router = self.clone();
             self.access().tasks().spawn("read index", async move {
@@ -153,19 +162,49 @@ impl Router {
 
     /// Asks the leader for a read index, and waits until that is applied. None if this server trails.
     async fn catch_up(&self, server: &LocalServer, consistency: Consistency) -> Option<()> {
-        let LocalRole::Follower { leader: Some(leader) } = server.role() else { return None };
-        let is_current = || server.freshness().staleness == Staleness::Current;
+        let leader = leader_of(server)?;
+        let is_current = || server.freshness().staleness == Staleness::Current && !server.trails();
         if !is_current() {
             return None;
         }
         let start = clock::now();
-        let mut asking = Performing { operation: ReadIndex(consistency), reply: None };
-        timeout(self.servers().widen(ANSWER_TIME_MAX), self.send_to_leader(&leader, &mut asking, None))
-            .await
-            .ok()?
-            .ok()?;
+        let index = self.ask_read_index(&leader, consistency).await?;
         let limit = clock::now().since(start).max(CATCH_UP_TIME);
-        timeout(limit, server.raft().until_applied(asking.reply?)).await.ok()?;
+        timeout(limit, server.raft().until_applied(index)).await.ok()?;
         is_current().then_some(())
     }
+
+    async fn ask_read_index(&self, leader: &str, consistency: Consistency) -> Option<u64> {
+        let mut asking = Performing { operation: ReadIndex(consistency), reply: None };
+        let sending = self.send_to_leader(leader, &mut asking, None);
+        timeout(self.servers().widen(ANSWER_TIME_MAX), sending).await.ok()?.ok()?;
+        asking.reply
+    }
+
+    /// A follower trails if its state is still overdue a heartbeat after the leader has answered it. So a leader that
+    /// dies or pauses, which makes all followers overdue, does not get all blocking queries of the cluster.
+    async fn watch_for_trailing(&self, server: &LocalServer) {
+        // Raft forgets the leader as soon as its connection is reset.
+        let mut last_leader = None;
+        loop {
+            last_leader = leader_of(server).or(last_leader);
+            match (server.time_until_overdue(), &last_leader) {
+                (None, Some(leader)) => {
+                    let has_answered = self.ask_read_index(leader, Consistency::Default).boxed().await.is_some();
+                    sleep(server.heartbeat_interval()).await;
+                    let trails = has_answered && server.time_until_overdue().is_none();
+                    server.set_trailed_leader(trails.then(|| leader.clone()));
+                }
+                (time_until_overdue, _) => {
+                    server.set_trailed_leader(None);
+                    sleep(time_until_overdue.unwrap_or_else(|| server.heartbeat_interval())).await;
+                }
+            }
+        }
+    }
+}
+
+fn leader_of(server: &LocalServer) -> Option<String> {
+    let LocalRole::Follower { leader } = server.role() else { return None };
+    leader
 }

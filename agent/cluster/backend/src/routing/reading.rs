@@ -15,7 +15,7 @@ use crate::requests::consul::Server;
 use crate::requests::permission::Permission;
 use crate::requests::rows::KnownRows;
 use crate::requests::wire::{CALL_FORMAT, Request, Response, released, replies};
-use crate::requests::{AnsweredBy, Consistency, ETag, Error, Options, ReadOptions, Reply, RequestKind, Rest, Reuse};
+use crate::requests::{AnsweredBy, Consistency, ETag, Error, Options, ReadOptions, Reply, RequestKind, Reuse};
 use crate::routing::call_table::Call;
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::route::{Origin, Replica};
@@ -57,35 +57,12 @@ impl Router {
         let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
         let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
         drop(arguments);
-        let reuse = Reuse { takes_pieces: requested.takes_pieces, ..Reuse::of_cache(&requested.known) };
-        let reading = Reading { reuse, ..Reading::new(&call, options) };
+        let reading = Reading { reuse: Reuse::of_cache(&requested.known), ..Reading::new(&call, options) };
         let Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } =
             C::execute(&self, origin, reading).await?;
         let is_known = etag.is_some_and(|etag| requested.known.contains(&etag));
-        let (answer, rest) = if is_known { (Bytes::new(), None) } else { self.encode(answer, &requested).await? };
-        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag, rest })
-    }
-
-    /// Encodes an answer for another agent: its first piece, or else the rows that the agent lacks.
-    async fn encode<C: Call>(
-        &self,
-        answer: LazyAnswer<C>,
-        requested: &RequestedReuse,
-    ) -> Result<(Bytes, Option<Box<Rest>>), Error> {
-        match (answer, self.local().zip(C::INTO_KEYS).filter(|_| requested.takes_pieces)) {
-            (LazyAnswer::Partial { first, rest }, Some((server, _))) => {
-                Ok((first, Some(Box::new(Rest { via: server.id(), ..*rest }))))
-            }
-            (answer @ (LazyAnswer::Pending { .. } | LazyAnswer::Ready { .. }), Some((server, into_keys))) => {
-                let weight = answer.weight();
-                bulk::try_run(weight, || Ok(server.open_lists.open(server.id(), into_keys(answer.evaluate()?)))).await?
-            }
-            (answer, _) => {
-                let whole = answer.encode().await?;
-                let Some(rows) = &requested.rows else { return Ok((whole, None)) };
-                Ok((bulk::run_now(whole.len(), || rows.leave_out(whole)), None))
-            }
-        }
+        let answer = if is_known { Bytes::new() } else { requested.encode(answer).await? };
+        Ok(Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
     }
 }
 
@@ -93,7 +70,15 @@ impl Router {
 pub(crate) struct RequestedReuse {
     pub(crate) known: Vec<ETag>,
     pub(crate) rows: Option<Box<KnownRows>>,
-    pub(crate) takes_pieces: bool,
+}
+
+impl RequestedReuse {
+    /// Encodes an answer without the rows that the other agent has.
+    async fn encode<C: Call>(&self, answer: LazyAnswer<C>) -> Result<Bytes, Error> {
+        let whole = answer.encode().await?;
+        let Some(rows) = &self.rows else { return Ok(whole) };
+        Ok(bulk::run_now(whole.len(), || rows.leave_out(whole)))
+    }
 }
 
 /// A call with the options of its caller.

@@ -89,7 +89,7 @@ impl Router {
             waiter: Waiter::Caller,
         };
         if router.is_server() {
-            router.start_read_rounds();
+            router.start_follower_reads();
         }
         router
     }

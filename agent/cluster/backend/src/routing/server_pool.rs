@@ -594,7 +594,6 @@ mod tests {
             last_contact_ms: age_ms,
             is_filtered: false,
             etag: None,
-            rest: None,
         };
         let reply = agent_rpc::payload::encode(&reply);
         let handler: agent_rpc::Handler = Arc::new(move |_| std::future::ready(Ok(reply.clone())).boxed());

@@ -10,7 +10,6 @@ pub(crate) mod freshness;
 mod handlers;
 mod kv_history;
 pub(crate) mod latencies;
-mod open_lists;
 mod raft;
 mod read;
 mod read_gate;
@@ -20,6 +19,7 @@ pub(crate) mod role;
 pub mod session_timers;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
+mod trailing;
 pub(crate) mod watches;
 mod write;
 
@@ -49,7 +49,6 @@ use crate::server::author_quota::AuthorQuota;
 use crate::server::etags::ETags;
 use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
-use crate::server::open_lists::OpenLists;
 use crate::server::read_gate::ReadGate;
 use crate::server::request_limits::Limiter;
 use crate::server::watches::Watches;
@@ -64,8 +63,8 @@ pub struct LocalServer {
     state: watch::Receiver<RaftState>,
     watches: Watches,
     gate: ReadGate,
+    trailed_leader: watch::Sender<Option<String>>,
     etags: ETags,
-    pub(crate) open_lists: OpenLists,
     clock_watch: Mutex<clock_watch::ClockWatch>,
     author_quota: Mutex<AuthorQuota>,
     datacenter: String,
@@ -104,8 +103,8 @@ impl LocalServer {
         let is_restored = !store.is_new() && !raft.has_only_seed();
         let server = Self {
             gate: ReadGate::new(is_restored.then_some(&store)),
+            trailed_leader: watch::Sender::new(None),
             etags: ETags::default(),
-            open_lists: OpenLists::default(),
             clock_watch: Mutex::default(),
             author_quota: Mutex::new(AuthorQuota::new(clock::now())),
             raft,
@@ -126,7 +125,6 @@ impl LocalServer {
         };
         raft::install(&server);
         server.set_handler(server.watches.change_recorder());
-        server.set_handler(server.open_lists.clone());
         let server = Arc::new(server);
         Arc::clone(&server).start_read_gate(tasks);
         Arc::clone(&server).start_clock_watch(tasks);

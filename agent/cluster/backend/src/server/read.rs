@@ -116,7 +116,7 @@ impl LocalServer {
     }
 
     /// Returns once the reply of a blocking query has changed, or its wait is over. Fails when the staleness of this
-    /// server changes, so that the query is routed again.
+    /// server changes, or when it begins to trail and the query is not stale, so that the query is routed again.
     async fn until_changed(
         &self,
         topic: Topic,
@@ -129,7 +129,9 @@ impl LocalServer {
         let admitted = self.freshness().staleness;
         let check_staleness = || {
             let staleness = self.freshness().staleness;
-            if staleness == admitted || (staleness == Staleness::Current && !is_stale) {
+            let is_as_fresh = staleness == admitted || (staleness == Staleness::Current && !is_stale);
+            let belongs_to_leader = !is_stale && self.trails();
+            if is_as_fresh && !belongs_to_leader {
                 return Ok(());
             }
             shared.into_iter().for_each(|shared| shared.leave());

@@ -41,16 +41,22 @@ impl LocalServer {
             // A quarantined leader counts as a follower without a leader, so that requests wait for its successor.
             (Role::Leader, _) if self.raft.is_quarantined() => LocalRole::Follower { leader: None },
             (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
-            (_, leader) => LocalRole::Follower { leader: leader.clone() },
+            (_, Some(leader)) => LocalRole::Follower { leader: Some(leader.clone()) },
+            // Raft forgets a leader whose heartbeats do not arrive, although that leader may still answer this server.
+            (_, None) => LocalRole::Follower { leader: self.trailed_leader.borrow().clone() },
         }
     }
 
     /// Returns once this server's role is no longer `before`.
     pub(crate) async fn role_changed(&self, before: &LocalRole) {
         let mut states = self.state.clone();
-        if states.wait_for(|state| self.role_in(state) != *before).await.is_err() {
-            // Raft has stopped: the role never changes again.
-            std::future::pending::<()>().await;
+        let mut trailed_leaders = self.trailed_leader.subscribe();
+        while self.role_in(&states.borrow_and_update()) == *before {
+            tokio::select! {
+                // An error means that Raft has stopped, and its state never changes again.
+                Ok(()) = states.changed() => {}
+                _ = trailed_leaders.changed() => {}
+            }
         }
     }
 

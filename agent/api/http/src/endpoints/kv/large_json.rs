@@ -1,27 +1,21 @@
 //! JSON responses with the values of keys, which can be as large as the state. One is rendered as a whole, which
-//! coalesced requests share, if there is memory for it; otherwise piece by piece as its client reads. A long list
-//! from another server arrives in pieces, and is passed on so.
+//! coalesced requests share, if there is memory for it; otherwise piece by piece as its client reads.
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 
 use agent_runtime::bulk::{self, Heavy};
 use agent_store::query::KvEntry;
 use axum::body::{Body, Bytes};
-use axum::http::header::CONTENT_ENCODING;
 use axum::response::Response;
-use flate2::Compression;
-use flate2::write::GzEncoder;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt};
-use parking_lot::Mutex;
+use futures_util::{FutureExt, StreamExt, stream};
 use serde::Serialize;
 
 use crate::handler::error::ErrorResponse;
 use crate::handler::memory_budget::Reservation;
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
-use crate::transport::response_body::{EstimatedBytes, PieceStream, Pieces};
+use crate::transport::response_body::{EstimatedBytes, Pieces};
 
 /// The approximate size of a key's JSON without its name and value.
 const KV_PAIR_BYTES: usize = 128;
@@ -53,45 +47,6 @@ pub(crate) async fn respond<I: Send + Sync + 'static, T: Serialize>(
     metrics::counter!("quorate.http.rendered_in_pieces").increment(1);
     let pieces = bulk::run(items.weight, || in_pieces(items, bytes_of, render)).await;
     Ok(response_of(pieces, bytes))
-}
-
-/// Responds with a list whose elements arrive from a server in pieces of about `bytes` together, none of them empty.
-pub(super) fn pass_on<T: Serialize + Send + 'static>(
-    request: &ApiRequest,
-    lists: BoxStream<'static, Result<Vec<T>, agent_backend::Error>>,
-    bytes: usize,
-) -> Response {
-    let layout = request.layout();
-    let is_gzip = response::accepts_gzip(&request.headers);
-    let elements = lists.enumerate().map(move |(number, list)| {
-        let mut json = layout.encode(&list.map_err(io::Error::other)?)?;
-        json.truncate(json.len().saturating_sub(layout.list_end().len()));
-        if let Some(bracket) = json.first_mut().filter(|_| number > 0) {
-            *bracket = b',';
-        }
-        Ok(Bytes::from(json))
-    });
-    let json = elements.chain(stream::iter([Ok(Bytes::from_static(layout.list_end()))])).boxed();
-    // Only requests that read this agent's own state share a response, so the stream is taken once.
-    let body = Mutex::new(Some(if is_gzip { compressed(json) } else { json }));
-    let taken = || stream::iter([Err(io::Error::other("the list was sent already"))]).boxed();
-    let mut response = response_of(Pieces(Arc::new(move || body.lock().take().unwrap_or_else(taken))), bytes);
-    response.headers_mut().extend(is_gzip.then_some((CONTENT_ENCODING, response::GZIP)));
-    response
-}
-
-fn compressed(pieces: PieceStream) -> PieceStream {
-    let gzip = GzEncoder::new(Vec::new(), Compression::fast());
-    let next = |state: Option<(PieceStream, GzEncoder<Vec<u8>>)>| async move {
-        let Some((mut pieces, mut gzip)) = state else { return Ok(None) };
-        let Some(piece) = pieces.next().await.transpose()? else {
-            return Ok(Some((Bytes::from(gzip.finish()?), None)));
-        };
-        gzip.write_all(&piece)?;
-        gzip.flush()?;
-        io::Result::Ok(Some((Bytes::from(std::mem::take(gzip.get_mut())), Some((pieces, gzip)))))
-    };
-    stream::try_unfold(Some((pieces, gzip)), next).boxed()
 }
 
 fn response_of(pieces: Pieces, bytes: usize) -> Response {
@@ -157,14 +112,6 @@ mod tests {
     use shared_go::json::encode;
 
     use super::*;
-
-    #[tokio::test]
-    async fn compressed_pieces_are_one_gzip_stream_without_an_empty_piece() {
-        let pieces = stream::iter(["[1", ",2", "]"].map(|text| Ok(Bytes::from(text)))).boxed();
-        let pieces: Vec<_> = compressed(pieces).map(|piece| piece.expect("compressed")).collect().await;
-        assert!(pieces.iter().all(|piece| !piece.is_empty()));
-        assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(&*pieces.concat())).expect("gzip"), "[1,2]");
-    }
 
     #[tokio::test]
     async fn the_pieces_are_the_whole_document() {

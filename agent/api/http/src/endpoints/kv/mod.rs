@@ -7,7 +7,6 @@ pub(crate) mod large_json;
 use std::sync::Arc;
 
 use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
-use agent_backend::{LazyAnswer, Reuse};
 use agent_runtime::bulk;
 use agent_store::command::{KvCommand, LockFields};
 use agent_store::query::KvEntry;
@@ -16,7 +15,6 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_O
 use axum::http::{HeaderValue, Method};
 use axum::response::Response;
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
 use shared_acl::{Access, Resource};
 
 use self::json::KvJson;
@@ -72,17 +70,10 @@ async fn keys(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
     bulk::run(weight, render).await
 }
 
-async fn list(request: &ApiRequest, mut params: ReadParams) -> Result<Response, ErrorResponse> {
-    let call = KvList { prefix: request.tail.clone() };
-    let reply = request.read_lazy(&call, &mut params, Reuse { takes_pieces: true, ..Reuse::NOTHING }).await?;
+async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {
+    let reply = request.read(KvList { prefix: request.tail.clone() }, params).await?;
     let meta = QueryMeta::new(&reply);
-    if let LazyAnswer::Partial { first, rest } = &reply.answer {
-        let lists = request.backend.pieces(first.clone(), rest).map_ok(|keys| keys.into_iter().map(KvJson).collect());
-        let mut response = large_json::pass_on::<KvJson>(request, lists.boxed(), first.len() + rest.bytes);
-        meta.insert_into(response.headers_mut());
-        return Ok(response);
-    }
-    let entries = reply.evaluate().await?.answer;
+    let entries = reply.answer;
     if entries.is_empty() {
         return Ok(response::not_found(meta));
     }

@@ -16,6 +16,7 @@ use futures_util::{Stream, StreamExt, stream};
 use serde::de::DeserializeOwned;
 use shared_events::consul_server::ConsulServer;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio_util::sync::CancellationToken;
 
 use super::protocol::{
     Get, Head, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers, is_request_header,
@@ -93,7 +94,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
         opened => opened?,
     };
     let body = if head.first.rest.is_some() {
-        Body::from_stream(parts(connection, head.first, permit).take_until(caller.stop.clone().cancelled_owned()))
+        Body::from_stream(parts(connection, head.first, permit, caller.stop.clone()))
     } else {
         Body::from(head.first.bytes)
     };
@@ -114,19 +115,21 @@ async fn open(
     Ok((connection, head))
 }
 
-/// Streams the rest of a relayed response body from the server. A failure aborts the HTTP response, just as the
-/// server's death would abort a direct response.
+/// Streams the rest of a relayed response body from the server. A failure or `stop` aborts the HTTP response, just
+/// as the server's death would abort a direct response.
 fn parts(
     connection: Connection,
     first: Part,
     permit: SemaphorePermit<'static>,
+    stop: CancellationToken,
 ) -> impl Stream<Item = Result<Bytes, Failure>> {
-    let rest = stream::try_unfold((first.rest, connection, permit), |(id, connection, permit)| async move {
-        let Some(id) = id else { return Ok(None) };
-        let part: Part =
-            call(&connection, &RelayRequest::Read(id), LONG_POLL_WAIT).await.inspect_err(Failure::count)?;
-        Ok(Some((part.bytes, (part.rest, connection, permit))))
-    });
+    let rest =
+        stream::try_unfold((first.rest, connection, permit, stop), |(id, connection, permit, stop)| async move {
+            let Some(id) = id else { return Ok(None) };
+            let read = stop.run_until_cancelled(call(&connection, &RelayRequest::Read(id), LONG_POLL_WAIT)).await;
+            let part: Part = read.ok_or(Failure::Stopped)?.inspect_err(Failure::count)?;
+            Ok(Some((part.bytes, (part.rest, connection, permit, stop))))
+        });
     // Empty parts are dropped, because HTTP/2 clients take many empty frames for an attack.
     let has_content = |part: &Result<Bytes, Failure>| std::future::ready(!part.as_ref().is_ok_and(Bytes::is_empty));
     stream::iter([Ok(first.bytes)]).chain(rest).filter(has_content)

@@ -10,7 +10,7 @@ use shared_acl::ReadFilter;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 
-use super::{ConsulMethod, IntoKeys, Read, retained};
+use super::{ConsulMethod, Read, retained};
 use crate::requests::consul::{ReplyError, reply};
 use crate::requests::permission::{Permission, reads_key};
 use crate::requests::{Error, Reply};
@@ -64,7 +64,6 @@ pub struct KvList {
 impl Read for KvList {
     type Reply = Vec<Arc<KvEntry>>;
     const METHOD: &'static str = "KVS.List";
-    const INTO_KEYS: Option<IntoKeys<Self>> = Some(|keys| keys);
     const IS_SCAN: bool = true;
 
     fn permission(&self) -> Permission<'_> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use shared_acl::{Authorizer, ReadFilter};
 
 use crate::requests::calls::Read;
-use crate::requests::{Error, Reply, Rest, expected};
+use crate::requests::{Error, Reply};
 
 /// An answer that is computed or decoded on demand, so that a caller who has a copy with its `ETag` does neither.
 pub enum LazyAnswer<R: Read> {
@@ -17,8 +17,6 @@ pub enum LazyAnswer<R: Read> {
     Pending { view: Arc<Store>, call: R, token: Option<Arc<Authorizer>> },
     /// The answer as another server has sent it. Empty if the request has named its tag as known.
     Encoded(Bytes),
-    /// The first piece of a long list of keys, for a caller that takes pieces. See `Backend::pieces`.
-    Partial { first: Bytes, rest: Box<Rest> },
     /// Evaluated already: for a limited token, or from the reply of a server in another format.
     Ready { answer: R::Reply, weight: usize },
 }
@@ -36,7 +34,7 @@ impl<R: Read> LazyAnswer<R> {
     pub fn weight(&self) -> usize {
         match self {
             Self::Pending { view, call, .. } => call.weight(view),
-            Self::Encoded(bytes) | Self::Partial { first: bytes, .. } => bytes.len(),
+            Self::Encoded(bytes) => bytes.len(),
             Self::Ready { weight, .. } => *weight,
         }
     }
@@ -53,7 +51,6 @@ impl<R: Read> LazyAnswer<R> {
             }
             Self::Encoded(bytes) => payload::decode(&bytes)
                 .map_err(|error| Error::Unreachable(format!("decode the reply to {}: {error}", R::METHOD))),
-            Self::Partial { .. } => Err(expected::mismatch()),
             Self::Ready { answer, .. } => Ok(answer),
         }
     }

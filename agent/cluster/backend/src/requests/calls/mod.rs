@@ -27,10 +27,8 @@ pub mod txn;
 
 use std::fmt::Debug;
 use std::future::Future;
-use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
-use agent_store::query::KvEntry;
 use agent_store::{Store, TooLarge, Topic};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,9 +48,6 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     /// The name of the call in Consul's RPC, and between Quorate agents. It begins with `Quorate.` if Consul has no
     /// such method.
     const METHOD: &'static str;
-
-    /// Set if the reply is a list of keys, which may travel in pieces.
-    const INTO_KEYS: Option<IntoKeys<Self>> = None;
 
     /// Set if the call visits all rows of its topic, which may be many.
     const IS_SCAN: bool = false;
@@ -150,7 +145,6 @@ impl Server<'_> {
     }
 }
 
-type IntoKeys<R> = fn(<R as Read>::Reply) -> Vec<Arc<KvEntry>>;
 type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
 
 /// The rows that `keep` accepts.

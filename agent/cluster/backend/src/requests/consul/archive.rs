@@ -2,12 +2,14 @@
 //! carries a request, its answer, and the archive in one of the two directions.
 
 use std::fs::File;
-use std::io::Seek;
+use std::io::{self, Seek, Write};
 use std::time::Duration;
 
 use agent_rpc::msgpack::decode;
 use agent_rpc::{ByteStream, read_message};
+use agent_runtime::bulk;
 use bytes::{Bytes, BytesMut};
+use flate2::write::GzDecoder;
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -24,14 +26,22 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 /// it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(600);
 const CHUNK_BYTES: usize = 64 << 10;
+/// The approximate ratio by which an archive is compressed.
+const INFLATION: usize = 10;
 
 /// An archive that a server sends.
 pub struct ArchiveStream {
     stream: Box<dyn ByteStream>,
     received: BytesMut,
+    /// Finds the end of the archive. The connection ends in the same way when the server stops.
+    gzip: Box<GzDecoder<io::Sink>>,
 }
 
 impl ArchiveStream {
+    fn new(stream: Box<dyn ByteStream>, received: BytesMut) -> Self {
+        Self { stream, received, gzip: Box::new(GzDecoder::new(io::sink())) }
+    }
+
     /// Returns the next chunk. None at the end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if self.received.is_empty() {
@@ -40,7 +50,12 @@ impl ArchiveStream {
             read.map_err(|_| failed("timed out"))?.map_err(failed)?;
         }
         let chunk = self.received.split().freeze();
-        Ok((!chunk.is_empty()).then_some(chunk))
+        if chunk.is_empty() {
+            self.gzip.try_finish().map_err(|_| failed("the archive is incomplete: save it again"))?;
+            return Ok(None);
+        }
+        bulk::run_now(chunk.len() * INFLATION, || self.gzip.write_all(&chunk)).map_err(failed)?;
+        Ok(Some(chunk))
     }
 }
 
@@ -67,7 +82,7 @@ impl Server<'_> {
         let last_contact_ms = to_millis(last_contact);
         Ok(Reply {
             index: index.max(1),
-            answer: ArchiveStream { stream, received },
+            answer: ArchiveStream::new(stream, received),
             known_leader,
             last_contact_ms,
             is_filtered: false,
@@ -77,7 +92,7 @@ impl Server<'_> {
 
     /// Replaces the state by that of an archive. The server verifies it first.
     pub(crate) async fn restore(&self, archive: &File) -> Result<(), AttemptError> {
-        let unsent = |error: std::io::Error| AttemptError::NotApplied(failed(error));
+        let unsent = |error: io::Error| AttemptError::NotApplied(failed(error));
         let mut archive = archive.try_clone().map_err(unsent)?;
         archive.rewind().map_err(unsent)?;
         let mut archive = tokio::fs::File::from_std(archive);
@@ -108,5 +123,36 @@ impl Server<'_> {
         let message = message.ok_or_else(|| AttemptError::MaybeApplied(failed("the connection ended")))?;
         let answer: Answer = decode(&message).map_err(|reason| self.garbage(&reason.into()))?;
         if answer.error.is_empty() { Ok(answer) } else { Err(classify_consul_error(&answer.error)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+
+    use super::*;
+
+    async fn receive(sent: &[u8]) -> Result<Vec<u8>, Error> {
+        let (mut server, client) = tokio::io::duplex(CHUNK_BYTES);
+        AsyncWriteExt::write_all(&mut server, sent).await.expect("sent");
+        drop(server);
+        let mut stream = ArchiveStream::new(Box::new(client), BytesMut::new());
+        let mut archive = Vec::new();
+        while let Some(chunk) = stream.next().await? {
+            archive.extend_from_slice(&chunk);
+        }
+        Ok(archive)
+    }
+
+    #[tokio::test]
+    async fn an_archive_that_ends_at_any_earlier_byte_is_an_error() {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        gzip.write_all(b"the state of the cluster").expect("compressed");
+        let archive = gzip.finish().expect("compressed");
+        assert_eq!(receive(&archive).await.expect("whole"), archive);
+        for length in 0..archive.len() {
+            assert!(receive(&archive[..length]).await.is_err(), "{length} bytes");
+        }
     }
 }

@@ -20,7 +20,6 @@ pub mod ca;
 pub mod changes;
 pub(crate) mod execution;
 pub mod forwarded;
-pub mod pieces;
 pub(crate) mod prepared_query;
 pub(crate) mod raft;
 pub(crate) mod read_index;

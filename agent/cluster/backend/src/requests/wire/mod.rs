@@ -26,7 +26,7 @@ use uuid::Uuid;
 use crate::requests::rows::KnownRows;
 use crate::requests::wire::released::{Answer, Query};
 use crate::requests::{
-    Consistency, ETag, Error, Execution, HOPS_MAX, PeerSelector, RaftPeers, ReadOptions, Reply, Rest, Reuse, Throttled,
+    Consistency, ETag, Error, Execution, HOPS_MAX, PeerSelector, RaftPeers, ReadOptions, Reply, Reuse, Throttled,
 };
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
@@ -110,11 +110,9 @@ pub(crate) enum Request {
         /// The tags of the answers that the sender has, like `If-None-Match`. Earlier releases ignore them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         known: Vec<ETag>,
-        /// The rows that the sender has, and whether it takes a long list in pieces. Releases before 0.6.0 ignore both.
+        /// The rows that the sender has. Releases before 0.6.0 ignore them.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rows: Option<Box<KnownRows>>,
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        takes_pieces: bool,
     },
     /// A login, which is answered with the new token as its outcome.
     Login(Box<Login>),
@@ -183,9 +181,6 @@ pub(crate) enum Response {
         is_filtered: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         etag: Option<ETag>,
-        /// Set if `answer` is only the first piece.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rest: Option<Box<Rest>>,
     },
     Issued(Box<IssuedCert>),
     Replication(Box<Replication>),
@@ -218,7 +213,7 @@ impl Response {
     /// Creates the response to an operation that travels as a call. It is not read from a replica of the state, so it
     /// has no leader contact and no tag.
     pub(crate) fn of_operation(index: u64, answer: Bytes, is_filtered: bool) -> Self {
-        Self::Reply { index, answer, known_leader: false, last_contact_ms: 0, is_filtered, etag: None, rest: None }
+        Self::Reply { index, answer, known_leader: false, last_contact_ms: 0, is_filtered, etag: None }
     }
 
     /// Turns a `Failed` response into its error. `format` is the format of the state that the answering server reads.
@@ -291,8 +286,7 @@ impl Request {
         let wait_ms = to_millis(wait);
         let known = reuse.known.to_vec();
         let rows = reuse.rows.cloned().map(Box::new);
-        let takes_pieces = reuse.takes_pieces;
-        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms, known, rows, takes_pieces }
+        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms, known, rows }
     }
 }
 

@@ -17,11 +17,8 @@ use crate::requests::{Error, RaftPeers, Reply};
 /// The reply to a call.
 pub(crate) fn of_call<R: Read>(response: Response) -> Result<Reply<LazyAnswer<R>>, Error> {
     match response {
-        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag, rest } => {
-            let answer = match rest {
-                Some(rest) => LazyAnswer::Partial { first: answer, rest },
-                None => LazyAnswer::Encoded(answer),
-            };
+        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } => {
+            let answer = LazyAnswer::Encoded(answer);
             Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
         }
         Response::Read { index, answer, known_leader, last_contact_ms } => {
