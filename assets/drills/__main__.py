@@ -21,6 +21,7 @@ from . import (
     by_hand,
     dependents,
     healthy,
+    loopback_client,
     manual,
     migration,
     migration_faults,
@@ -142,7 +143,7 @@ def links(makers: dict[str, Maker]) -> bool:
 
 
 def console_drills(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
-    drills = actions.DRILLS + statements.DRILLS
+    drills = actions.DRILLS + loopback_client.DRILLS + statements.DRILLS
     if unknown := set(args.names) - {it.name for it in drills}:
         sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(it.name for it in drills)}")
     if args.names:

@@ -25,8 +25,8 @@ def open_dialog(screen: Screen, command: str, node: str) -> bool:
         screen.shows("═ Command")
         screen.type(f"{command} {node}")
         screen.press("Enter")
-        answer = screen.shows("own agent answers|proxy|answers, not")[0]
-        if answer != "answers, not":
+        answer = screen.shows("own agent answers|proxy|is not the agent")[0]
+        if answer != "is not the agent":
             return answer
         screen.press("Escape")
         until("the dialog closes", lambda: "Cancel" not in screen.text(), 30)

@@ -253,7 +253,7 @@ class Testbed(Cluster):
             self.serve("haproxy", BALANCER, 8500, gateways.haproxy(self.directory, BALANCER, SERVERS))
         if route in ("ssh", "tunnel") and "sshd-n1" not in self.processes:
             sshd = gateways.sshd(self.directory)
-            for host in (*SERVERS, CLIENT):
+            for host in (*SERVERS, CLIENT, OPERATOR):
                 self.serve(f"sshd-{host}", host, 22, sshd)
         if route == "tunnel" and "tunnel" not in self.processes:
             forward = ["ssh", "-NL", f"127.0.0.1:{TUNNEL_PORT}:127.0.0.1:8500", f"root@{address('n1')}"]

@@ -18,6 +18,7 @@ from .terminal import Terminal
 HEALTHY = r"QUORUM OK  3 of 3 voters up"
 # Long names make the verdict take its short form.
 ONE_LOST = r"QUORUM OK +2( of 3 voters|/3) up"
+CONSENT = "May the console send your token"
 DEPLOY = secret("deploy pipeline")
 
 
@@ -81,8 +82,8 @@ def drain(cluster: Shop) -> str:
         terminal.press("2")
         terminal.run(f"goto {HEALTHY_NODE}")
         terminal.press("M")
-        terminal.shows("Your token is withheld")
-        # The console accepts Ctrl-T only once its note about the token has been on the screen for a moment.
+        terminal.shows(CONSENT)
+        # The console accepts Ctrl-T only once its question has been on the screen for a moment.
         time.sleep(1)
         terminal.press("C-t")
         return terminal.picture("payments-api loses its last healthy instance", "own agent answers", "to confirm")
@@ -93,8 +94,8 @@ def log(cluster: Shop) -> str:
         terminal.press("2")
         terminal.run(f"goto {FAILING_NODE}")
         terminal.press("f")
-        terminal.shows("D tries")
-        terminal.press("D")
+        terminal.shows(CONSENT)
+        terminal.press("C-t")
         return terminal.picture(f"Log of {FAILING_NODE}", "following", "Check is now critical")
 
 
@@ -136,7 +137,7 @@ def changes(cluster: Shop) -> str:
     cluster.put("acl/policy", {"Name": "reports", "Rules": 'key_prefix "reports/" { policy = "read" }'})
     with connected(cluster, 16) as terminal:
         terminal.run("changes")
-        return terminal.picture("shop/features/coupons .*deploy pipeline", "policy +reports")
+        return terminal.picture("deploy pipeline .*shop/features/coupons", "policy created: reports")
 
 
 def who_may(cluster: Shop) -> str:
@@ -222,7 +223,6 @@ def console(cluster: Shop) -> str:
     """Records in real time how the leader of `console demo` is killed, replaced and started again."""
     with Terminal(cluster.directory, cluster.env, ["env", "console", "demo"], 37) as terminal:
         terminal.shows("K kills the leader")
-        terminal.press("3")
         # Autopilot calls a server stable after ten seconds, and the timeline fills meanwhile.
         terminal.shows(r"leads term \d+ for [2-5]\ds", "K kills the leader")
         terminal.record(3, HEALTHY)

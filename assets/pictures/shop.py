@@ -7,6 +7,7 @@ import json
 import os
 import re
 import subprocess
+import tempfile
 import threading
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
@@ -164,7 +165,9 @@ class Shop(Cluster):
         return {"env": self.console_env, "cwd": self.directory}
 
     def screen(self, rows: int, *arguments: str) -> Terminal:
-        return Terminal(self.directory, self.console_env, ["env", "console", *arguments], rows)
+        # No scene inherits the consent of an earlier one.
+        state = f"XDG_STATE_HOME={tempfile.mkdtemp(dir=self.directory)}"
+        return Terminal(self.directory, self.console_env, ["env", state, "console", *arguments], rows)
 
     def shell(self, rows: int) -> Terminal:
         return Terminal(self.directory, self.console_env, ["env", "PS1=$ ", "sh"], rows)

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::AgentId;
 use console_ui::msg::Msg;
+use console_ui::node_agent::NodeAgent;
 use console_ui::polled::Polled;
+use shared_api::address;
 use shared_client::sse::{self, Item, Parser};
 use shared_client::{Client, Settings};
 use shared_events::{Body, CheckEvent, CheckState, Event, SNAPSHOT_END};
@@ -17,21 +18,29 @@ use tokio::time::timeout;
 
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::event_stream::{EVENT_BYTES_MAX, is_event_stream};
+use crate::own_agent::{self, Found};
 
-/// Delay before the first request. Rows that the cursor only passes are not requested.
-const SELECTION_DELAY: Duration = Duration::from_millis(200);
+/// Delay before the first request. Rows that the cursor only passes cause no request, and no login.
+const SELECTION_DELAY: Duration = Duration::from_millis(500);
 const PERIOD: Duration = Duration::from_secs(30);
 /// The most checks of one node whose policies are kept. The policies of further checks stay unknown.
 const CHECKS_MAX: usize = 5_000;
 
-/// Reports the check policies of `node` until the task is aborted.
-pub(crate) async fn follow(settings: Settings, agent: AgentId, node: String, messages: mpsc::Sender<Msg>) {
-    let Ok(client) = Client::new(&settings) else { return };
+/// Reports the check policies of a node until the task is aborted.
+pub(crate) async fn follow(settings: Settings, mut target: NodeAgent, messages: mpsc::Sender<Msg>) {
+    tokio::time::sleep(SELECTION_DELAY).await;
+    let client = loop {
+        if let Ok(Found { client, .. }) = own_agent::find(&settings, &target).await {
+            break client;
+        }
+        // Hosts ban clients with many failed logins, and the operator does not see these.
+        target.ways.retain(|way| !address::is_ssh(&way.address));
+        tokio::time::sleep(PERIOD).await;
+    };
     loop {
-        tokio::time::sleep(SELECTION_DELAY).await;
-        if let Ok(Some(checks)) = timeout(REQUEST_TIMEOUT, read_snapshot(&client, &node)).await {
-            let polled = Polled::AgentChecks { node: node.clone(), checks };
-            if messages.send(Msg::Polled { agent, at: clock::now(), polled }).await.is_err() {
+        if let Ok(Some(checks)) = timeout(REQUEST_TIMEOUT, read_snapshot(&client, &target.node)).await {
+            let polled = Polled::AgentChecks { node: target.node.clone(), checks };
+            if messages.send(Msg::Polled { agent: target.like, at: clock::now(), polled }).await.is_err() {
                 return;
             }
         }

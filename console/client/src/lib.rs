@@ -20,6 +20,7 @@ mod check_policies;
 mod compare;
 mod conditions;
 mod connector;
+pub mod consent;
 pub mod datacenters;
 mod detect;
 pub mod discovery;
@@ -33,7 +34,7 @@ mod key_values;
 mod lookups;
 pub mod member_status;
 pub mod metrics;
-mod monitor;
+pub mod monitor;
 mod node_log;
 pub mod objects;
 mod observer;
@@ -201,6 +202,17 @@ impl Client {
         self.requests.starting_with(in_use, self.configured)
     }
 
+    /// Returns a function that opens the ssh tunnel of a trusted address, and blocks while `ssh` asks at the terminal.
+    /// The next request to the address reports a failure.
+    pub fn login(&self, like: AgentId, address: &str) -> impl FnOnce() + use<> {
+        let settings = self.requests.settings(like, Some(address));
+        move || {
+            if let Some(Ok(client)) = settings.as_ref().map(shared_client::Client::new) {
+                let _ = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(client.log_in()));
+            }
+        }
+    }
+
     /// Performs an effect that concerns the agents, and returns any other one. Results arrive as messages.
     pub fn perform(&mut self, effect: Effect) -> Option<Effect> {
         match effect {
@@ -226,16 +238,17 @@ impl Client {
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, self.contexts.clone(), lookup),
             Effect::Query { agent, query } => self.requests.query(agent, query),
             Effect::Forecast { agent, change } => self.requests.forecast(agent, change),
-            Effect::Accept(addresses) => addresses.iter().for_each(|address| self.requests.accept(address)),
-            Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
+            Effect::Probe(addresses) => self.requests.probe(addresses),
+            Effect::Reach(targets) => self.requests.reach(targets),
+            Effect::SaveConsent { store, datacenter, answer } => self.requests.save_consent(&store, datacenter, answer),
             Effect::Watch(interest) => {
-                self.requests.follow_check_policies(interest.agent.as_ref());
+                self.requests.follow_check_policies(interest.agent.as_deref());
                 if interest.log.as_deref() != self.node_log.watch() {
                     self.follow_log(interest.log.as_deref().cloned());
                 }
                 self.interest.send_replace(interest);
             }
-            Effect::Save { name, text } => self.requests.save(name, text),
+            Effect::Save { name, text, is_public } => self.requests.save(name, text, is_public),
             other => return Some(other),
         }
         None
@@ -267,7 +280,7 @@ impl Client {
     }
 
     fn follow_log(&mut self, watch: Option<LogWatch>) {
-        let agent = watch.as_ref().and_then(|watch| self.agents_starting_with(watch.agent).into_iter().next());
+        let agent = watch.as_ref().and_then(|watch| self.requests.settings_for(&watch.agent));
         self.node_log.start(watch, agent, &self.messages);
     }
 

@@ -1,17 +1,15 @@
-//! Follows the log of one node: finds a way to its agent, and streams `/v1/agent/monitor`.
-//!
-//! Clients have no RPC port, so no agent can relay their logs. They are reached at their HTTP port, or by ssh.
+//! Follows the log of one node: streams `/v1/agent/monitor` of its own agent.
 
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::{ConnectionError, Identity, Route};
+use console_ui::connection::ConnectionError;
 use console_ui::msg::Msg;
-use console_ui::subjects::events::node_log::{Consent, Link, LogReport, LogWatch};
+use console_ui::node_agent::{Attempt, WayError};
+use console_ui::subjects::events::node_log::{Link, LogReport, LogWatch};
 use console_ui::subjects::events::state::level_word;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use shared_api::address;
 use shared_client::{Client, Settings};
 use shared_events::{Body, Event, LogEvent};
 use tokio::sync::mpsc;
@@ -20,9 +18,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::backoff::Backoff;
-use crate::discovery::settings_at_host;
 use crate::monitor::{LASTING, LineSplitter, is_own_request};
-use crate::request_error::classify;
+use crate::own_agent::{self, Found, way_error};
+use crate::request_error::{classify, explain_denial};
 use crate::{past_events, route};
 
 /// The interval at which the agent is asked whether it is alive, since a quiet log cannot be told from a dead host.
@@ -61,57 +59,31 @@ impl Follower {
         let mut backoff = Backoff::default();
         let mut rng = SmallRng::from_os_rng();
         loop {
-            let mut failures = Vec::new();
-            let through = self.through_agent().await;
-            let address = address::with_node(&self.agent.address, &self.watch.node);
-            match through {
-                Ok(client) => failures.push((address, self.follow(&client).await)),
-                Err(error) if error.is_denial() => failures.push((address, error)),
-                // Other errors are not reported, because most nodes cannot be reached through the agent in use.
-                Err(_) => {}
-            }
-            for settings in ways_to_host(&self.agent, &self.watch) {
-                let error = match self.connect(&settings).await {
-                    Ok(client) => self.follow(&client).await,
-                    Err(error) => error,
-                };
-                failures.push((settings.address, error));
-            }
+            let failures = self.follow_each_way().await;
             self.report(LogReport::Link(Link::Failed(failures))).await;
             sleep(backoff.failed(&mut rng, RETRY_PAUSE_MAX)).await;
         }
     }
 
-    /// Returns a client for the node's log, if the agent in use is the node's own or relays requests to it.
-    async fn through_agent(&self) -> Result<Client, ConnectionError> {
-        let gateway = self.agent.at(address::gateway(&self.agent.address));
-        let named = Client::new(&gateway).map_err(|error| classify(&error))?.for_node(&self.watch.node);
-        match route::sample(&named, REQUEST_TIMEOUT).await {
-            Ok(sample) => self.check(&sample.identity).map(|()| named),
-            Err(error) if error.is_denial() => Err(error),
-            Err(_) => self.connect(&gateway).await,
+    /// Follows the log until no way is left. A way may lead to the agent and not to its log, as a relay of an earlier
+    /// release does.
+    async fn follow_each_way(&self) -> Vec<Attempt> {
+        let mut target = self.watch.agent.clone();
+        let mut failures = Vec::new();
+        loop {
+            match own_agent::find(&self.agent, &target).await {
+                Ok(Found { client, address }) => {
+                    let error = self.follow(&client).await;
+                    target.ways.retain(|way| way.address != address);
+                    failures.push(Attempt { address, error });
+                }
+                Err(attempts) => return [failures, attempts].concat(),
+            }
         }
-    }
-
-    /// Returns a client for these settings, if the node's agent is the only one that answers at their address.
-    async fn connect(&self, settings: &Settings) -> Result<Client, ConnectionError> {
-        let client = Client::new(settings).map_err(|error| classify(&error))?;
-        match route::find(&client).await? {
-            (Route::Balancer(_), _) => Err(ConnectionError::Other("is a load balancer".to_owned())),
-            (_, sample) => self.check(&sample.identity).map(|()| client),
-        }
-    }
-
-    fn check(&self, Identity { node, datacenter, .. }: &Identity) -> Result<(), ConnectionError> {
-        let is_same_datacenter = self.watch.datacenter.is_empty() || *datacenter == self.watch.datacenter;
-        if *node == self.watch.node && is_same_datacenter {
-            return Ok(());
-        }
-        Err(ConnectionError::Other(format!("is the agent of {node} in {datacenter}")))
     }
 
     /// Reports the log until the agent is lost.
-    async fn follow(&self, client: &Client) -> ConnectionError {
+    async fn follow(&self, client: &Client) -> WayError {
         let past = client.get(past_events::PATH).query("level", level_word(self.watch.level)).within(REQUEST_TIMEOUT);
         if let Some(mut events) = past_events::read(past, "log").await {
             events.retain(|event| !is_about_own_request(event));
@@ -121,7 +93,7 @@ impl Follower {
         // the response arrives.
         self.report(LogReport::Link(Link::Open { address: client.address().to_owned() })).await;
         let error = tokio::select! {
-            error = self.stream(client) => error,
+            error = self.stream(client) => way_error(explain_denial(client, error)),
             error = self.until_lost(client) => error,
         };
         self.report(LogReport::Link(Link::Connecting)).await;
@@ -152,10 +124,11 @@ impl Follower {
         }
     }
 
-    async fn until_lost(&self, client: &Client) -> ConnectionError {
+    async fn until_lost(&self, client: &Client) -> WayError {
         loop {
             sleep(LIVENESS_PERIOD).await;
-            if let Err(error) = route::sample(client, REQUEST_TIMEOUT).await.and_then(|it| self.check(&it.identity)) {
+            let sample = route::sample(client, REQUEST_TIMEOUT).await.map_err(way_error);
+            if let Err(error) = sample.and_then(|it| own_agent::check(&self.watch.agent, &it.identity)) {
                 return error;
             }
         }
@@ -164,55 +137,11 @@ impl Follower {
     /// Sends a report to the main loop, and waits while its queue is full. The agent then drops lines, and logs how
     /// many.
     async fn report(&self, report: LogReport) {
-        let _ = self.messages.send(Msg::NodeLog { at: clock::now(), node: self.watch.node.clone(), report }).await;
+        let node = self.watch.agent.node.clone();
+        let _ = self.messages.send(Msg::NodeLog { at: clock::now(), node, report }).await;
     }
 }
 
-fn is_about_own_request(event: &Event) -> bool {
+pub(crate) fn is_about_own_request(event: &Event) -> bool {
     matches!(&event.body, Body::Log(LogEvent::Line { message, .. }) if is_own_request(message))
-}
-
-/// The connection settings to try for the agent on the node's host: those of the agent in use with the node's address,
-/// and then ssh. Token and ssh are used only if the operator has agreed.
-fn ways_to_host(agent: &Settings, LogWatch { host, consent, .. }: &LogWatch) -> Vec<Settings> {
-    let Some(host) = host else { return Vec::new() };
-    let alike = settings_at_host(agent, host, *consent != Consent::None).ok();
-    let adds_ssh = *consent == Consent::TokenAndSsh && !address::is_ssh(&agent.address) && alike.is_some();
-    let ssh = adds_ssh.then(|| agent.accepted_at(&address::at_host("ssh://", host)));
-    alike.into_iter().chain(ssh).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use console_ui::connection::AgentId;
-    use shared_events::Level;
-
-    use super::*;
-
-    /// Asserts the addresses that are tried, and for each whether it gets the token and an ssh login.
-    #[track_caller]
-    fn check(address: &str, host: &str, consent: Consent, expected: &[(&str, bool)]) {
-        let agent = Settings { address: address.to_owned(), token: Some("t".to_owned()), ..Settings::default() };
-        let host = Some(host.to_owned());
-        let watch = LogWatch {
-            agent: AgentId(0),
-            node: "n".into(),
-            datacenter: "dc1".into(),
-            host,
-            level: Level::Info,
-            consent,
-        };
-        let ways = ways_to_host(&agent, &watch);
-        assert_eq!(ways.iter().map(|way| (way.address.as_str(), way.is_trusted())).collect::<Vec<_>>(), expected);
-    }
-
-    #[test]
-    fn token_and_ssh_need_consent() {
-        check("127.0.0.1:8500", "10.0.0.4", Consent::None, &[("10.0.0.4:8500", false)]);
-        check("https://a:8501", "10.0.0.4", Consent::Token, &[("https://10.0.0.4:8501", true)]);
-        check("127.0.0.1:8500", "10.0.0.4", Consent::TokenAndSsh, &[("10.0.0.4:8500", true), ("ssh://10.0.0.4", true)]);
-        check("ssh://ops@a", "10.0.0.4", Consent::None, &[("ssh://ops@10.0.0.4", false)]);
-        check("ssh://ops@a", "10.0.0.4", Consent::TokenAndSsh, &[("ssh://ops@10.0.0.4", true)]);
-        check("127.0.0.1:8500", "no-address", Consent::TokenAndSsh, &[]);
-    }
 }

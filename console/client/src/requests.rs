@@ -1,4 +1,4 @@
-//! Single requests, each in a task of its own: change requests, probes of an address for a dialog, and files to save.
+//! Single requests, each in a task of its own: change requests, searches for the agents of nodes, and files to save.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -10,30 +10,33 @@ use std::time::Duration;
 use console_plan::journal::Journal;
 use console_platform::clock;
 use console_ui::actions::forecast::Change;
-use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
+use console_ui::change_request::{OpenPort, ProbedPort, Response};
 use console_ui::connection::{AgentId, ConnectionError, Destination};
 use console_ui::job::Job;
 use console_ui::lookup::Lookup;
-use console_ui::msg::{ListedServer, Msg, NodeAgent, RaftPort};
+use console_ui::model::consent::{Answer, Store};
+use console_ui::msg::{ListedServer, Msg, RaftPort};
+use console_ui::node_agent::NodeAgent;
 use console_ui::subjects::keys::plan::{Intent, PlanEvent, PlanRequest, Proposal};
 use console_ui::subjects::keys::restore::query::Query;
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use shared_api::query;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
 use shared_files::{Access, IfExists};
+use shared_i18n::t;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::agent_session::REQUEST_TIMEOUT;
-use crate::own_agent::{self, Uncertain};
 use crate::request_error::classify;
 use crate::secret::Secret;
 use crate::{
-    Contexts, check_policies, compare, discovery, jobs, lookups, permissions, plan, process, public_status, restore,
+    Contexts, check_policies, compare, consent, discovery, jobs, lookups, own_agent, permissions, plan, process,
+    public_status, restore,
 };
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
@@ -42,8 +45,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 const TASKS_MAX: usize = 16 + JOIN_ADDRESSES_MAX;
 /// Delay before a typed address is probed or a typed name is planned, so that this does not follow each letter.
 const TYPING_PAUSE: Duration = Duration::from_millis(250);
-/// The most attempts to probe an address. There are several because a login by ssh may take longer than one request.
-const PROBE_ATTEMPTS_MAX: usize = 3;
+/// The most agents that are searched for at once. Each may need a login, and a jump host admits ten at a time.
+const SEARCHES_MAX: usize = 8;
 /// The most saved files with the same name, which are told apart by a number.
 const FILES_MAX: u32 = 100;
 /// The most characters that are kept of a response's body.
@@ -57,6 +60,7 @@ pub(crate) struct RequestTasks {
     /// Searches for servers, and probes of their ports. The model starts one of each at a time.
     searches: JoinSet<()>,
     probe: Option<AbortHandle>,
+    reach: Option<AbortHandle>,
     lookup: Option<AbortHandle>,
     query: Option<AbortHandle>,
     forecast: Option<AbortHandle>,
@@ -79,6 +83,7 @@ impl RequestTasks {
             tasks: JoinSet::new(),
             searches: JoinSet::new(),
             probe: None,
+            reach: None,
             lookup: None,
             query: None,
             forecast: None,
@@ -99,6 +104,12 @@ impl RequestTasks {
     /// Lets this address have the token, whichever agent is in use.
     pub(crate) fn accept(&mut self, address: &str) {
         self.agents.iter_mut().for_each(|agent| agent.accept(address));
+    }
+
+    /// Trusts the accepted ways to a node's agent, and returns the settings with which the ways are tried.
+    pub(crate) fn settings_for(&mut self, target: &NodeAgent) -> Option<Settings> {
+        target.ways.iter().filter(|way| way.is_accepted).for_each(|way| self.accept(&way.address));
+        self.settings(target.like, None)
     }
 
     /// Replaces the token. Returns the positions and settings of the agents that get it.
@@ -281,27 +292,53 @@ impl RequestTasks {
         }));
     }
 
-    pub(crate) fn save(&mut self, name: String, text: String) {
+    pub(crate) fn save(&mut self, name: String, text: String, is_public: bool) {
+        let access = if is_public { Access::Everyone } else { Access::Owner };
         self.reap();
         let messages = self.messages.clone();
         self.tasks.spawn(async move {
-            let written = tokio::task::spawn_blocking(move || write_new_file(&name, &text)).await;
+            let written = tokio::task::spawn_blocking(move || write_new_file(&name, &text, access)).await;
             let result = written.unwrap_or_else(|error| Err(error.into()));
             let result = result.map(|path| path.display().to_string()).map_err(|error| error.to_string());
             let _ = messages.send(Msg::Saved { at: clock::now(), result }).await;
         });
     }
 
-    pub(crate) fn probe(&mut self, agent: AgentId, probe: AddressProbe) {
-        if let Some(previous) = self.probe.take() {
-            previous.abort();
+    /// Saves at once, so that the answer outlasts a console that is closed with the next key.
+    pub(crate) fn save_consent(&mut self, store: &Store, datacenter: String, answer: Answer) {
+        if let Err(error) = consent::save(store, datacenter, answer) {
+            let text = t!("your answer is not remembered: {file}: {error}", file = store.file.display(), error);
+            self.search(std::future::ready(Msg::ConfigurationFault { at: clock::now(), text }));
         }
+    }
+
+    pub(crate) fn probe(&mut self, addresses: Vec<String>) {
+        self.probe.take().inspect(AbortHandle::abort);
         self.reap();
-        let settings = self.settings(agent, None);
         let messages = self.messages.clone();
         self.probe = Some(self.tasks.spawn(async move {
-            let result = check_addresses(settings.as_ref(), &probe).await;
-            let _ = messages.send(Msg::Probed { at: clock::now(), probe, result }).await;
+            tokio::time::sleep(TYPING_PAUSE).await;
+            let ports = join_all(addresses.iter().map(|address| probe_port(address))).await;
+            let _ = messages.send(Msg::Probed { at: clock::now(), addresses, ports }).await;
+        }));
+    }
+
+    pub(crate) fn reach(&mut self, targets: Vec<NodeAgent>) {
+        self.reach.take().inspect(AbortHandle::abort);
+        self.reap();
+        let with_settings = |target: NodeAgent| Some((self.settings_for(&target)?, target));
+        let searches: Vec<_> = targets.into_iter().filter_map(with_settings).collect();
+        let messages = self.messages.clone();
+        self.reach = Some(self.tasks.spawn(async move {
+            tokio::time::sleep(TYPING_PAUSE).await;
+            let search = |(settings, target): (Settings, NodeAgent)| async move {
+                let result = own_agent::find(&settings, &target).await.map(|found| found.address);
+                Msg::Reached { at: clock::now(), target, result }
+            };
+            let mut results = stream::iter(searches).map(search).buffer_unordered(SEARCHES_MAX);
+            while let Some(msg) = results.next().await {
+                let _ = messages.send(msg).await;
+            }
         }));
     }
 
@@ -315,9 +352,8 @@ impl RequestTasks {
         }
         self.reap();
         let Some(agent) = agent else { return };
-        let Destination { agent: like, address } = &agent.destination;
-        let Some(settings) = self.settings(*like, address.as_deref()) else { return };
-        let task = check_policies::follow(settings, agent.destination.agent, agent.node.clone(), self.messages.clone());
+        let Some(settings) = self.settings_for(agent) else { return };
+        let task = check_policies::follow(settings, agent.clone(), self.messages.clone());
         self.check_policies = Some((agent.clone(), self.tasks.spawn(task)));
     }
 
@@ -339,12 +375,12 @@ enum SaveError {
 }
 
 /// Writes a new file, and returns its path. If the name is taken, a number is appended to it.
-fn write_new_file(name: &str, text: &str) -> Result<PathBuf, SaveError> {
+fn write_new_file(name: &str, text: &str, access: Access) -> Result<PathBuf, SaveError> {
     let directory = std::env::current_dir().unwrap_or_default();
     for number in 0..FILES_MAX {
         let name = if number == 0 { name.to_owned() } else { format!("{name}.{number}") };
         let path = directory.join(&name);
-        let created = shared_files::create(&path, Access::Owner, IfExists::Fail);
+        let created = shared_files::create(&path, access, IfExists::Fail);
         match created.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all())) {
             Ok(()) => return Ok(path),
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
@@ -358,7 +394,7 @@ async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeReq
     let client = match node {
         Some(node) => match own_agent::reach(settings, node).await {
             Ok((client, _)) => client,
-            Err(uncertain) => return Response::NotSent(uncertain.text(&settings.address, node)),
+            Err(error) => return Response::NotSent(error.text(&settings.address, node)),
         },
         None => match Client::new(settings) {
             Ok(client) => client,
@@ -387,37 +423,8 @@ async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeReq
     }
 }
 
-/// Probes the addresses of a dialog. Nothing is sent while an address is not trusted with the token, because an answer
-/// without the token says nothing about a request with it.
-async fn check_addresses(settings: Option<&Settings>, probe: &AddressProbe) -> ProbeResult {
-    let mut withheld = probe.recipients();
-    withheld.retain(|address| settings.is_some_and(|settings| settings.at(address).withholds_secrets()));
-    if !withheld.is_empty() {
-        return ProbeResult::Withheld(withheld.into_iter().collect());
-    }
-    if !matches!(probe, AddressProbe::Trust { .. }) {
-        tokio::time::sleep(TYPING_PAUSE).await;
-    }
-    run_probe(settings, probe).await
-}
-
-fn run_probe<'a>(settings: Option<&'a Settings>, probe: &'a AddressProbe) -> BoxFuture<'a, ProbeResult> {
-    match probe {
-        AddressProbe::Gossip { addresses } => {
-            join_all(addresses.iter().map(|address| probe_port(address))).map(ProbeResult::Ports).boxed()
-        }
-        AddressProbe::Agent { address, node } => {
-            probe_agent(settings.map(|settings| settings.at(address)), node).boxed()
-        }
-        AddressProbe::Trust { .. } => std::future::ready(ProbeResult::Trusted).boxed(),
-        AddressProbe::Each(probes) => {
-            join_all(probes.iter().map(|probe| run_probe(settings, probe))).map(ProbeResult::Each).boxed()
-        }
-    }
-}
-
 /// Whether a TCP connection to this address succeeds from here.
-async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
+async fn probe_port(address: &str) -> ProbedPort {
     let begun = clock::now();
     match timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => {
@@ -434,23 +441,5 @@ async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
             _ => ConnectionError::Unreachable(shared_go::os::error_text(&error)),
         }),
         Err(_) => Err(ConnectionError::TimedOut),
-    }
-}
-
-async fn probe_agent(settings: Option<Settings>, node: &str) -> ProbeResult {
-    let Some(settings) = settings else {
-        return ProbeResult::Unreachable(ConnectionError::Other("is not a configured agent".to_owned()));
-    };
-    let mut reached = own_agent::reach(&settings, node).await;
-    for _ in 1..PROBE_ATTEMPTS_MAX {
-        if matches!(reached, Err(Uncertain::Unreachable(ConnectionError::TimedOut))) {
-            reached = own_agent::reach(&settings, node).await;
-        }
-    }
-    match reached {
-        Ok((_, identity)) => ProbeResult::Agent(identity),
-        Err(Uncertain::OtherAgent(identity)) => ProbeResult::Agent(*identity),
-        Err(Uncertain::Proxy) => ProbeResult::Proxy,
-        Err(Uncertain::Unreachable(error)) => ProbeResult::Unreachable(error),
     }
 }

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
-use console_client::Contexts;
 use console_client::secret::Secret;
+use console_client::{Contexts, consent};
 use console_ui::alerts::AlertSettings;
 use console_ui::keymap::{commands, key_name};
 use console_ui::kind::{ObjectKind, lists};
+use console_ui::model::consent::Consents;
 use console_ui::model::mark_colors::MarkColors;
 use console_ui::model::screens::SCREENS;
 use console_ui::model::{Model, Preferences};
@@ -19,12 +20,15 @@ use console_ui::msg::Source;
 use serde::Deserialize;
 use shared_client::Settings;
 use shared_cluster::mark::Mark;
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::read_file;
 use shared_text::encoding;
 use toml::Spanned;
 
 use crate::options::with_port;
 use crate::user_commands::CommandEntry;
+
+/// The size limit of the file. Its parser takes up to five hundred times as much memory.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The default configuration with its explanations, which `console config` prints.
 pub const DEFAULTS: &str = include_str!("defaults.toml");
@@ -94,6 +98,8 @@ pub struct Context {
     pub client_key: Option<PathBuf>,
     pub tls_server_name: Option<String>,
     pub read_only: bool,
+    /// Whether members may get the token and a login by ssh. If it is unset, the console asks.
+    pub trust_members: Option<bool>,
 }
 
 impl Context {
@@ -168,7 +174,7 @@ impl Configuration {
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let is_optional = path.is_none() && !place.is_symlink();
-        let text = match read_file(&place, SETTINGS_BYTES_MAX) {
+        let text = match read_file(&place, FILE_BYTES_MAX) {
             Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
             Err(error) if error.kind() == ErrorKind::NotFound && is_optional => return Ok(Self::default()),
             Err(_) if is_optional && is_in_foreign_home(&place) => return Ok(Self::default()),
@@ -264,6 +270,18 @@ impl Configuration {
     pub fn contexts(&self) -> Contexts {
         let first_agent = |context: &Context| context.settings().given([with_port(context.addresses.first()?)]).pop();
         self.contexts.iter().filter_map(|(name, context)| Some((name.clone(), first_agent(context)?))).collect()
+    }
+
+    /// The configured and the remembered consents for the cluster of these agents.
+    pub fn consents(&self, context: Option<&str>, agents: &[Settings]) -> Consents {
+        let file = console_recording::own_directory().map(|directory| directory.with_file_name("consent.json"));
+        let store = file.map(|file| consent::store(file, context.map(str::to_owned), agents));
+        Consents {
+            configured: context.and_then(|name| self.contexts.get(name)?.trust_members),
+            answers: store.as_ref().map(consent::load).unwrap_or_default(),
+            store,
+            unsaved: None,
+        }
     }
 
     pub fn context(&self, name: &str) -> Result<&Context> {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use console_ui::change_request::Response;
 use console_ui::connection::{AgentId, Destination, Route};
 use console_ui::msg::{Effect, Msg, Source};
+use console_ui::node_agent::{NodeAgent, Purpose, Way, WayError};
 use console_ui::polled::Polled;
 use shared_cluster::change_request::ChangeRequest;
 
@@ -82,6 +83,30 @@ async fn a_leave_arrives_at_its_node_or_nowhere() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn a_search_ends_at_the_first_way_that_leads_to_its_node() {
+    let (other, _) = balancer(&NODES[..1], Agents::Direct);
+    let (tunnel, _) = balancer(&NODES[1..2], Agents::HashiCorp);
+    let (own, _) = balancer(&NODES[1..2], Agents::Direct);
+    let ways = [&other, &tunnel, &own].map(|fake| Way { address: fake.address.clone(), is_accepted: true });
+    let mut client = TestClient::new(&[&other.address]);
+    let mut search = async |purpose, datacenter: &str| {
+        let datacenter = Some(datacenter.to_owned());
+        let target = NodeAgent { like: AgentId(0), node: "srv-2".into(), datacenter, purpose, ways: ways.to_vec() };
+        client.client.perform(Effect::Reach(vec![target]));
+        let reached = |msg: &Msg| if let Msg::Reached { result, .. } = msg { Some(result.clone()) } else { None };
+        client.wait_for("the result", reached).await
+    };
+    assert_eq!(search(Purpose::Change, "dc1").await, Ok(own.address.clone()));
+    assert_eq!(search(Purpose::Read, "dc1").await, Ok(tunnel.address.clone()));
+    let attempts = search(Purpose::Change, "far").await.expect_err("the name is taken in both datacenters");
+    let errors: Vec<WayError> = attempts.into_iter().map(|attempt| attempt.error).collect();
+    assert_eq!(
+        errors,
+        [WayError::OtherAgent("srv-1".into()), WayError::Proxy, WayError::OtherAgent("srv-2.dc1".into())]
+    );
 }
 
 #[tokio::test]

@@ -37,7 +37,9 @@ const TYPING_PAUSE: Duration = Duration::from_millis(600);
 const VERB_LIMIT: Duration = Duration::from_secs(8);
 const ADDRESS_FIELD: &str = "HTTP address of its agent";
 const WITHHELD: &str = "Your token is withheld";
+const QUESTION: &str = "May the console send your token";
 const CTRL_T: &str = "\x14";
+const CTRL_X: &str = "\x18";
 const BACK_TAB: &str = "\x1b[Z";
 const LEFT: &str = "\x1b[D";
 
@@ -57,6 +59,9 @@ impl Bystanders {
         // The launcher's addresses stay below 127.100 until a process has started 254 agents.
         let network = format!("127.{}.{}", NEXT.fetch_add(1, Ordering::Relaxed), std::process::id() % 250);
         let mut cluster = Self { agent: DevAgent::start(""), members: Vec::new(), network, arrivals: Arc::default() };
+        // The members' addresses are on loopback, where the real `ssh` would reach the sshd of this machine.
+        let ssh = cluster.agent.directory.path().join("ssh");
+        std::os::unix::fs::symlink("/bin/false", ssh).expect("a link");
         for (node, byte) in MEMBERS {
             (0..=DIGITS.len()).for_each(|typed| cluster.listen(&format!("{byte}{}", &DIGITS[..typed])));
             cluster.join(node, byte);
@@ -99,11 +104,13 @@ impl Bystanders {
 
     fn launch(&self, arguments: &[&str]) -> Console {
         let directory = self.agent.directory.path();
+        let path = format!("{}:/usr/bin:/bin", directory.display());
         let environment = &[
             ("CONSUL_HTTP_ADDR", self.agent.address.as_str()),
             ("CONSUL_HTTP_TOKEN", TOKEN),
             ("HOME", directory.to_str().expect("a plain path")),
             ("EDITOR", "/bin/true"),
+            ("PATH", &path),
         ];
         Launch { arguments, environment, star_width: 1, directory }.run()
     }
@@ -112,6 +119,10 @@ impl Bystanders {
         let console = self.launch(flags);
         console.wait_for_text(SERVER);
         console
+    }
+
+    fn forget_answers(&self) {
+        let _ = std::fs::remove_file(self.agent.directory.path().join(".local/state/quorate/consent.json"));
     }
 
     /// Removes the requests that have reached a bystander with the token, and returns them labelled with `cause`.
@@ -201,11 +212,17 @@ fn check_every_command(place: &str) {
         let argument = if matches!(command.run, Run::Ask(_)) { SERVICE } else { "" };
         run(&console, format!("{} {argument}", command.name).trim_end());
         sleep(TYPING_PAUSE);
+        if console.contents().contains(QUESTION) {
+            console.wait_until_readable();
+            console.press(CTRL_X);
+            sleep(TYPING_PAUSE);
+        }
         if console.contents().contains(ADDRESS_FIELD) {
             cluster.type_address(&console, place);
             typed += 1;
         }
         drop(console);
+        cluster.forget_answers();
         leaks.extend(cluster.leaks(&format!(":{} on {place}", command.name)));
     }
     assert_none(&leaks);
@@ -274,6 +291,12 @@ fn a_typed_address_gets_the_token_only_when_it_is_accepted() {
         let console = cluster.screen(flags);
         select(&console, CLIENT);
         console.press(key);
+        // The second console remembers the refusal.
+        if key == "M" {
+            console.wait_for_text(QUESTION);
+            console.wait_until_readable();
+            console.press(CTRL_X);
+        }
         console.wait_for_text(ADDRESS_FIELD);
         sleep(TYPING_PAUSE);
         let address = cluster.type_address(&console, CLIENT);
@@ -287,34 +310,26 @@ fn a_typed_address_gets_the_token_only_when_it_is_accepted() {
 }
 
 #[test]
-fn a_deregistration_and_a_log_say_that_the_token_is_withheld() {
+fn members_get_the_token_only_after_the_consent_which_is_remembered() {
     let cluster = Bystanders::start();
-    let console = cluster.screen(&[]);
-    select(&console, SERVICE);
-    console.press("X");
-    console.wait_for_text(&format!("{WITHHELD}. ctrl-t sends it to {}", cluster.address("1")));
-    console.wait_for_text("to confirm");
-    console.press(SERVICE);
-    console.wait_for_text(&format!("to confirm:  {SERVICE}"));
-    console.wait_until_readable();
-    console.wait_for_text("Deregister (locked)");
-    let log = cluster.screen(&[]);
-    select(&log, CLIENT);
-    log.press("f");
-    log.wait_for_text("answers 403: the token was withheld");
-    assert_none(&cluster.leaks("before the acceptance"));
-    console.wait_until_readable();
-    console.press(CTRL_T);
-    console.wait_for_text("Deregister  enter");
-    console.wait_until_readable();
-    console.press("\r");
-    // The accepted address also gets the token with the reads of the node's check policies.
-    let has_arrived = |path: &str| cluster.leaks("").iter().any(|arrival| arrival.contains(path));
-    eventually("the deregistration sends the token", || has_arrived("GET /v1/agent/self"));
-    drop(console);
-    cluster.leaks("the first console");
-    log.press("D");
-    eventually("D sends the token", || has_arrived("GET /v1/agent/self"));
+    let has_arrived = || cluster.leaks("").iter().any(|arrival| arrival.contains("GET /v1/agent/self"));
+    let open = |place, key| {
+        let console = cluster.screen(&[]);
+        select(&console, place);
+        console.press(key);
+        console
+    };
+    let consoles = [open(SERVICE, "X"), open(CLIENT, "f"), open(CLIENT, "v")];
+    consoles.iter().for_each(|console| console.wait_for_text(QUESTION));
+    assert_none(&cluster.leaks("before the consent"));
+    consoles[0].wait_until_readable();
+    consoles[0].press(CTRL_T);
+    eventually("the deregistration sends the token", has_arrived);
+    consoles[0].wait_for_text("the token lacks");
+    drop(consoles);
+    cluster.leaks("the first consoles");
+    let _later = open(CLIENT, "f");
+    eventually("the log sends the token", has_arrived);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! The client's requests to the catalog: which services it watches, and which it only counts.
 
-use console_ui::connection::{AgentId, Destination};
-use console_ui::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, Source};
+use console_ui::connection::AgentId;
+use console_ui::msg::{CatalogWatch, Effect, Msg, PollError, Source};
+use console_ui::node_agent::{NodeAgent, Purpose, Way};
 use console_ui::polled::Polled;
 
-use crate::fake_agent::{FakeAgent, Reply, TestClient, event, json, status};
+use crate::fake_agent::{FakeAgent, Reply, TestClient, agent_self, event, json, status};
 
 const STREAM: &str = ": hello\n\n";
 
@@ -93,6 +94,7 @@ async fn check_policies_are_read_from_the_nodes_own_agent() {
     });
     // The agent of the node "one".
     let own_agent = FakeAgent::new(|request| match request.path() {
+        "/v1/agent/self" => agent_self("one", "1", &request.host),
         "/v1/agent/events" => {
             let check = |id: &str, more: &str| {
                 format!(
@@ -112,8 +114,10 @@ async fn check_policies_are_read_from_the_nodes_own_agent() {
     });
     let mut client = TestClient::new(&[&active.address]);
     let watch_of = |node: &str| {
-        let destination = Destination { agent: AgentId(0), address: Some(own_agent.address.clone()) };
-        CatalogWatch { agent: Some(NodeAgent { node: node.to_owned(), destination }), ..CatalogWatch::default() }
+        let ways = vec![Way { address: own_agent.address.clone(), is_accepted: false }];
+        let agent =
+            NodeAgent { like: AgentId(0), node: node.to_owned(), datacenter: None, purpose: Purpose::Read, ways };
+        CatalogWatch { agent: Some(Box::new(agent)), ..CatalogWatch::default() }
     };
     client.client.perform(Effect::Watch(watch_of("one")));
     let policies = |msg: &Msg| match msg {

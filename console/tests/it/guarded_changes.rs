@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use console_client::jobs::{self, forecast};
 use console_client::plan::job;
 use console_fixture::{self as fixture, Scenario, answer, assert_hides, assert_shows, listed, t};
-use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::kind::ObjectKind;
 use console_ui::msg::{Effect, Msg};
 use console_ui::polled::Polled;
@@ -110,9 +109,7 @@ impl Operator {
                     let event = runtime.block_on(job::run(&settings, &proposal, &mut |_| ControlFlow::Continue(())));
                     update(&mut self.scenario.model, Msg::Plan { at: t(NOW_MS), event });
                 }
-                Effect::Probe { probe: probe @ AddressProbe::Trust { .. }, .. } => {
-                    self.scenario.send(Msg::Probed { at: t(NOW_MS), probe, result: ProbeResult::Trusted });
-                }
+                Effect::Reach(_) => self.scenario.reach(NOW_MS, |_| Ok(settings.address.clone())),
                 Effect::Edit { text, .. } => self.editor = text,
                 _ => continue,
             }

@@ -14,6 +14,7 @@ pub mod kind;
 pub mod lookup;
 pub mod model;
 pub mod msg;
+pub mod node_agent;
 pub mod polled;
 pub mod subjects;
 pub mod text_field;

@@ -487,6 +487,7 @@ fn run_screen(options: &Options) -> Result<ExitCode> {
         let mut launch = Launch { fault: fault.take(), ..Launch::new(agents.clone(), options, &configuration) };
         launch.read_only |= is_read_only;
         launch.preferences.context.clone_from(&context);
+        launch.preferences.consents = configuration.consents(context.as_deref(), &agents);
         launch.recording = replay::beside(options);
         launch.backup.clone_from(&backup);
         let closed = visited.run(launch, None)?;

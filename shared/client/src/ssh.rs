@@ -3,7 +3,6 @@
 //! A process has one tunnel for each destination. Its local end is a Unix socket in a private directory, so that other
 //! users of this machine cannot reach the agent. A request starts `ssh` again if it has ended.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -17,9 +16,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{Error, Failure};
 
-/// The most tunnels of one process: far above the servers of a datacenter, plus the nodes that an operator changes in a
-/// session.
+/// The most tunnels of one process: far above the servers of a datacenter.
 const TUNNELS_MAX: usize = 256;
+/// The most tunnels that stay open although no client uses them, which spares the next action on their hosts a login.
+const IDLE_MAX: usize = 32;
 const POLL_PERIOD: Duration = Duration::from_millis(10);
 /// After `ssh` has failed, requests get its error for this long before it is started again, because hosts ban clients
 /// with many failed logins.
@@ -35,10 +35,11 @@ const JUMP_FAILED: &str = "UNKNOWN port 65535";
 /// Lines in the log of `ssh` that are only the consequence of an earlier line, which has the cause.
 const CONSEQUENCES: [&str; 3] = [JUMP_FAILED, "kex_exchange_identification", "stdio forwarding failed"];
 
-static TUNNELS: Mutex<BTreeMap<Destination, Arc<Tunnel>>> = Mutex::new(BTreeMap::new());
+/// The tunnel that was asked for last is at the end.
+static TUNNELS: Mutex<Vec<Arc<Tunnel>>> = Mutex::new(Vec::new());
 
 /// `ssh://[USER@]HOST[:PORT][/https][/PORT]`
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Destination {
     user: Option<String>,
     host: String,
@@ -108,19 +109,41 @@ impl Processes {
     }
 }
 
+impl Drop for Processes {
+    fn drop(&mut self) {
+        if let Some(mut ssh) = self.ssh.take() {
+            let _ = ssh.kill();
+            let _ = ssh.wait();
+        }
+        let _ = self.set_ssh(None);
+        // Waiting closes the watchdog's input, upon which it removes the directory.
+        let _ = self.watchdog.wait();
+    }
+}
+
 impl Tunnel {
     /// Returns the tunnel to a destination, and creates it if necessary. `ssh` is not started yet.
     pub(super) fn to(destination: Destination) -> Result<Arc<Self>, Error> {
         let mut tunnels = TUNNELS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(tunnel) = tunnels.get(&destination) {
-            return Ok(tunnel.clone());
+        if let Some(at) = tunnels.iter().position(|tunnel| tunnel.destination == destination) {
+            let tunnel = tunnels.remove(at);
+            tunnels.push(tunnel.clone());
+            return Ok(tunnel);
+        }
+        let is_idle = |tunnel: &Arc<Self>| Arc::strong_count(tunnel) == 1;
+        if tunnels.iter().filter(|tunnel| is_idle(tunnel)).count() > IDLE_MAX
+            && let Some(oldest) = tunnels.iter().position(is_idle)
+        {
+            tunnels.remove(oldest);
         }
         if tunnels.len() >= TUNNELS_MAX {
             return Err(Error::Settings(format!("{TUNNELS_MAX} ssh tunnels are open: start this program again")));
         }
         let tunnel = Self::prepare(destination.clone())
             .map_err(|error| Error::Settings(format!("prepare the ssh tunnel to {}: {error}", destination.host)))?;
-        Ok(tunnels.entry(destination).or_insert(Arc::new(tunnel)).clone())
+        let tunnel = Arc::new(tunnel);
+        tunnels.push(tunnel.clone());
+        Ok(tunnel)
     }
 
     #[cfg(unix)]
@@ -188,7 +211,7 @@ impl Tunnel {
             return Ok(());
         }
         let mut processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner);
-        if processes.started.is_some_and(|at| at.elapsed() < RESTART_PAUSE) {
+        if prompts == Prompts::Refused && processes.started.is_some_and(|at| at.elapsed() < RESTART_PAUSE) {
             return Ok(());
         }
         // The socket of the previous `ssh` is removed, since its presence would be taken for a successful login.
@@ -306,6 +329,19 @@ mod tests {
             let error = Destination::parse(address, false).expect_err(address).to_string();
             assert!(error.starts_with(&format!("invalid {part} in")), "{address}: {error}");
         }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn idle_tunnels_make_room_and_those_in_use_stay() {
+        let to = |number| Tunnel::to(Destination::parse(&format!("ssh://h{number}"), false).expect("an address"));
+        let in_use = to(0).expect("a tunnel");
+        let idle = to(1).expect("a tunnel").directory.clone();
+        for number in 2..IDLE_MAX + 4 {
+            to(number).expect("a tunnel");
+        }
+        assert!(in_use.directory.exists());
+        assert!(!idle.exists());
     }
 
     #[test]

@@ -189,7 +189,7 @@ async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -
     let InstanceAt { node, id, agent } = instance;
     if let Some(address) = agent {
         let reached = own_agent::reach(&settings.at(address), node).await;
-        let (own, _) = reached.map_err(|uncertain| JobError::Refused(uncertain.text(address, node)))?;
+        let (own, _) = reached.map_err(|error| JobError::Refused(error.text(address, node)))?;
         let services: Value = own.get("/v1/agent/services").within(super::REQUEST_TIMEOUT).json().await?;
         if services.get(id).is_some() {
             own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;

@@ -42,7 +42,7 @@ pub(super) async fn write(
         (Some(address), _) => {
             let node = text_of(document, "Node");
             let reached = own_agent::reach(&settings.at(address), node).await;
-            let (own, _) = reached.map_err(|uncertain| JobError::Refused(uncertain.text(address, node)))?;
+            let (own, _) = reached.map_err(|error| JobError::Refused(error.text(address, node)))?;
             objects::register_at_agent(client, &own, replaces, document).await?
         }
         (None, Some((id, index))) => objects::replace(client, *object, id, index, document).await?,

@@ -7,9 +7,8 @@ use shared_cluster::wording::names;
 use shared_i18n::t;
 
 use super::forecast::Change;
-use super::own_agent::{ADDRESS, OwnAgent};
+use super::own_agent::OwnAgent;
 use super::{AnyAction, DialogAction, Opening, Plan, Refusal, Stakes, Title};
-use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::text_field::TextField;
@@ -20,11 +19,6 @@ pub(crate) const PARTS_MAX: usize = 32;
 
 /// An action whose subject is a node, and of which several can be confirmed together.
 pub(crate) trait BatchPart: DialogAction + Clone + Into<AnyAction> {
-    /// The agent that must receive this part's request, or `None` if any agent will do.
-    fn own_agent(&self) -> Option<&OwnAgent> {
-        None
-    }
-
     /// The effect of this part on the quorum, if it removes a server.
     fn impact(&self, _model: &Model) -> Option<QuorumImpact> {
         None
@@ -85,9 +79,9 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         self.parts[0].button()
     }
 
-    /// The common fields. The address and the choice of a scope are left out, because they belong to a single part.
+    /// The common fields. The choice of a scope is left out, because it belongs to a single part.
     fn fields(&self) -> Vec<Field> {
-        self.parts[0].fields().into_iter().filter(|field| ![ADDRESS, Field::Choice].contains(field)).collect()
+        self.parts[0].fields().into_iter().filter(|field| *field != Field::Choice).collect()
     }
 
     fn text_field(&mut self, field: Field) -> Option<&mut TextField> {
@@ -98,15 +92,12 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         self.parts[0].next_choice(model);
     }
 
-    fn probe(&self) -> Option<AddressProbe> {
-        self.parts.iter().map(DialogAction::probe).collect::<Option<_>>().map(AddressProbe::Each)
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        self.parts.iter().flat_map(DialogAction::own_agents).collect()
     }
 
-    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
-        let Some(ProbeResult::Each(results)) = result else { return };
-        for (part, result) in self.parts.iter_mut().zip(results) {
-            part.set_probe_result(Some(result));
-        }
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        self.parts.iter_mut().flat_map(DialogAction::own_agents_mut).collect()
     }
 
     fn has_target(&self) -> bool {
@@ -144,10 +135,6 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         }
         body.evidence.push(vec![view.faint(t!("One after the other, until one fails:"))]);
         body.evidence.extend(self.parts.iter().flat_map(|part| part_lines(view, part)));
-        if self.parts.iter().filter_map(BatchPart::own_agent).any(OwnAgent::is_refuted) {
-            let text = t!("Each node's own agent must answer: start with --addr ssh://HOST, or run these commands.");
-            body.evidence.extend(view.marked(Mark::Quiet, text));
-        }
         body
     }
 
@@ -181,8 +168,8 @@ fn part_lines(view: &DialogView<'_>, part: &impl BatchPart) -> Vec<Line> {
         return view.marked(Mark::Failed, &why);
     }
     let label = part.label();
-    match part.own_agent().map(|agent| agent.summary(view)) {
-        Some((mark, text)) => view.marked(mark, &format!("{label}: {text}")),
+    match part.own_agents().first() {
+        Some(agent) => agent.labelled_lines(view, &label),
         None => view.marked(Mark::Quiet, &format!("{label}{}", part.title(view.model()).rest)),
     }
 }

@@ -5,23 +5,24 @@ use shared_cluster::impact::QuorumImpact;
 use shared_cluster::operation::{self, LOSE_QUORUM, OperationKind, Target};
 use shared_events::Pool;
 
-use super::DialogAction;
 use super::forecast::Forecast;
+use super::{DialogAction, distinct_part};
 use crate::model::Model;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Confirmation {
     /// The operator presses the key `y`, because the effect is small.
     Key,
-    /// The operator must type these words in full, because the effect is grave.
+    /// The operator must type these words, because the effect is grave.
     Words(String),
 }
 
 impl Confirmation {
     pub(crate) fn of(model: &Model, action: &dyn DialogAction) -> Self {
         let forecast = action.change(model).and_then(|change| model.forecast_of(&change));
-        let Stakes { name, is_grave, .. } = action.stakes(model);
-        if is_grave || forecast.is_some_and(Forecast::is_severe) { Self::Words(name) } else { Self::Key }
+        let stakes = action.stakes(model);
+        let needs_words = stakes.is_grave || forecast.is_some_and(Forecast::is_severe);
+        if needs_words { Self::Words(stakes.words(model)) } else { Self::Key }
     }
 
     pub(crate) fn loses_quorum(&self) -> bool {
@@ -37,15 +38,41 @@ impl Confirmation {
 /// The effect of an action, as far as it is known without a forecast.
 pub(crate) struct Stakes {
     /// The name or count that the operator types if the effect is grave, or its forecast severe.
-    name: String,
+    pub(crate) name: String,
+    /// Set if a part of the name that no other object of this kind has is enough.
+    among: Option<Among>,
     pub(crate) is_grave: bool,
     /// A count that also confirms the action when it is typed, whichever form the dialog asks for.
     pub(crate) count: Option<String>,
 }
 
+#[derive(Clone, Copy)]
+enum Among {
+    Nodes,
+    Services,
+}
+
 impl Stakes {
     pub(crate) fn named(name: impl Into<String>) -> Self {
-        Self { name: name.into(), is_grave: false, count: None }
+        Self { name: name.into(), among: None, is_grave: false, count: None }
+    }
+
+    pub(crate) fn of_node(name: &str) -> Self {
+        Self { among: Some(Among::Nodes), ..Self::named(name) }
+    }
+
+    pub(crate) fn of_service(name: &str) -> Self {
+        Self { among: Some(Among::Services), ..Self::named(name) }
+    }
+
+    /// The text that the dialog asks for.
+    fn words(&self, model: &Model) -> String {
+        let names: Vec<&str> = match self.among {
+            None => return self.name.clone(),
+            Some(Among::Nodes) => model.cluster.members.lan().map(|member| member.state.name.as_str()).collect(),
+            Some(Among::Services) => model.cluster.services.names().collect(),
+        };
+        distinct_part::of(&self.name, &names).to_owned()
     }
 
     /// Also accepts this count as the typed confirmation. Release 0.4.0 asked for the count of the lost keys, and that
@@ -63,8 +90,9 @@ impl Stakes {
         let is_server = model.cluster.members.find(Pool::Lan, name).is_some_and(|member| member.is_server());
         let target = Target { name, is_server, impact, has_leader: model.cluster.raft.has_leader() };
         match operation::Confirmation::required(kind, target) {
-            operation::Confirmation::Words(words) => Self::named(words).grave_if(true),
-            operation::Confirmation::Enter | operation::Confirmation::Yes => Self::named(name),
+            operation::Confirmation::Words(words) if words == LOSE_QUORUM => Self::named(words).grave_if(true),
+            operation::Confirmation::Words(_) => Self::of_node(name).grave_if(true),
+            operation::Confirmation::Enter | operation::Confirmation::Yes => Self::of_node(name),
         }
     }
 }

@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod cluster;
 mod confirmation;
+mod distinct_part;
 pub(crate) mod document;
 pub mod forecast;
 pub(crate) mod marks;
@@ -22,12 +23,13 @@ pub(crate) use confirmation::Stakes;
 use document::Document;
 use forecast::Change;
 pub(crate) use marks::Marks;
+use own_agent::OwnAgent;
 use progress::expire;
 pub(crate) use refusal::Refusal;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::operation::{OperationKind, Task};
 
-use crate::change_request::{AddressProbe, ProbeResult};
+use crate::change_request::ProbedPort;
 use crate::connection::Destination;
 use crate::job::Job;
 use crate::model::Model;
@@ -293,12 +295,21 @@ pub(crate) trait DialogAction {
     /// Takes the text from the editor.
     fn set_document(&mut self, _model: &mut Model, _text: String) {}
 
-    /// The probe that checks the entered address. The dialog sends it whenever it changes.
-    fn probe(&self) -> Option<AddressProbe> {
-        None
+    /// The agents that must receive the action's requests. The dialog finds them, and stays locked until it has.
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        Vec::new()
     }
 
-    fn set_probe_result(&mut self, _result: Option<ProbeResult>) {}
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        Vec::new()
+    }
+
+    /// The entered addresses whose ports the dialog probes whenever they change.
+    fn probe(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn set_probed_ports(&mut self, _ports: Vec<ProbedPort>) {}
 
     /// Whether the input names a valid target.
     fn has_target(&self) -> bool {

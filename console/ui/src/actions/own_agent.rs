@@ -1,166 +1,201 @@
-//! The way to a node's own agent, for requests that affect the agent that receives them.
+//! A dialog's search for a node's own agent, for requests that affect the agent that receives them.
 
 use shared_api::address::{self, ADDRESS_DEFAULT};
 use shared_cluster::change_request::{ChangeRequest, quoted};
 use shared_cluster::mark::Mark;
 use shared_cluster::shell::Shell;
-use shared_events::Pool;
 use shared_i18n::t;
 
 use super::{Delivery, Plan};
-use crate::change_request::{AddressProbe, ProbeResult, proxy_refusal};
-use crate::connection::{AgentKind, Destination, Identity, Route};
+use crate::connection::{AgentKind, Destination, Route};
 use crate::model::Model;
 use crate::model::dialog::Field;
+use crate::node_agent::{self, Attempt, NodeAgent, Purpose, Reached, Way};
 use crate::text_field::TextField;
+use crate::update::reach::{self, Offer};
 use crate::view::dialog::{DialogView, Line};
 
-pub(crate) const ADDRESS: Field = Field::Text("address");
+pub(crate) const ADDRESS: Field = Field::Text("HTTP address");
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct OwnAgent {
-    pub(crate) node: String,
-    datacenter: Option<String>,
-    /// The HTTP address of the node's agent, which the operator can edit.
-    pub(crate) address: TextField,
-    pub(crate) probe_result: Option<ProbeResult>,
+    target: NodeAgent,
+    search: Search,
+    /// The field for another address. It appears when no way has worked.
+    field: Option<AddressField>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Search {
+    Due,
+    Running,
+    Ended(Reached),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct AddressField {
+    input: TextField,
+    /// The text of `input` when the last search began or ended.
+    tried: String,
+    /// Whether the operator has changed the text, which then replaces the console's own ways.
+    is_typed: bool,
 }
 
 impl OwnAgent {
-    pub(crate) fn of(model: &Model, node: String) -> Self {
-        let (address, identity) = node_agent_address(model, &node);
-        Self {
-            node,
-            datacenter: model.cluster.datacenter.clone(),
-            address: TextField::short(address),
-            probe_result: identity.map(ProbeResult::Agent),
+    pub(crate) fn of(model: &Model, node: &str) -> Self {
+        let certain = node_agent::connected(model, node).filter(|it| it.route == Route::Direct && it.gets_token());
+        let search = certain.map_or(Search::Due, |agent| Search::Ended(Ok(agent.address.clone())));
+        Self { target: NodeAgent::of(model, node, Purpose::Change), search, field: None }
+    }
+
+    pub(crate) fn node(&self) -> &str {
+        &self.target.node
+    }
+
+    /// The address at which the node's agent has answered.
+    pub(crate) fn address(&self) -> Option<&str> {
+        if let Search::Ended(Ok(address)) = &self.search { Some(address) } else { None }
+    }
+
+    pub(crate) fn is_due(&self) -> bool {
+        self.search == Search::Due
+    }
+
+    /// Returns the agent to search for, unless its search has ended.
+    pub(crate) fn begin_search(&mut self) -> Option<NodeAgent> {
+        if matches!(self.search, Search::Ended(_)) {
+            return None;
+        }
+        self.search = Search::Running;
+        Some(self.target.clone())
+    }
+
+    pub(crate) fn target(&self) -> &NodeAgent {
+        &self.target
+    }
+
+    pub(crate) fn set_result(&mut self, model: &Model, result: Reached) {
+        if let Err(attempts) = &result
+            && self.field.is_none()
+            && reach::question(model, attempts).is_none()
+        {
+            let suggested = attempts.iter().find(|attempt| attempt.is_withheld()).or(attempts.last());
+            let tried = suggested.map(|attempt| attempt.address.clone()).unwrap_or_default();
+            self.field = Some(AddressField { input: TextField::short(tried.clone()), tried, is_typed: false });
+        }
+        if result.is_ok() && !self.is_typed() {
+            self.field = None;
+        }
+        self.search = Search::Ended(result);
+    }
+
+    pub(crate) fn retry(&mut self) {
+        if self.address().is_none() {
+            self.search = Search::Due;
         }
     }
 
-    /// Whether the probe has shown that the address belongs to the selected node.
-    pub(crate) fn is_verified(&self) -> bool {
-        let Some(ProbeResult::Agent(found)) = &self.probe_result else { return false };
-        found.node == self.node && self.datacenter.as_ref().is_none_or(|datacenter| *datacenter == found.datacenter)
+    pub(crate) fn has_field(&self) -> bool {
+        self.field.is_some()
     }
 
-    pub(crate) fn is_refuted(&self) -> bool {
-        self.probe_result.is_some() && !self.is_verified()
+    pub(crate) fn is_typed(&self) -> bool {
+        self.field.as_ref().is_some_and(|field| field.is_typed)
     }
 
-    /// The result of the address probe in one line, for a dialog that lists several nodes.
-    pub(crate) fn summary(&self, view: &DialogView<'_>) -> (Mark, String) {
-        let address = self.address.value();
-        match &self.probe_result {
-            _ if self.is_verified() => (Mark::Good, t!("its agent answers at {address}", address)),
-            None if view.withholds_token() => (Mark::Unknown, t!("{address} is not checked yet", address)),
-            None => (Mark::Unknown, t!("checking {full} ...", full = address)),
-            Some(ProbeResult::Unreachable(error)) => (Mark::Failed, format!("{address} {}", error.text())),
-            Some(ProbeResult::Proxy) => (Mark::Failed, proxy_refusal(&self.node)),
-            Some(_) => (Mark::Failed, t!("{address} is not the agent of {node}", address, node = self.node)),
+    pub(crate) fn field_mut(&mut self) -> Option<&mut TextField> {
+        Some(&mut self.field.as_mut()?.input)
+    }
+
+    /// Searches at the typed address if that has changed. No consent covers it, because each unfinished address is
+    /// another host's.
+    pub(crate) fn follow_field(&mut self) {
+        if let Some(field) = self.field.as_mut().filter(|field| field.input.value() != field.tried) {
+            field.is_typed = true;
+            self.search_at_field(false);
         }
     }
 
-    pub(crate) fn probe(&self) -> Option<AddressProbe> {
-        let address = self.address.value();
-        (!address.is_empty()).then(|| AddressProbe::Agent { address: address.to_owned(), node: self.node.clone() })
+    /// Allows the token and a login at the address in the field.
+    pub(crate) fn accept(&mut self) {
+        self.search_at_field(true);
     }
 
-    pub(crate) fn plan(&self, model: &Model, request: ChangeRequest) -> Plan {
-        let address = Some(self.address.value().to_owned()).filter(|address| *address != agent_address(model));
+    fn search_at_field(&mut self, is_accepted: bool) {
+        let Some(field) = &mut self.field else { return };
+        field.input.value().clone_into(&mut field.tried);
+        let way = Way { address: field.tried.clone(), is_accepted };
+        self.target.ways = Vec::from_iter((!way.address.is_empty()).then_some(way));
+        self.search = Search::Due;
+    }
+
+    /// `shows_field` is unset in a dialog with several agents.
+    pub(crate) fn offer(&self, model: &Model, shows_field: bool) -> Option<Offer> {
+        let attempts = self.attempts();
+        let Some(field) = &self.field else { return reach::question(model, attempts) };
+        let is_withheld = attempts.iter().any(|attempt| attempt.is_withheld() && attempt.address == field.tried);
+        if is_withheld && shows_field { Some(Offer::Accept(field.tried.clone())) } else { reach::login(attempts) }
+    }
+
+    fn attempts(&self) -> &[Attempt] {
+        if let Search::Ended(Err(attempts)) = &self.search { attempts } else { &[] }
+    }
+
+    pub(crate) fn plan(&self, model: &Model, requests: Vec<ChangeRequest>) -> Option<Plan> {
+        let address = Some(self.address()?.to_owned()).filter(|address| address != agent_address(model));
         let to = Destination { agent: model.cluster.active, address };
-        Plan::Send(Delivery { to, node: Some(self.node.clone()), requests: vec![request] })
+        Some(Plan::Send(Delivery { to, node: Some(self.node().to_owned()), requests }))
     }
 
-    pub(crate) fn command(&self, model: &Model, request: &ChangeRequest) -> Option<String> {
-        command_at(model, &self.node, self.address.value(), self.is_refuted(), |shell| request.shell(shell))
+    /// The shell command for the node's own agent. Unlike the dialog, a command cannot check who answers, so it names
+    /// an address only if that cannot lead to another agent. Otherwise it runs on the node's host.
+    pub(crate) fn command(&self, model: &Model, command: impl Fn(Shell<'_>) -> Option<String>) -> Option<String> {
+        let shell = |address: &str| command(Shell { program: model.cluster.program(), address });
+        let Some(address) = self.address() else {
+            let host = node_agent::host(model, self.node()).unwrap_or("HOST");
+            let remote = shell(ADDRESS_DEFAULT)?;
+            if !model.cluster.has_access_control() {
+                return Some(format!("ssh {host} {}", quoted(&remote)));
+            }
+            // The token travels by standard input, because other users can read the arguments of a process.
+            let remote = quoted(&format!("CONSUL_HTTP_TOKEN=$(cat) {remote}"));
+            return Some(format!("printenv CONSUL_HTTP_TOKEN | ssh {host} {remote}"));
+        };
+        let is_indirect = model.cluster.agents.iter().any(|it| it.address == address && it.route != Route::Direct);
+        let may_be_proxy = is_indirect || (self.is_typed() && !address::is_ssh(address));
+        let takes_node_names = model.cluster.agent()?.kind == Some(AgentKind::Quorate);
+        if may_be_proxy && takes_node_names { shell(&address::with_node(address, self.node())) } else { shell(address) }
     }
 
-    /// The dialog's lines with the address of the node's own agent, and whether that agent answers there. No other
-    /// agent can make the change.
-    ///
-    /// `consequence` is appended if another agent answers, and `alternative` if none does.
-    pub(crate) fn lines(&self, view: &DialogView<'_>, consequence: &str, alternative: &str) -> Vec<Line> {
-        let node = &self.node;
-        let address = self.address.value();
-        let mut lines = vec![view.field(t!("HTTP address of its agent"), &self.address, ADDRESS)];
-        lines.extend(match &self.probe_result {
-            None if view.withholds_token() => view.marked(Mark::Unknown, &t!("{address} is not checked yet", address)),
-            None => vec![vec![view.faint(t!("  checking which agent answers ..."))]],
-            Some(ProbeResult::Agent(_)) if self.is_verified() => {
-                view.marked(Mark::Good, &t!("{node}'s own agent answers", node))
-            }
-            Some(ProbeResult::Agent(found)) => {
-                let found =
-                    if found.node == *node { format!("{node}.{}", found.datacenter) } else { found.node.clone() };
-                let text = t!(
-                    "{found} answers, not {node}{consequence}. Enter the address of {node}'s agent",
-                    found,
-                    node,
-                    consequence
-                );
-                view.marked(Mark::Failed, &text)
-            }
-            Some(ProbeResult::Unreachable(error)) => {
-                let text = t!(
-                    "{address} {error}. Enter another address (tab){alternative}",
-                    address,
-                    error = error.text(),
-                    alternative
-                );
-                view.marked(Mark::Failed, &text)
-            }
-            Some(ProbeResult::Proxy) => view.marked(Mark::Failed, &proxy_refusal(node)),
-            Some(ProbeResult::Ports(_) | ProbeResult::Each(_) | ProbeResult::Withheld(_) | ProbeResult::Trusted) => {
-                Vec::new()
-            }
-        });
-        lines
+    /// The state of the search, and the address field if there is one.
+    pub(crate) fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let field = self.field.iter().map(|field| view.field(t!("HTTP address of its agent"), &field.input, ADDRESS));
+        field.chain(self.state().iter().flat_map(|(mark, text)| view.marked(*mark, text))).collect()
     }
-}
 
-/// The shell command for a node's own agent. Unlike the dialog, the command cannot check who answers, so it names an
-/// address only if that cannot lead to another agent.
-pub(crate) fn command_at(
-    model: &Model,
-    node: &str,
-    given: &str,
-    is_refuted: bool,
-    command: impl Fn(Shell<'_>) -> Option<String>,
-) -> Option<String> {
-    let shell = |address: &str| command(Shell { program: model.cluster.program(), address });
-    let host = model.cluster.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
-    let is_usable = !is_refuted && !address::is_ssh(given);
-    match model.cluster.agents.iter().find(|agent| agent.address == given) {
-        Some(agent) if is_usable && agent.route == Route::Direct => shell(given),
-        Some(agent) if is_usable && agent.kind == Some(AgentKind::Quorate) => shell(&address::with_node(given, node)),
-        None if is_usable && given == node_agent_address(model, node).0 => shell(given),
-        _ => Some(format!("ssh {} {}", quoted(host), quoted(&shell(ADDRESS_DEFAULT)?))),
+    /// The state of the search, in a dialog that lists several targets by their labels.
+    pub(crate) fn labelled_lines(&self, view: &DialogView<'_>, label: &str) -> Vec<Line> {
+        self.state().iter().flat_map(|(mark, text)| view.marked(*mark, &format!("{label}: {text}"))).collect()
+    }
+
+    fn state(&self) -> Vec<(Mark, String)> {
+        let node = self.node();
+        if let Some(address) = self.address() {
+            return vec![(Mark::Good, t!("its own agent answers at {address}", address))];
+        }
+        if !matches!(self.search, Search::Ended(_)) {
+            return vec![(Mark::Unknown, t!("looking for its own agent ...").to_owned())];
+        }
+        let tried = self.attempts().iter().filter(|attempt| !attempt.is_withheld());
+        let mut state: Vec<_> = tried.map(|it| (Mark::Failed, it.error.text(&it.address, node))).collect();
+        if state.is_empty() {
+            state.push((Mark::Unknown, t!("its own agent is not asked without your consent").to_owned()));
+        }
+        state
     }
 }
 
 /// HTTP address of the active agent, as entered.
 pub(crate) fn agent_address(model: &Model) -> &str {
     model.cluster.agent().map_or("", |agent| agent.address.as_str())
-}
-
-/// The expected HTTP address of a node's agent: that of a connected agent or of a balancer in front of it, or else the
-/// node's address with the port of the active agent. The identity is returned too if the agent is known to listen there
-/// itself, and gets the token.
-pub(crate) fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity>) {
-    let own = model.cluster.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
-    if let Some(agent) = own.min_by_key(|agent| agent.route != Route::Direct) {
-        let needs_probe = agent.route != Route::Direct || !agent.gets_token();
-        return (agent.address.clone(), if needs_probe { None } else { agent.identity.clone() });
-    }
-    let member = model.cluster.members.find(Pool::Lan, node);
-    let is_server = |node: &str| model.cluster.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());
-    // A balancer that leads to one server is assumed to lead to all, because the samples may have missed some.
-    let is_like = |other: &String| other == node || (is_server(other) && is_server(node));
-    if let Some(Route::Balancer(nodes)) = model.cluster.agent().map(|agent| &agent.route)
-        && nodes.iter().any(is_like)
-    {
-        return (agent_address(model).to_owned(), None);
-    }
-    let host = member.map(|member| member.state.address.as_str()).unwrap_or_default();
-    (address::at_host(agent_address(model), host), None)
 }

@@ -14,8 +14,6 @@ pub(crate) enum Refusal {
     NoCluster,
     #[error("{}", t!("this needs an agent of that datacenter: give its address with --addr"))]
     OtherDatacenter,
-    #[error("{}", t!("a proxy may send the join to any agent: use a node's own address or ssh://"))]
-    JoinThroughProxy,
     #[error("{}", t!("this action takes a single row: unmark the rows with m"))]
     Marked,
     #[error("{}", t!("at most {count} rows can be changed at once", count = PARTS_MAX))]

@@ -23,6 +23,7 @@ use crate::model::{Model, Preferences};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
 use crate::subjects::raft::recovery;
 use crate::text_field::Edit;
+use crate::update::reach;
 
 pub use key_set::KeySet;
 pub use table::{Binding, Group, TABLE, Valid};
@@ -160,6 +161,9 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         return action.filter(|action| is_visible || matches!(action, Action::Back | Action::Close | Action::Suspend));
     }
     match (model.place.overlay, key.code, modifiers) {
+        (Overlay::None, KeyCode::Char('t' | 'x'), CONTROL) if reach::offer(model).is_some() => {
+            return dialog_key(key.code, modifiers);
+        }
         (Overlay::Columns, KeyCode::Char(' '), NONE) => return Some(Action::Open),
         (Overlay::Export, KeyCode::Char(' ') | KeyCode::Enter, NONE) => return Some(Action::Save),
         _ => {}
@@ -204,6 +208,7 @@ fn dialog_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Action> {
         (KeyCode::Char('c'), CONTROL) => Some(Action::Close),
         (KeyCode::Char('z'), CONTROL) => Some(Action::Suspend),
         (KeyCode::Char('t'), CONTROL) => Some(Action::Dialog(DialogKey::Accept)),
+        (KeyCode::Char('x'), CONTROL) => Some(Action::Dialog(DialogKey::Refuse)),
         (KeyCode::Char(c), NONE) => Some(Action::Dialog(DialogKey::Char(c))),
         (KeyCode::Enter, NONE) => Some(Action::Dialog(DialogKey::Confirm)),
         (KeyCode::Esc, NONE) => Some(Action::Back),

@@ -7,9 +7,10 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::Model;
+use crate::actions::own_agent::{ADDRESS, OwnAgent};
 use crate::actions::{AnyAction, Confirmation, DialogAction};
-use crate::change_request::AddressProbe;
 use crate::job::NewSecret;
+use crate::node_agent::NodeAgent;
 use crate::text_field::{Edit, TextField};
 
 /// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it. Such
@@ -124,15 +125,13 @@ pub struct Form {
     pub confirmation: Confirmation,
     /// The count that also confirms the action when it is typed, as of the last refresh.
     count: Option<String>,
+    /// The whole name, which confirms like the part of it that the dialog asks for.
+    name: String,
     /// Whether the required confirmation has become stronger while the dialog was open.
     pub is_worse: bool,
-    /// The addresses of the dialog's probe that get no token until the operator accepts them.
-    pub(crate) withheld: Vec<String>,
     awaits_forecast: bool,
     /// Whether the editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
-    /// Whether the dialog's probe still has to be sent.
-    pub(crate) is_probe_due: bool,
     /// Whether the last key tried to close the dialog, and was refused because an edited text would have been lost.
     pub(crate) was_warned: bool,
     /// Whether the operator is typing, or the remark field awaits text. Tab or Enter clears this flag.
@@ -151,14 +150,13 @@ impl Form {
             focus: action.get().first_focus(),
             confirmation: Confirmation::of(model, action.get()),
             awaits_forecast: awaits_forecast(model, action.get()),
-            withheld: Vec::new(),
             is_editor_due: false,
-            is_probe_due: !action.get().has_target(),
             was_warned: false,
             is_typing: action.get().fields().contains(&Field::Remark),
             typed_at: WallTime::default(),
             is_worse: false,
             count: None,
+            name: action.get().stakes(model).name,
             action,
         }
     }
@@ -171,8 +169,31 @@ impl Form {
         self.action.get().subject()
     }
 
-    pub fn probe(&self) -> Option<AddressProbe> {
-        self.action.get().probe()
+    /// The own agents that the action needs.
+    pub fn node_agents(&self) -> Vec<&NodeAgent> {
+        self.action.get().own_agents().into_iter().map(OwnAgent::target).collect()
+    }
+
+    /// The only own agent of the action, if no way leads to it and the dialog therefore has a field for its address.
+    pub(crate) fn agent_with_field(&self) -> Option<&OwnAgent> {
+        let [agent] = self.action.get().own_agents()[..] else { return None };
+        agent.has_field().then_some(agent)
+    }
+
+    /// The input fields in tab order.
+    fn fields(&self) -> Vec<Field> {
+        let mut fields = self.action.get().fields();
+        let edit = fields.pop_if(|field| *field == Field::Edit);
+        fields.extend(self.agent_with_field().map(|_| ADDRESS));
+        fields.extend(edit);
+        fields
+    }
+
+    /// Moves the focus away from an address field that has disappeared.
+    pub(crate) fn keep_focus_on_a_field(&mut self) {
+        if self.focus == ADDRESS && !self.has_field(ADDRESS) {
+            self.focus = self.harmless_button();
+        }
     }
 
     pub fn move_focus(&mut self, by: isize) {
@@ -196,7 +217,7 @@ impl Form {
 
     /// The next or the previous field in tab order.
     fn neighbour(&self, by: isize) -> Field {
-        let mut fields = self.action.get().fields();
+        let mut fields = self.fields();
         fields.push(Field::Cancel);
         let is_out_of_reach = self.needs_words() && !self.is_unlocked() && self.focus != Field::Do;
         fields.extend((!is_out_of_reach).then_some(Field::Do));
@@ -210,7 +231,7 @@ impl Form {
     }
 
     pub(crate) fn has_field(&self, field: Field) -> bool {
-        self.action.get().fields().contains(&field)
+        self.fields().contains(&field)
     }
 
     /// Whether the key `y` confirms now, instead of being typed into a text.
@@ -270,9 +291,13 @@ impl Form {
 
     /// Whether other words than the required ones were typed.
     pub(crate) fn is_mistyped(&self) -> bool {
+        self.needs_words() && !self.typed_confirmation.value().is_empty() && !self.is_confirmed()
+    }
+
+    fn is_confirmed(&self) -> bool {
+        let Confirmation::Words(words) = &self.confirmation else { return true };
         let typed = self.typed_confirmation.value();
-        matches!(&self.confirmation, Confirmation::Words(words) if !typed.is_empty() && typed != words)
-            && !self.has_typed_count()
+        typed == words || typed == self.name || self.has_typed_count()
     }
 
     /// Whether the operator has typed digits that are not the count of the lost keys, in a dialog that asks only for
@@ -301,6 +326,7 @@ impl Form {
     /// The text field that receives letters, if any.
     pub fn text_field(&mut self) -> Option<&mut TextField> {
         match (self.focus, &self.confirmation) {
+            (focus, _) if focus == ADDRESS => self.action.get_mut().own_agents_mut().pop()?.field_mut(),
             (Field::Text(_) | Field::Remark, _) => self.action.get_mut().text_field(self.focus),
             (_, Confirmation::Words(_)) => Some(&mut self.typed_confirmation),
             _ => None,
@@ -326,17 +352,16 @@ impl Form {
     /// Whether the required confirmation was given and the target is valid. With [`Confirmation::Key`], the key `y`
     /// itself sends the request.
     pub fn is_unlocked(&self) -> bool {
-        let is_confirmed = match &self.confirmation {
-            Confirmation::Key => true,
-            Confirmation::Words(words) => self.typed_confirmation.value() == words || self.has_typed_count(),
-        };
-        is_confirmed && !self.awaits_forecast && self.blocked_reason.is_none() && self.action.get().has_target()
+        let action = self.action.get();
+        let has_target = action.has_target() && action.own_agents().iter().all(|agent| agent.address().is_some());
+        self.is_confirmed() && !self.awaits_forecast && self.blocked_reason.is_none() && has_target
     }
 
     /// Moves the focus to the action's button once the confirmation words are typed in full, and away from that button
     /// while they are not.
     pub fn follow_typed_words(&mut self, focus_before: Field) {
-        let has_chosen_focus = self.focus != focus_before;
+        // Cancel follows the last field, so the operator has chosen it only when coming from another button.
+        let has_chosen_focus = self.focus != focus_before && (focus_before.is_button() || !self.focus.is_button());
         let is_typed = self.needs_words() || self.has_typed_count();
         // Also move the focus away from a choice, where Enter would change the option instead of confirming.
         let leaves_choice = self.focus == Field::Choice && self.count.is_some();
@@ -358,16 +383,14 @@ impl Form {
     /// Re-evaluates what blocks the operation, and which confirmation it requires. If the question has changed, the
     /// operator must read it again.
     pub fn refresh(&mut self, model: &Model) {
-        let probe = self.probe();
         if self.action.get_mut().refresh(model) {
             self.unread_since = model.now;
         }
-        if self.probe() != probe {
-            self.withheld.clear();
-            self.is_probe_due = true;
-        }
+        self.keep_focus_on_a_field();
         self.blocked_reason = self.action.get().blocked_reason(model);
-        self.count = self.action.get().stakes(model).count;
+        let stakes = self.action.get().stakes(model);
+        self.count = stakes.count;
+        self.name = stakes.name;
         let confirmation = Confirmation::of(model, self.action.get());
         if self.confirmation != confirmation {
             self.unread_since = model.now;

@@ -8,6 +8,7 @@
 
 pub mod agent;
 pub mod cluster;
+pub mod consent;
 pub mod dialog;
 pub mod discovery;
 pub mod export;
@@ -88,6 +89,8 @@ pub struct Preferences {
     pub contexts: Vec<String>,
     pub context: Option<String>,
     pub restart: rollout::RestartOptions,
+    /// The consents at the start. [`Model::consents`] has the current ones.
+    pub consents: consent::Consents,
 }
 
 /// Capabilities of the terminal.
@@ -120,6 +123,7 @@ pub struct Model {
     pub cluster: Cluster,
     pub place: Place,
     pub demo: Demo,
+    pub consents: consent::Consents,
     /// Recorded messages and models for stepping back in time.
     pub history: history::History,
     /// The model at an earlier moment. While it is set, it is shown instead of this model.
@@ -149,8 +153,13 @@ impl Model {
         let agents =
             setup.addresses.iter().map(|address| Agent { address: address.clone(), ..Agent::default() }).collect();
         let cluster = Cluster { agents, ..Cluster::default() };
-        let mut model = Self { setup, cluster, dirty: true, ..Self::default() };
+        let consents = setup.preferences.consents.clone();
+        let mut model = Self { setup, cluster, consents, dirty: true, ..Self::default() };
         model.cluster.event_log.utc_offset_s = model.setup.utc_offset_s;
+        if model.setup.demo {
+            // The guide begins with a crash of the leader, which the timeline shows.
+            model.place.screen = Screen::Raft;
+        }
         for (kind, names) in model.setup.preferences.columns.clone() {
             // An error cannot occur here, because the names were checked when the configuration file was read.
             let _ = lists::choose_columns(&mut model, kind, &names);

@@ -160,7 +160,7 @@ impl Action {
             Self::OpenDialog(_)
                 | Self::Demo(_)
                 | Self::UserCommand(_)
-                | Self::Dialog(DialogKey::Confirm | DialogKey::Accept)
+                | Self::Dialog(DialogKey::Confirm | DialogKey::Accept | DialogKey::Refuse)
                 | Self::Command(PaletteKey::Run)
                 | Self::Save
                 | Self::Copy(_)
@@ -183,8 +183,10 @@ pub enum DialogKey {
     PreviousField,
     /// Enter: activates the focused field or button.
     Confirm,
-    /// Agrees to send the token to the addresses that the dialog lists as not trusted yet.
+    /// Takes the step towards a node's own agent that the dialog or the screen offers, such as the consent.
     Accept,
+    /// Refuses the consent.
+    Refuse,
 }
 
 /// A key press in the open command palette.

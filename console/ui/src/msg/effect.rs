@@ -11,11 +11,12 @@ use shared_time::WallTime;
 use super::Msg;
 use super::{CatalogWatch, DemoAction, Screen};
 use crate::actions::forecast::Change;
-use crate::change_request::AddressProbe;
 use crate::connection::{AgentId, Destination};
 use crate::job::Job;
 use crate::lookup::Lookup;
+use crate::model::consent::{Answer, Store};
 use crate::model::discovery::Discover;
+use crate::node_agent::NodeAgent;
 use crate::subjects::keys::plan::Proposal;
 use crate::subjects::keys::restore::query::Query;
 use crate::update::user_command::Invocation;
@@ -49,8 +50,12 @@ pub enum Effect {
     Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
     /// Stop trying to reach this agent, and close its connections.
     Disconnect(AgentId),
-    /// Trust these addresses with the token until the screen closes. The operator has accepted them.
-    Accept(Vec<String>),
+    /// Find the own agents of these nodes. The results are [`Msg::Reached`]. A newer search cancels the previous one.
+    Reach(Vec<NodeAgent>),
+    /// Give the terminal to `ssh` until it has opened the tunnel of this trusted address, or has failed.
+    LogIn { like: AgentId, address: String },
+    /// Remember the operator's answer for later runs.
+    SaveConsent { store: Store, datacenter: String, answer: Answer },
     /// Ask the servers with these Raft addresses for their leader and peers, which needs no token. The HTTP port of the
     /// agent `like` is used.
     AskPublicStatus { like: AgentId, servers: Vec<String> },
@@ -96,8 +101,8 @@ pub enum Effect {
     Forecast { agent: AgentId, change: Change },
     /// Inject or remove a fault in a demo node. The result is a [`Msg::DemoDone`].
     Demo { node: String, action: DemoAction },
-    /// Check who listens at an address. A newer probe cancels the previous one.
-    Probe { agent: AgentId, probe: AddressProbe },
+    /// Find out whether these addresses accept TCP connections. A newer probe cancels the previous one.
+    Probe(Vec<String>),
     /// Replace the set of catalog data to request.
     Watch(CatalogWatch),
     /// Let the operator edit a text in `$VISUAL` or `$EDITOR`. The result is a [`Msg::Edited`]. `name` is the name of
@@ -106,7 +111,12 @@ pub enum Effect {
     /// Copy this text to the terminal's clipboard.
     Copy(String),
     /// Write a new file in the working directory. The result is a [`Msg::Saved`].
-    Save { name: String, text: String },
+    Save {
+        name: String,
+        text: String,
+        /// Whether other users may read the file.
+        is_public: bool,
+    },
     /// Read a part of the recording on disk. The result goes to [`crate::update::sought`].
     Seek(Seek),
 }

@@ -20,13 +20,14 @@ pub use self::action::{Action, CopyFormat, DialogKey, Motion, PaletteKey, PlaySp
 pub use self::demo::{DemoAction, DemoFault, FaultKind};
 pub use self::effect::{Effect, ListedServer, RaftPort, Seek, SeekTo};
 pub use self::source::{PollError, Source};
-pub use self::watch::{CatalogPurpose, CatalogWatch, KeyWatch, NodeAgent, ServerKind};
+pub use self::watch::{CatalogPurpose, CatalogWatch, KeyWatch, ServerKind};
 use crate::actions::forecast::{Change, Forecast};
-use crate::change_request::{AddressProbe, ProbeResult, Response};
+use crate::change_request::{ProbedPort, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Route};
 use crate::job::{MigrationEvent, NewSecret, Outcome};
 use crate::kind::detail::Field;
 use crate::lookup::Lookup;
+use crate::node_agent::{NodeAgent, Reached};
 use crate::polled::Polled;
 use crate::subjects::doctor::state::Diagnosis;
 use crate::subjects::events::node_log::LogReport;
@@ -84,7 +85,9 @@ pub enum Msg {
         faults: Vec<DemoFault>,
     },
     /// Result of [`Effect::Probe`].
-    Probed { at: WallTime, probe: AddressProbe, result: ProbeResult },
+    Probed { at: WallTime, addresses: Vec<String>, ports: Vec<ProbedPort> },
+    /// Result of [`Effect::Reach`] for one of its agents.
+    Reached { at: WallTime, target: NodeAgent, result: Reached },
     /// Result of [`Effect::Discover`].
     Discovered { at: WallTime, with_token: bool, servers: Vec<DiscoveredServer> },
     /// Result of [`Effect::AskPublicStatus`].

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::connection::Destination;
 use crate::kind::ObjectKind;
+use crate::node_agent::NodeAgent;
 use crate::subjects::events::node_log::LogWatch;
 
 /// Catalog data that the current screen needs beyond the regular polling.
@@ -14,7 +14,7 @@ pub struct CatalogWatch {
     /// Services whose instances are requested once, in this order, to count them.
     pub counted: Vec<String>,
     /// Agent that knows the check definitions of the selected instance.
-    pub agent: Option<NodeAgent>,
+    pub agent: Option<Box<NodeAgent>>,
     pub keys: Option<KeyWatch>,
     #[serde(default)]
     pub log: Option<Box<LogWatch>>,
@@ -62,11 +62,4 @@ pub struct KeyWatch {
     /// The ID of the session that holds the lock of `key`, as long as its details still have to be read.
     #[serde(default)]
     pub session: Option<String>,
-}
-
-/// The agent of one node, and the address where it is expected.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeAgent {
-    pub node: String,
-    pub destination: Destination,
 }

@@ -4,7 +4,7 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_values::secret::Hidden;
 
-use super::{clipboard, detail, dialog, discovery, navigation, palette, selection, user_command};
+use super::{clipboard, detail, dialog, discovery, navigation, palette, reach, selection, user_command};
 use crate::connection::AgentId;
 use crate::kind::ObjectKind;
 use crate::kind::lists::List;
@@ -37,6 +37,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         return effects;
     }
     match action {
+        Action::Show(Screen::Changes) => crate::subjects::events::kind::show_changes(model),
         Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
             navigation::show_screen(model, Screen::Network);
@@ -82,7 +83,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::update::choose(model),
-        Action::Discover { with_token: true } if node_log::asks_for_consent(model) => node_log::allow(model),
+        Action::Discover { with_token: true } if reach::is_log_withheld(model) => return reach::reconsider(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
             model.cluster.private.keys.reading = None;
@@ -231,6 +232,8 @@ pub(super) fn back(model: &mut Model) -> bool {
         return navigation::back(model);
     } else if model.place.overlay != Overlay::None {
         show(model, Overlay::None);
+    } else if !model.cluster.compare.attempts.is_empty() && reach::offer(model).is_some() {
+        model.cluster.compare.attempts.clear();
     } else if let Some(filter) = model.filter_mut().filter(|filter| filter.open || !filter.text.is_empty()) {
         filter.open = false;
         filter.wipe();
@@ -322,7 +325,7 @@ fn save_list(model: &mut Model) -> Vec<Effect> {
     let format = Format::ALL[model.place.choice.min(Format::ALL.len() - 1)];
     show(model, Overlay::None);
     match export::text(model, format) {
-        Some(text) => vec![Effect::Save { name: export::file_name(model, format), text }],
+        Some(text) => vec![Effect::Save { name: export::file_name(model, format), text, is_public: false }],
         None => {
             let text = t!("nothing to export yet").to_owned();
             model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });

@@ -6,10 +6,11 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::{forecast, operation, selection, sequence, success, task};
+use super::{forecast, operation, reach, selection, sequence, success, task};
 use crate::actions::document::Document;
+use crate::actions::own_agent::OwnAgent;
 use crate::actions::{self, AnyAction, Opening, Plan};
-use crate::change_request::{AddressProbe, ProbeResult};
+use crate::change_request::ProbedPort;
 use crate::job::NewSecret;
 use crate::model::Model;
 use crate::model::dialog::{Dialog, Disclosure, Field, Form, InsertResult, TaskDialog};
@@ -20,7 +21,6 @@ use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 use crate::subjects::events::state::{Kind, NewEntry};
 use crate::subjects::keys::{editor, plan, secret};
 use crate::text_field::Edit;
-use crate::view::dialog::withheld;
 
 /// Opens the dialog of an action for the selected row, or reports why that is impossible.
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
@@ -40,7 +40,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
         }
         Ok(Opening::Dialog(action)) => {
             show(model, *action);
-            due_probe(model)
+            reach::due_search(model)
         }
         Ok(Opening::Editor(draft)) => editor::open(model, draft),
         Err(refusal) => reject(model, refusal.to_string()),
@@ -76,19 +76,12 @@ pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
     Vec::new()
 }
 
-fn due_probe(model: &mut Model) -> Vec<Effect> {
-    let is_due = model.form_mut().is_some_and(|form| std::mem::take(&mut form.is_probe_due));
-    if is_due { probe_effect(model, model.form().and_then(Form::probe)) } else { Vec::new() }
-}
-
-fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
-    probe.map(|probe| Effect::Probe { agent: model.cluster.active, probe }).into_iter().collect()
-}
-
-/// Handles a key in the open dialog.
+/// Handles a key in the open dialog, or the answer to the offer of a screen.
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     match &model.cluster.private.dialog {
         Some(Dialog::Asking(_)) => return form_key(model, key),
+        None if key == DialogKey::Accept => return reach::accept(model),
+        None if key == DialogKey::Refuse => return reach::refuse(model),
         Some(Dialog::Running(_)) => return task_key(model, key),
         Some(Dialog::Sent(_)) if key == DialogKey::Confirm => close(model),
         Some(Dialog::Sent(ids)) if key == DialogKey::Char('s') => sequence::stop(model, ids.clone()),
@@ -180,24 +173,9 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
             }
         }),
         DialogKey::Confirm => confirm(model),
-        DialogKey::Accept => accept(model),
+        DialogKey::Accept => reach::accept(model),
+        DialogKey::Refuse => reach::refuse(model),
     }
-}
-
-/// Trusts the addresses that the dialog's note shows with the token, and probes them again.
-fn accept(model: &mut Model) -> Vec<Effect> {
-    let Some(form) = model.form() else { return Vec::new() };
-    let addresses = withheld::in_sight(model, form).to_vec();
-    if addresses.is_empty() {
-        return Vec::new();
-    }
-    if let Some(why) = form.rejection(model) {
-        return reject(model, why);
-    }
-    let mut effects = vec![Effect::Accept(addresses)];
-    effects.extend(probe_effect(model, form.probe()));
-    with_form(model, |form, _| form.withheld.clear());
-    effects
 }
 
 /// Inserts a character as text, whatever has the focus.
@@ -242,22 +220,30 @@ fn with_form<T>(model: &mut Model, change: impl FnOnce(&mut Form, &Model) -> T) 
     result
 }
 
-/// Applies the user's input, and probes a changed address.
+/// Changes each own agent of the open form.
+pub(super) fn with_agents(model: &mut Model, mut change: impl FnMut(&mut OwnAgent, &Model)) {
+    with_form(model, |form, model| {
+        form.action.get_mut().own_agents_mut().into_iter().for_each(|agent| change(agent, model));
+        form.keep_focus_on_a_field();
+    });
+}
+
+/// Applies the user's input, and checks a changed address.
 fn input(model: &mut Model, change: impl FnOnce(&mut Form, &Model)) -> Vec<Effect> {
     let probe = with_form(model, |form, model| {
-        let before = form.probe();
+        let before = form.action.get().probe();
         let focus = form.focus;
         change(form, model);
+        form.action.get_mut().own_agents_mut().into_iter().for_each(OwnAgent::follow_field);
         form.follow_typed_words(focus);
-        let probe = form.probe();
-        if probe == before {
+        let addresses = form.action.get().probe();
+        if addresses == before {
             return None;
         }
-        form.withheld.clear();
-        form.action.get_mut().set_probe_result(None);
-        probe
+        form.action.get_mut().set_probed_ports(Vec::new());
+        (!addresses.is_empty()).then_some(Effect::Probe(addresses))
     });
-    probe_effect(model, probe.flatten())
+    probe.flatten().into_iter().chain(reach::due_search(model)).collect()
 }
 
 fn confirm(model: &mut Model) -> Vec<Effect> {
@@ -375,17 +361,10 @@ fn send(model: &mut Model) -> Vec<Effect> {
     }
 }
 
-/// Stores a probe result, unless the address has changed since.
-pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResult) -> bool {
-    let now = model.now;
-    let Some(form) = model.form_mut().filter(|form| form.probe().as_ref() == Some(probe)) else { return false };
-    if let ProbeResult::Withheld(addresses) = result {
-        form.withheld = addresses;
-        form.unread_since = now;
-    } else {
-        form.action.get_mut().set_probe_result(Some(result));
-        form.follow_typed_words(form.focus);
-    }
+/// Stores the result of a probe, unless the addresses have changed since.
+pub(super) fn probed(model: &mut Model, addresses: &[String], ports: Vec<ProbedPort>) -> bool {
+    let Some(form) = model.form_mut().filter(|form| form.action.get().probe() == addresses) else { return false };
+    form.action.get_mut().set_probed_ports(ports);
     true
 }
 
@@ -395,12 +374,13 @@ pub(super) fn refresh(model: &mut Model) {
     success::close_dialog(model);
 }
 
-/// The effects of dialogs that are due without a key press, such as the next request of a batch, a forecast or an
-/// address probe.
+/// The effects of dialogs that are due without a key press, such as the next request of a batch, a forecast or the
+/// search for an agent.
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = sequence::advance(model);
     effects.extend(forecast::request(model));
-    effects.extend(due_probe(model));
+    effects.extend(reach::due_search(model));
+    effects.extend(reach::due_save(model));
     effects.extend(model.cluster.private.keys.due_exit.take());
     if model.form().is_some_and(|form| form.is_editor_due) {
         effects.extend(open_editor(model));

@@ -125,6 +125,7 @@ fn probe(model: &mut Model) -> Option<Effect> {
     let wanted = raft.peers.iter().filter(is_wanted).take(SERVERS_MAX);
     let ports: Vec<RaftPort> = wanted.map(|it| RaftPort { id: it.id.clone(), address: it.address.clone() }).collect();
     let is_due = model.cluster.discovery.probed_at.is_none_or(|at| is_due(model, at, PROBE_PAUSE_US));
+    model.cluster.raft.listening.retain(|id| ports.iter().any(|port| port.id == *id));
     let discovery = &mut model.cluster.discovery;
     discovery.raft_ports.retain(|id, _| ports.iter().any(|port| port.id == *id));
     if ports.is_empty() || discovery.is_probing || !is_due {
@@ -138,6 +139,7 @@ fn probe(model: &mut Model) -> Option<Effect> {
 pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed: Vec<String>) -> bool {
     model.now = model.now.max(at);
     let before = std::mem::take(&mut model.cluster.discovery.raft_ports);
+    let were_listening = std::mem::replace(&mut model.cluster.raft.listening, open.iter().cloned().collect());
     let closed = closed.into_iter().map(|id| (id.clone(), before.get(&id).copied().flatten().or(Some(at))));
     // Keep an open Raft port only for a server whose HTTP port refuses connections, where it shows that the server
     // still runs.
@@ -147,11 +149,11 @@ pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed:
     };
     model.cluster.discovery.raft_ports = open.into_iter().filter(refuses).map(|id| (id, None)).chain(closed).collect();
     model.cluster.discovery.is_probing = false;
-    model.cluster.discovery.raft_ports != before
+    model.cluster.discovery.raft_ports != before || model.cluster.raft.listening != were_listening
 }
 
 /// Adds the servers that answered, and reports the others.
-pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: Vec<DiscoveredServer>) -> bool {
+pub(crate) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: Vec<DiscoveredServer>) -> bool {
     model.now = model.now.max(at);
     let like = given_agent(model);
     let is_asked = servers.iter().filter(|server| model.cluster.discovery.asked.remove(&server.node)).count() > 0;

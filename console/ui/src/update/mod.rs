@@ -10,7 +10,7 @@ mod connection;
 mod derived;
 mod detail;
 pub(crate) mod dialog;
-mod discovery;
+pub(crate) mod discovery;
 mod event;
 mod forecast;
 mod history;
@@ -21,6 +21,7 @@ pub(crate) mod palette;
 mod paste;
 pub mod permissions;
 mod polled;
+pub(crate) mod reach;
 pub(crate) mod selection;
 mod sequence;
 mod success;
@@ -201,10 +202,11 @@ fn apply(model: &mut Model, msg: Msg) {
             model.place.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });
             true
         }
-        Msg::Probed { at, probe, result } => {
+        Msg::Probed { at, addresses, ports } => {
             model.now = model.now.max(at);
-            dialog::probed(model, &probe, result)
+            dialog::probed(model, &addresses, ports)
         }
+        Msg::Reached { at, target, result } => reach::reached(model, at, &target, result),
     };
     let leader = model.cluster.raft.leader.clone();
     leadership::settle(model);

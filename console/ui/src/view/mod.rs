@@ -21,6 +21,7 @@ mod impact;
 pub(crate) mod labels;
 pub(crate) mod list;
 mod no_agent;
+pub(crate) mod offer;
 mod palette;
 pub(crate) mod placeholder;
 pub(crate) mod popup;
@@ -121,6 +122,9 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
     footer::tour(scene, row(area, area.height - 3), buf);
     footer::status(scene, row(area, area.height - 2), buf);
     footer::draw(scene, row(area, area.height - 1), buf);
+    if model.place.overlay == Overlay::None {
+        offer::draw(scene, area, buf);
+    }
     match model.place.overlay {
         Overlay::None if model.place.screen == Screen::Backup => {}
         Overlay::None => no_agent::draw(scene, body, buf),

@@ -2,7 +2,6 @@
 
 use console_fixture::{self as fixture, Scenario, assert_shows};
 use console_ui::actions::forecast::Forecast;
-use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::keymap;
 use console_ui::model::Model;
 use console_ui::msg::{Action, Effect, Msg};
@@ -146,14 +145,7 @@ fn dialogs_ignore_confirmation_before_they_can_be_read() {
         let ordered = |gap_ms: i64| {
             let mut scenario = scenario_fn();
             scenario.press(open);
-            // Answer the dialog's probe as the expected agent would.
-            let dialog = scenario.model.form().unwrap_or_else(|| panic!("{open} opens no dialog"));
-            if let Some(probe @ AddressProbe::Agent { .. }) = dialog.probe() {
-                let node = dialog.subject().to_owned();
-                let identity =
-                    console_ui::connection::Identity { node, datacenter: "dc1".into(), ..Default::default() };
-                scenario.send(Msg::Probed { at: scenario.model.now, probe, result: ProbeResult::Agent(identity) });
-            }
+            scenario.reach_directly(0);
             let effects = type_keys(&mut scenario.model, confirm, gap_ms, Msg::Action);
             (effects.iter().any(|effect| matches!(effect, Effect::Send { .. })), scenario)
         };
@@ -179,8 +171,8 @@ fn pasted_name_unlocks_a_dialog_but_does_not_confirm_it() {
 fn pasted_address_is_probed_but_not_joined() {
     let mut scenario = fixture::three();
     scenario.press("2 J");
-    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
-    assert_eq!(scenario.paste("\u{feff} 10.0.0.9\r\n"), [Effect::Probe { agent: fixture::AGENT, probe }]);
+    let addresses = vec!["10.0.0.9:8301".into()];
+    assert_eq!(scenario.paste("\u{feff} 10.0.0.9\r\n"), [Effect::Probe(addresses)]);
     assert_shows(&mut scenario, &["Address  10.0.0.9"]);
     // Text that is too long is not cut: half an address can be another one.
     assert_eq!(scenario.paste(&"10.0.0.9 ".repeat(400)), []);

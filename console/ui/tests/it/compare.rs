@@ -2,7 +2,7 @@
 
 use console_fixture::{self as fixture, Scenario, answer, peers, t};
 use console_ui::connection::{AgentId, ConnectionError, Identity};
-use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
+use console_ui::msg::{Effect, Msg};
 use console_ui::polled::{AgentView, Polled};
 use console_ui::update::refresh_derived;
 use serde_json::json;
@@ -77,11 +77,8 @@ fn agent_without_a_connection_is_found_first() {
     let mut scenario = fixture::three();
     scenario.press("2");
     scenario.model.cluster.members.table.list.selected = Some("srv-2".into());
-    let servers = vec![ListedServer { node: "srv-2".into(), host: "172.20.20.11".into() }];
-    assert_eq!(scenario.press("v"), [Effect::Discover { agent: AgentId(0), servers, with_token: false }]);
-    let found =
-        DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None, proven_name: None };
-    scenario.send(Msg::Discovered { at: t(41_000), with_token: false, servers: vec![found] });
+    let [Effect::Reach(agents)] = &scenario.press("v")[..] else { panic!("one search") };
+    scenario.send(Msg::Reached { at: t(41_000), target: agents[0].clone(), result: Ok("172.20.20.11:8500".into()) });
     let identity = Identity { node: "srv-2".into(), datacenter: "dc1".into(), ..Identity::default() };
     scenario.send(Msg::Polled { agent: AgentId(1), at: t(41_100), polled: Polled::Identity(identity) });
     assert_eq!(comparisons(&mut scenario), [[AgentId(0), AgentId(1)]]);

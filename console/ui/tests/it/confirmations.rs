@@ -16,7 +16,6 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
 
 use crate::key_values::{answered, edited, store};
-use crate::operations::send_probed_agent;
 
 type Dialog = fn() -> Scenario;
 
@@ -29,7 +28,7 @@ fn opened(mut scenario: Scenario, keys: &str) -> Scenario {
 
 fn of_client(key: &str) -> Scenario {
     let mut scenario = opened(fixture::three(), &format!("2 j j j {key}"));
-    send_probed_agent(&mut scenario, 60_000, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(60_000);
     scenario
 }
 

@@ -1,16 +1,17 @@
 //! Dialogs wait for the forecast of their change, and take several marked nodes together.
 
-use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, check, member, t};
+use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, check, member};
 use console_ui::actions::forecast::Change;
-use console_ui::change_request::{AddressProbe, ProbeResult, Response};
-use console_ui::connection::{ConnectionError, Identity};
-use console_ui::msg::{Effect, Msg};
+use console_ui::change_request::Response;
+use console_ui::connection::ConnectionError;
+use console_ui::msg::Effect;
+use console_ui::node_agent::WayError;
 use console_ui::polled::Polled;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::service_impact::{Disruption, ServiceImpact, ServiceLoss, Visibility};
 use shared_events::MemberStatus;
 
-use crate::operations::{send_member, send_probed_agent, send_response, success};
+use crate::operations::{send_member, send_response, success};
 
 fn outage() -> ServiceImpact {
     let loss = ServiceLoss {
@@ -49,22 +50,18 @@ fn dialog_of_client(key: &str, impact: Option<ServiceImpact>) -> Scenario {
     scenario.impact = impact;
     select(&mut scenario, "db-1");
     scenario.press(key);
-    send_probed_agent(&mut scenario, 60_000, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(60_000);
     scenario
 }
 
 /// Each node's own agent answers, except that of `silent`.
 fn answer_probes(scenario: &mut Scenario, silent: Option<&str>) {
-    let probe = scenario.model.form().and_then(|form| form.probe()).expect("a probe");
-    let AddressProbe::Each(probes) = &probe else { panic!("not a batch: {probe:?}") };
-    let result = |probe: &AddressProbe| match probe {
-        AddressProbe::Agent { node, .. } if Some(node.as_str()) != silent => {
-            ProbeResult::Agent(Identity { node: node.clone(), datacenter: "dc1".into(), ..Identity::default() })
+    scenario.reach(60_000, |target| {
+        if Some(target.node.as_str()) == silent {
+            return fixture::unreached(target, &WayError::Unreachable(ConnectionError::Refused));
         }
-        _ => ProbeResult::Unreachable(ConnectionError::Refused),
-    };
-    let result = ProbeResult::Each(probes.iter().map(result).collect());
-    scenario.send(Msg::Probed { at: t(60_000), probe, result });
+        Ok(target.ways[0].address.clone())
+    });
 }
 
 fn sent(effects: &[Effect]) -> Vec<(&str, &ChangeRequest)> {

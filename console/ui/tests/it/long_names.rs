@@ -38,7 +38,7 @@ fn a_dialog_begins_with_its_verdict_and_folds_the_details() {
     let screen = scenario.screen(80, 24);
     let first = screen.lines().skip_while(|line| !line.contains("▸ Maintenance")).nth(1).expect("a dialog");
     assert!(first.contains("payments-api loses its last healthy instance"), "{screen}");
-    assert!(screen.contains("HTTP address of its agent") && !screen.contains("none tagged"), "{screen}");
+    assert!(screen.contains("its own agent") && !screen.contains("none tagged"), "{screen}");
     scenario.press("pgdn");
     assert!(scenario.screen(80, 24).contains("none tagged"));
 }

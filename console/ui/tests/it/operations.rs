@@ -2,13 +2,10 @@
 
 use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, t};
 use console_ui::actions::Confirmation;
-use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
+use console_ui::change_request::{OpenPort, Response};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
-use console_ui::msg::{Action, DialogKey, Effect, Msg};
+use console_ui::msg::{Effect, Msg};
 use console_ui::polled::Polled;
-use console_ui::update::update;
-use ratatui::Terminal;
-use ratatui::backend::TestBackend;
 use serde_json::json;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::*;
@@ -19,13 +16,6 @@ pub(crate) fn success() -> Response {
 
 pub(crate) fn send_response(scenario: &mut Scenario, ms: i64, id: u64, response: Response) {
     scenario.send(Msg::Answered { id, at: t(ms), took_us: 41_000, response });
-}
-
-/// The agent of `node` answers at the address in the dialog.
-pub(crate) fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
-    let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
-    let node = scenario.model.form().expect("an open dialog").subject().to_owned();
-    scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 
 pub(crate) fn send_member(scenario: &mut Scenario, ms: i64, state: MemberState) {
@@ -55,15 +45,14 @@ fn client_leaves_after_confirmation_by_one_key() {
     let mut scenario = fixture::three();
     // db-1 is the fourth row, because the worst status comes first.
     let effects = scenario.press("2 j j j L");
-    let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into(), node: "db-1".into() };
-    assert_eq!(effects, [Effect::Probe { agent: AGENT, probe }]);
-    assert_shows(&mut scenario, &["dc1 ▸ Leave   db-1: it leaves", "checking which agent answers", "Leave (locked)"]);
+    assert!(matches!(&effects[..], [Effect::Reach(agents)] if agents[0].node == "db-1"), "{effects:?}");
+    assert_shows(&mut scenario, &["dc1 ▸ Leave   db-1: it leaves", "looking for its own agent", "Leave (locked)"]);
     assert_eq!(scenario.press("y"), [], "the agent is not confirmed yet");
-    send_probed_agent(&mut scenario, 60_100, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(60_100);
     assert_eq!(scenario.press("enter"), [], "enter presses the focused button");
     assert_eq!(confirmation(&scenario), None, "which is Cancel");
     scenario.press("L");
-    send_probed_agent(&mut scenario, 60_200, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(60_200);
     let to = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
     assert_eq!(
         scenario.press("y"),
@@ -82,57 +71,10 @@ fn client_leaves_after_confirmation_by_one_key() {
 }
 
 #[test]
-fn leave_is_locked_if_another_agent_answers() {
-    let mut scenario = fixture::three();
-    scenario.press("2 j j j L");
-    send_probed_agent(&mut scenario, 60_100, "172.20.20.31:8500", "web-9");
-    assert_shows(&mut scenario, &["web-9 answers, not db-1, and would leave instead", "Leave (locked)"]);
-    assert_eq!(scenario.press("y"), []);
-    // A result for the previous address does not count after another one was typed.
-    scenario.press("tab tab");
-    let effects = scenario.press("bs");
-    assert_eq!(
-        effects,
-        [Effect::Probe {
-            agent: AGENT,
-            probe: AddressProbe::Agent { address: "172.20.20.31:850".into(), node: "db-1".into() }
-        }]
-    );
-    send_probed_agent(&mut scenario, 60_200, "172.20.20.31:8500", "db-1");
-    assert_shows(&mut scenario, &["checking which agent answers", "Leave (locked)"]);
-}
-
-#[test]
-fn one_key_accepts_only_the_addresses_in_sight() {
-    let addresses: Vec<String> = (100..130).map(|byte| format!("https://172.20.20.{byte}:8501")).collect();
-    for (width, height, count) in [(120, 36, 8), (60, 15, 5)] {
-        let mut scenario = fixture::three();
-        let [Effect::Probe { probe, .. }] = &scenario.press("2 j j j L")[..] else { panic!("one probe") };
-        scenario.send(Msg::Resize { width, height });
-        scenario.send(Msg::Probed {
-            at: t(60_100),
-            probe: probe.clone(),
-            result: ProbeResult::Withheld(addresses.clone()),
-        });
-        let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
-        terminal.draw(|frame| _ = console_ui::view::draw(&scenario.model, frame)).expect("a frame");
-        let screen = terminal.backend().to_string();
-        let shown: Vec<String> = addresses.iter().filter(|address| screen.contains(*address)).cloned().collect();
-        assert_eq!(shown.len(), count, "{screen}");
-        let accept = Action::Dialog(DialogKey::Accept);
-        assert_eq!(update(&mut scenario.model, Msg::Action(accept)), [], "the note cannot have been read");
-        scenario.send(Msg::Tick { now: t(600_000) });
-        assert_eq!(update(&mut scenario.model, Msg::Burst(accept)), []);
-        let expected = [Effect::Accept(shown), Effect::Probe { agent: AGENT, probe: probe.clone() }];
-        assert_eq!(scenario.press("C-t"), expected);
-    }
-}
-
-#[test]
 fn leave_that_loses_the_quorum_requires_typing_lose_quorum() {
     let mut scenario = fixture::three();
     scenario.press("2 j j L");
-    send_probed_agent(&mut scenario, 60_100, "172.20.20.11:8500", "srv-2");
+    scenario.reach_directly(60_100);
     assert_shows(
         &mut scenario,
         &[
@@ -162,7 +104,7 @@ fn confirmation_is_required_again_when_the_impact_gets_worse() {
     scenario.press("2");
     scenario.type_text("/srv-2");
     scenario.press("enter L");
-    send_probed_agent(&mut scenario, 60_200, "172.20.20.11:8500", "srv-2");
+    scenario.reach_directly(60_200);
     scenario.type_text("srv-2");
     assert_shows(&mut scenario, &["type  srv-2  to confirm:  srv-2", "[ Leave  enter ]"]);
     send_member(&mut scenario, 60_300, member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Failed));
@@ -239,10 +181,10 @@ fn join_probes_the_address_and_ends_with_a_new_member() {
     assert_eq!(scenario.press("2 J"), []);
     assert_shows(&mut scenario, &["Join   through srv-1, 172.20.20.10:8500", "Join (locked)"]);
     let effects = scenario.type_text("10.0.0.9");
-    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
-    assert_eq!(effects.last(), Some(&Effect::Probe { agent: AGENT, probe: probe.clone() }));
-    let result = ProbeResult::Ports(vec![Ok(OpenPort { address: "10.0.0.9:8301".into(), took_us: 700 })]);
-    scenario.send(Msg::Probed { at: t(60_100), probe, result });
+    let addresses = vec!["10.0.0.9:8301".into()];
+    assert_eq!(effects.last(), Some(&Effect::Probe(addresses.clone())));
+    let ports = vec![Ok(OpenPort { address: "10.0.0.9:8301".into(), took_us: 700 })];
+    scenario.send(Msg::Probed { at: t(60_100), addresses, ports });
     assert_shows(
         &mut scenario,
         &[
@@ -263,11 +205,11 @@ fn join_takes_several_addresses_and_reports_each() {
     let mut scenario = fixture::three();
     scenario.type_text(":join 10.0.0.8 10.0.0.9:9301");
     let effects = scenario.press("enter");
-    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.8:8301".into(), "10.0.0.9:9301".into()] };
-    assert_eq!(effects.last(), Some(&Effect::Probe { agent: AGENT, probe: probe.clone() }));
+    let addresses = vec!["10.0.0.8:8301".into(), "10.0.0.9:9301".into()];
+    assert_eq!(effects.last(), Some(&Effect::Probe(addresses.clone())));
     let open = OpenPort { address: "10.0.0.9:9301".into(), took_us: 700 };
-    let result = ProbeResult::Ports(vec![Err(ConnectionError::Refused), Ok(open)]);
-    scenario.send(Msg::Probed { at: t(60_100), probe, result });
+    let ports = vec![Err(ConnectionError::Refused), Ok(open)];
+    scenario.send(Msg::Probed { at: t(60_100), addresses, ports });
     let command = "agent join -http-addr=172.20.20.10:8500 10.0.0.8 10.0.0.9:9301";
     assert_shows(&mut scenario, &["10.0.0.8:8301 refused the connection", "10.0.0.9:9301 accepts", command]);
     let send = |id, address: &str| Effect::Send {
@@ -372,7 +314,7 @@ fn read_only_mode_disables_keys_that_change_members() {
 fn leave_of_the_agent_in_use_ends_when_it_stops() {
     let mut scenario = fixture::single();
     scenario.press("2 L");
-    assert_shows(&mut scenario, &["it is the only voter", "srv-1's own agent answers"]);
+    assert_shows(&mut scenario, &["it is the only voter", "its own agent answers"]);
     scenario.type_text("lose quorum");
     scenario.press("enter");
     send_response(&mut scenario, 20_500, 0, success());
@@ -391,7 +333,7 @@ fn leave_is_sent_to_the_configured_address_of_the_member() {
     scenario.press("2");
     scenario.type_text("/srv-3");
     assert_eq!(scenario.press("enter L"), [], "the agent is already known");
-    assert_shows(&mut scenario, &["172.20.20.12:8500", "srv-3's own agent answers", "lose quorum"]);
+    assert_shows(&mut scenario, &["its own agent answers at 172.20.20.12:8500", "lose quorum"]);
 }
 
 #[test]
@@ -437,15 +379,6 @@ fn dialog_is_locked_when_the_member_returns() {
         assert_shows(&mut scenario, &[reason, "(locked)"]);
         assert_eq!(scenario.press("tab enter"), []);
     }
-}
-
-#[test]
-fn a_node_of_the_same_name_in_another_datacenter_does_not_leave() {
-    let mut scenario = fixture::three();
-    let [Effect::Probe { probe, .. }] = &scenario.press("2 j j j L")[..] else { panic!("one probe") };
-    let result = ProbeResult::Agent(Identity { node: "db-1".into(), datacenter: "far".into(), ..Identity::default() });
-    scenario.send(Msg::Probed { at: t(61_000), probe: probe.clone(), result });
-    assert_shows(&mut scenario, &["db-1.far answers, not db-1", "Leave (locked)", "ssh 172.20.20.31 'agent leave"]);
 }
 
 #[test]

@@ -4,9 +4,9 @@ use console_fixture::{
     self as fixture, AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, member, service_check, t,
     web,
 };
-use console_ui::change_request::{AddressProbe, ProbeResult, Response};
-use console_ui::connection::{Destination, Identity};
-use console_ui::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, ServerKind, Source};
+use console_ui::change_request::Response;
+use console_ui::connection::Destination;
+use console_ui::msg::{CatalogWatch, Effect, Msg, PollError, ServerKind, Source};
 use console_ui::polled::Polled;
 use console_ui::update::refresh_derived;
 use shared_cluster::change_request::ChangeRequest;
@@ -19,12 +19,6 @@ fn interest(scenario: &mut Scenario) -> Vec<CatalogWatch> {
     let watched = effects.filter_map(|it| if let Effect::Watch(interest) = it { Some(interest) } else { None });
     // Ignore which agent is watched for the selected instance, since that is tested elsewhere.
     watched.map(|interest| CatalogWatch { agent: None, ..interest }).collect()
-}
-
-fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
-    let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
-    let node = scenario.model.form().expect("an open dialog").subject().to_owned();
-    scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 
 fn service_interest(service: &str, counted: &[&str]) -> CatalogWatch {
@@ -130,8 +124,8 @@ fn check_policy_is_read_from_the_nodes_own_agent() {
     scenario.press("4 j");
     scenario.polled(590_050, web("warning", BAD, &[]));
     assert_shows(&mut scenario, &["http, interval unknown (only the node's agent has it)"]);
-    let destination = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
-    assert_eq!(scenario.model.cluster.catalog_watch.agent, Some(NodeAgent { node: "db-1".into(), destination }));
+    let watched = scenario.model.cluster.catalog_watch.agent.as_ref().expect("an agent");
+    assert_eq!((watched.node.as_str(), watched.ways[0].address.as_str()), ("db-1", "172.20.20.31:8500"));
     let state = CheckState {
         check_id: "c2".into(),
         name: "HTTP /health".into(),
@@ -208,17 +202,14 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
     let mut scenario = fixture::catalog();
     scenario.press("4 j");
     scenario.polled(590_050, web("warning", BAD, &[]));
-    let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into(), node: "db-1".into() };
-    assert_eq!(scenario.press("tab M"), [Effect::Probe { agent: AGENT, probe }]);
+    assert!(matches!(&scenario.press("tab M")[..], [Effect::Reach(agents)] if agents[0].node == "db-1"));
     assert_shows(&mut scenario, &["Maintenance   web on db-1: into maintenance", "Enable (locked)"]);
     assert_eq!(scenario.press("enter"), [], "the agent is not confirmed yet");
-    send_probed_agent(&mut scenario, 590_100, "172.20.20.31:8500", "node2_201");
-    assert_shows(&mut scenario, &["node2_201 answers, not db-1", "Enable (locked)"]);
-    send_probed_agent(&mut scenario, 590_200, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(590_200);
     scenario.press("tab tab");
     scenario.type_text("new disk");
     assert_shows(&mut scenario, &["agent maint -enable -http-addr=172.20.20.31:8500 -service=web-2"]);
-    scenario.press("tab tab tab");
+    scenario.press("tab tab");
     let to = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
     let request = ChangeRequest::Maintain { service: Some("web-2".into()), enable: true, reason: "new disk".into() };
     assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, node: Some("db-1".into()), request }]);
@@ -235,7 +226,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
     // The key that has enabled maintenance also disables it.
     scenario.press("M");
     assert_shows(&mut scenario, &["web on db-1: out of maintenance"]);
-    send_probed_agent(&mut scenario, 590_700, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(590_700);
     let effects = scenario.press("enter");
     let request = ChangeRequest::Maintain { service: Some("web-2".into()), enable: false, reason: String::new() };
     assert!(matches!(&effects[..], [Effect::Send { request: it, .. }] if *it == request), "{effects:?}");
@@ -257,7 +248,7 @@ fn maintenance_dialog_is_locked_when_somebody_else_enabled_it() {
     scenario.press("4 j");
     scenario.polled(590_050, web("warning", BAD, &[]));
     scenario.press("tab M");
-    send_probed_agent(&mut scenario, 590_100, "172.20.20.31:8500", "db-1");
+    scenario.reach_directly(590_100);
     let mut all = checks("warning", BAD);
     all.push(maintenance_check("others"));
     scenario.polled(590_200, Polled::Checks(all));

@@ -1,7 +1,6 @@
 //! The cursor and the editing keys of dialogs, filters and the palette.
 
 use console_fixture::{self as fixture, Scenario, assert_shows};
-use console_ui::change_request::AddressProbe;
 use console_ui::msg::Effect;
 use console_ui::text_width;
 use ratatui::style::Modifier;
@@ -102,8 +101,8 @@ fn long_text_scrolls_with_the_cursor() {
 fn address_is_probed_and_sent_as_corrected() {
     let mut scenario = with_text("2 J", "0.0.0.9");
     assert_eq!(scenario.press("home"), []);
-    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
-    assert_eq!(scenario.press("1"), [Effect::Probe { agent: scenario.model.cluster.active, probe }]);
+    let addresses = vec!["10.0.0.9:8301".into()];
+    assert_eq!(scenario.press("1"), [Effect::Probe(addresses)]);
     // In the field of the pool, an arrow key chooses between LAN and WAN.
     scenario.press("tab left");
     let join = ChangeRequest::Join { address: "10.0.0.9".into(), wan: true };

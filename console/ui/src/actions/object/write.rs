@@ -12,9 +12,8 @@ use super::policy::{self, Input};
 use super::{check_not_built_in, has_own_action, kind_in_focus, typed_title, writable};
 use crate::actions::document::{self, Document};
 use crate::actions::forecast::{Change, Forecast};
-use crate::actions::own_agent::node_agent_address;
+use crate::actions::own_agent::OwnAgent;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
-use crate::change_request::{AddressProbe, ProbeResult};
 use crate::job::{Job, ObjectWrite};
 use crate::kind::ObjectKind;
 use crate::kind::writable::{Named, Writable};
@@ -69,10 +68,8 @@ pub struct WriteObject {
     parsed: Result<Fields, String>,
     /// The text of each [`Input`] of the object's type.
     inputs: Vec<TextField>,
-    /// The HTTP address of the agent that owns an instance.
-    agent: Option<String>,
-    /// Whether the agent at `agent` may get the token.
-    is_trusted: bool,
+    /// The agent that owns an instance.
+    agent: Option<Box<OwnAgent>>,
 }
 
 /// Fails if the cluster in use cannot write objects of this kind.
@@ -102,29 +99,29 @@ fn open_selected(model: &Model, kind: &ObjectKind) -> Result<Opening, Refusal> {
     match object {
         ObjectType::Session => return Err(Refusal::SessionIsFixed),
         ObjectType::Policy => check_not_built_in(&target)?,
-        ObjectType::Node => drop(owner(model, object, &target.id)?),
+        ObjectType::Node => _ = needs_own_agent(model, object, &target.id)?,
         ObjectType::Instance => match console_plan::document::node_and_id(&target.id) {
             (_, "consul") => return Err(Refusal::ServiceOfServers),
-            (node, _) => drop(owner(model, object, &node)?),
+            (node, _) => _ = needs_own_agent(model, object, &node)?,
         },
         _ => {}
     }
     Ok(Opening::Document(Box::new(WriteObject::new(object, Some(target)).into())))
 }
 
-/// The address of the agent that must receive the write of an object on this node, or `None` if any agent will do.
+/// Whether the node's own agent must receive the write of an object on it.
 ///
 /// If the node has an agent, the write must go to it, because its anti-entropy would undo a write to the catalog.
-fn owner(model: &Model, object: ObjectType, node: &str) -> Result<Option<String>, Refusal> {
+fn needs_own_agent(model: &Model, object: ObjectType, node: &str) -> Result<bool, Refusal> {
     if !matches!(object, ObjectType::Node | ObjectType::Instance) {
-        return Ok(None);
+        return Ok(false);
     }
     match check_ghost(model, node) {
-        Ok(()) => Ok(None),
+        Ok(()) => Ok(false),
         Err(Refusal::AgentLives(node) | Refusal::FailedMember(node)) if object == ObjectType::Node => {
             Err(Refusal::NodeOfAgent(node))
         }
-        Err(Refusal::AgentLives(_)) => Ok(Some(node_agent_address(model, node).0)),
+        Err(Refusal::AgentLives(_)) => Ok(true),
         Err(Refusal::FailedMember(node)) => Err(Refusal::OwnerFailed(node)),
         Err(refusal) => Err(refusal),
     }
@@ -186,16 +183,16 @@ impl DialogAction for WriteObject {
         self.set_text(text);
     }
 
-    fn probe(&self) -> Option<AddressProbe> {
-        Some(AddressProbe::Trust { addresses: vec![self.agent.clone()?] })
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        Vec::from_iter(self.agent.as_deref())
     }
 
-    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
-        self.is_trusted = result == Some(ProbeResult::Trusted);
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        Vec::from_iter(self.agent.as_deref_mut())
     }
 
     fn has_target(&self) -> bool {
-        self.base.is_some() && (self.is_trusted || self.agent.is_none())
+        self.base.is_some()
     }
 
     fn refresh(&mut self, model: &Model) -> bool {
@@ -203,11 +200,10 @@ impl DialogAction for WriteObject {
             Some(Forecast::Object { current, .. }) => self.follow_version(current),
             _ => false,
         };
-        let agent = self.node().and_then(|node| owner(model, self.object, node).ok().flatten());
-        let has_other_owner = agent != self.agent;
+        let owner = self.node().filter(|node| needs_own_agent(model, self.object, node) == Ok(true));
+        let has_other_owner = owner != self.agent.as_deref().map(OwnAgent::node);
         if has_other_owner {
-            self.agent = agent;
-            self.is_trusted = false;
+            self.agent = owner.map(|node| Box::new(OwnAgent::of(model, node)));
         }
         was_changed || has_other_owner
     }
@@ -221,7 +217,7 @@ impl DialogAction for WriteObject {
             Err(objection) => return Some(objection),
         };
         self.identity_objection(model, &draft)
-            .or_else(|| Some(owner(model, self.object, self.node()?).err()?.to_string()))
+            .or_else(|| Some(needs_own_agent(model, self.object, self.node()?).err()?.to_string()))
             .or_else(|| (self.after() == self.before()).then(|| t!("nothing is changed yet").to_owned()))
     }
 
@@ -250,11 +246,15 @@ impl DialogAction for WriteObject {
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
         let index = self.base.as_ref()?.index;
+        let agent = match &self.agent {
+            Some(agent) => Some(agent.address()?.to_owned()),
+            None => None,
+        };
         Some(Plan::Run(Job::WriteObject(Box::new(ObjectWrite {
             object: self.object,
             replaces: self.target.as_ref().map(|target| (target.id.clone(), index)),
             document: self.draft().ok()?,
-            agent: self.agent.clone(),
+            agent,
         }))))
     }
 }
@@ -271,7 +271,6 @@ impl WriteObject {
             parsed: Err(String::new()),
             inputs: Input::all(object).iter().map(|_| TextField::long("")).collect(),
             agent: None,
-            is_trusted: false,
         }
     }
 
@@ -348,11 +347,10 @@ impl WriteObject {
         let node = self.node().unwrap_or_default();
         match (self.object, &self.agent) {
             (ObjectType::Policy, _) => (Mark::Good, t!("the rules are valid").to_owned()),
-            (ObjectType::Instance, Some(address)) => {
+            (ObjectType::Instance, Some(_)) => {
                 let text = t!(
-                    "At the agent of {node}, {address}, which keeps your token to sync it. Existing checks stay. If a file defines it, the next reload undoes this.",
-                    node,
-                    address
+                    "At the agent of {node}, which keeps your token to sync it. Existing checks stay. If a file defines it, the next reload undoes this.",
+                    node
                 );
                 (Mark::Warning, text)
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
+use crate::node_agent::Attempt;
 
 /// The number of log entries that one agent may be behind the other without being marked, since the two are polled at
 /// different moments.
@@ -102,6 +103,8 @@ pub struct Compare {
     pub other: Option<AgentId>,
     /// A node that the operator has chosen for the comparison, which begins as soon as its agent is found.
     pub awaited: Option<String>,
+    /// The ways to the awaited node that have failed.
+    pub attempts: Vec<Attempt>,
     pub views: BTreeMap<AgentId, Reported>,
     /// The agents whose views were requested last.
     pub requested: Vec<AgentId>,

@@ -13,13 +13,16 @@ use super::state::{Reported, View};
 use crate::connection::{AgentId, ConnectionError};
 use crate::model::Model;
 use crate::model::place::StatusMessage;
-use crate::msg::{Effect, ListedServer, Screen};
+use crate::msg::{DiscoveredServer, Effect, Screen};
+use crate::node_agent::{self, NodeAgent, Purpose, Reached};
 use crate::polled::AgentView;
 use crate::subjects::members::member::serf_status;
+use crate::update::discovery;
 
 /// Handles the key `v`: compares the agent in use with the agent of the selected node, or with the next agent if the
 /// comparison has the focus.
 pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
+    model.cluster.compare.attempts.clear();
     if model.focused() == &COMPARE {
         model.cluster.compare.other = next(model);
         return Vec::new();
@@ -31,13 +34,38 @@ pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
         model.cluster.compare.other = Some(agent);
         return Vec::new();
     }
-    let host = model.cluster.members.find(shared_events::Pool::Lan, &node).map(|member| member.state.address.clone());
-    let Some(host) = host else { return Vec::new() };
+    model.cluster.compare.awaited = Some(node);
+    search(model)
+}
+
+/// Searches for the agent of the awaited node.
+pub(crate) fn search(model: &mut Model) -> Vec<Effect> {
+    model.cluster.compare.attempts.clear();
+    let Some(node) = model.cluster.compare.awaited.clone() else { return Vec::new() };
+    let Some(host) = node_agent::host(model, &node) else { return Vec::new() };
     let text = t!("asking {node} at {host}", node, host);
     model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
-    model.cluster.compare.awaited = Some(node.clone());
-    let servers = vec![ListedServer { node, host }];
-    vec![Effect::Discover { agent: model.cluster.active, servers, with_token: false }]
+    vec![Effect::Reach(vec![NodeAgent::of(model, &node, Purpose::Read)])]
+}
+
+/// Connects to the agent of the awaited node, or reports why that is impossible.
+pub(crate) fn reached(model: &mut Model, target: &NodeAgent, result: Reached) {
+    if target.purpose != Purpose::Read || model.cluster.compare.awaited.as_ref() != Some(&target.node) {
+        return;
+    }
+    match result {
+        Ok(address) => {
+            let with_token = target.ways.iter().any(|way| way.address == address && way.is_accepted);
+            let found = DiscoveredServer { node: target.node.clone(), address, error: None, proven_name: None };
+            discovery::found(model, model.now, with_token, vec![found]);
+        }
+        Err(attempts) => {
+            let texts: Vec<String> = attempts.iter().map(|it| it.error.text(&it.address, &target.node)).collect();
+            model.place.status_message =
+                Some(StatusMessage { at: model.now, mark: Mark::Warning, text: texts.join("; ") });
+            model.cluster.compare.attempts = attempts;
+        }
+    }
 }
 
 /// Opens the Network screen with the focus on the comparison.
@@ -77,6 +105,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
         (model.cluster.compare.other, model.cluster.compare.awaited) = (Some(agent), None);
     }
     if model.focused() != &COMPARE {
+        model.cluster.compare.attempts.clear();
         model.cluster.compare.other = across_the_split(model).or(model.cluster.compare.other);
     }
     // Choose another agent if there is none, or if the compared one has become the agent in use.

@@ -13,9 +13,8 @@ use shared_i18n::t;
 
 use super::detail;
 use super::state::Instance;
-use crate::actions::own_agent::node_agent_address;
 use crate::actions::target;
-use crate::connection::{AgentKind, Destination, Listing};
+use crate::connection::{AgentKind, Listing};
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
@@ -29,7 +28,8 @@ use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
 use crate::model::{Model, Recording};
-use crate::msg::{NodeAgent, Screen, Source};
+use crate::msg::{Screen, Source};
+use crate::node_agent::{NodeAgent, Purpose};
 use crate::subjects::checks::check_history::{CELLS, cells};
 use crate::subjects::services::state::InstanceKey;
 use crate::subjects::services::{self, layout};
@@ -239,7 +239,7 @@ pub(crate) fn metadata(pairs: &BTreeMap<String, String>) -> impl Iterator<Item =
 }
 
 /// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.
-fn node_agent(model: &Model) -> Option<NodeAgent> {
+fn node_agent(model: &Model) -> Option<Box<NodeAgent>> {
     let node = &model.cluster.instances.selected()?.node;
     let member = model.cluster.members.find(Pool::Lan, node)?;
     let is_ours = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
@@ -247,9 +247,5 @@ fn node_agent(model: &Model) -> Option<NodeAgent> {
     if !is_ours || member.state.status != MemberStatus::Alive || node == model.cluster.agent_node() {
         return None;
     }
-    let (address, _) = node_agent_address(model, node);
-    Some(NodeAgent {
-        node: node.clone(),
-        destination: Destination { agent: model.cluster.active, address: Some(address) },
-    })
+    Some(Box::new(NodeAgent::of(model, node, Purpose::Read)))
 }

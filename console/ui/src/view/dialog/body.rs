@@ -39,7 +39,10 @@ impl DialogView<'_> {
     pub(super) fn lines(&self, form: &Form) -> (Vec<Line>, Vec<Line>) {
         let model = self.model();
         let action = form.action.get();
-        let Body { mut effects, fields, evidence, details } = action.body(self);
+        let Body { mut effects, mut fields, evidence, details } = action.body(self);
+        if let [agent] = action.own_agents()[..] {
+            fields.extend(agent.lines(self));
+        }
         if form.is_worse {
             let text = t!("The impact got worse while this dialog was open: confirm it again.");
             effects.insert(0, marked(Mark::Failed, text));

@@ -6,7 +6,6 @@ mod body;
 mod difference;
 mod progress;
 mod quorum;
-pub(crate) mod withheld;
 
 use std::cell::RefCell;
 
@@ -19,8 +18,8 @@ use shared_cluster::wording::consequences::{Lead, Sentence, marked};
 use shared_i18n::t;
 use shared_text::format;
 
-use super::Scene;
 use super::popup::{self, Popup, WIDTH_MAX};
+use super::{Scene, offer};
 use crate::actions::{self, Confirmation, Title};
 use crate::model::Model;
 use crate::model::dialog::{Dialog, Field, Form};
@@ -121,10 +120,6 @@ impl<'a> DialogView<'a> {
 
     pub(crate) fn has_focus(&self, field: Field) -> bool {
         self.model().form().is_some_and(|form| form.focus == field)
-    }
-
-    pub(crate) fn withholds_token(&self) -> bool {
-        self.model().form().is_some_and(|form| !form.withheld.is_empty())
     }
 
     pub(crate) fn blocked_reason(&self) -> Option<&str> {
@@ -283,7 +278,7 @@ impl<'a> DialogView<'a> {
     fn footer(&self, form: &Form) -> Vec<Line> {
         let theme = self.scene.theme;
         let mut footer = vec![self.remark()];
-        footer.extend(withheld::note(self.model(), form).iter().flat_map(|note| self.marked(Mark::Warning, note)));
+        footer.extend(offer::lines(self));
         if let Confirmation::Words(words) = &form.confirmation {
             footer.extend(self.typed_words(form, words));
         }

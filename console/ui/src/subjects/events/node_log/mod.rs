@@ -4,7 +4,7 @@ mod view;
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
-use shared_events::{Body, Event, Level, LogEvent, Pool};
+use shared_events::{Body, Event, Level, LogEvent};
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -12,15 +12,15 @@ use super::kind::{EVENTS, LEVEL, LogRows, REPETITIONS, TEXT, TIME};
 use super::log_parser::{self, Line};
 use super::monitor_log::classify;
 use super::state::{EventLog, NewEntry};
-use crate::connection::{AgentId, ConnectionError};
 use crate::kind::ObjectKind;
 use crate::kind::object::{ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
-use crate::model::discovery::Discover;
 use crate::model::place::StatusMessage;
 use crate::msg::{Effect, Screen};
+use crate::node_agent::{Attempt, NodeAgent, Purpose};
 use crate::update::navigation;
+use crate::update::reach::Offer;
 
 /// The kind of a node's log lines. Its scope is the name of the node.
 pub static NODE_LOG: ObjectKind = ObjectKind {
@@ -49,32 +49,17 @@ pub struct NodeLog {
     node: String,
     pub(super) lines: EventLog,
     link: Link,
-    /// The host for which the operator has allowed the token and ssh. The consent is tied to the host, because the node
-    /// may move to another one.
-    allowed_host: Option<String>,
+    /// Counts the operator's requests to try again.
+    retries: u32,
 }
 
 /// The log that the client follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogWatch {
-    /// The agent whose address and settings lead to the node.
-    pub agent: AgentId,
-    pub node: String,
-    pub datacenter: String,
-    /// The node's address in the member list.
-    pub host: Option<String>,
+    pub agent: NodeAgent,
     pub level: Level,
-    pub consent: Consent,
-}
-
-/// The credentials that the node's host may get. An address of the member list may be anybody's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Consent {
-    None,
-    /// The host may get the credentials of the agent in use.
-    Token,
-    /// The host may get the credentials, and also a login by ssh, however the agent in use is reached.
-    TokenAndSsh,
+    /// A new value makes the client try all ways again at once.
+    pub retries: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -84,8 +69,7 @@ pub enum Link {
     Open {
         address: String,
     },
-    /// The addresses that were tried, with their errors.
-    Failed(Vec<(String, ConnectionError)>),
+    Failed(Vec<Attempt>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -113,7 +97,6 @@ pub(crate) fn open(model: &mut Model) -> Vec<Effect> {
 fn set_scope(model: &mut Model, node: &str) {
     let before = std::mem::take(&mut model.cluster.private.node_log);
     let log = &mut model.cluster.private.node_log;
-    log.allowed_host = before.allowed_host;
     log.lines.settings = before.lines.settings;
     log.lines.settings.filter.wipe();
     log.lines.follow();
@@ -121,52 +104,37 @@ fn set_scope(model: &mut Model, node: &str) {
     node.clone_into(&mut log.node);
 }
 
-fn host(model: &Model) -> Option<&str> {
-    Some(&model.cluster.members.find(Pool::Lan, &model.cluster.private.node_log.node)?.state.address)
-}
-
 fn wanted(model: &Model) -> Option<LogWatch> {
     let log = &model.cluster.private.node_log;
-    let own = (0..=u8::MAX)
-        .zip(&model.cluster.agents)
-        .find(|(_, agent)| agent.gets_token() && agent.is_node(&log.node) && agent.can_be_used());
-    // `--send-token` is consent only for servers, not for clients.
-    let is_server = model.cluster.members.find(Pool::Lan, &log.node).is_some_and(|member| member.is_server());
-    let consent = match model.setup.discover {
-        _ if is_allowed(model) => Consent::TokenAndSsh,
-        Discover::WithToken if is_server => Consent::Token,
-        Discover::WithToken | Discover::WithoutToken | Discover::Off => Consent::None,
-    };
     (!log.node.is_empty()).then(|| LogWatch {
-        agent: own.map_or(model.cluster.active, |(id, _)| AgentId(id)),
-        node: log.node.clone(),
-        datacenter: model.cluster.datacenter.clone().unwrap_or_default(),
-        host: host(model).map(str::to_owned),
+        agent: NodeAgent::of(model, &log.node, Purpose::Read),
         level: log.lines.level.min(Level::Info),
-        consent,
+        retries: log.retries,
     })
 }
 
-/// Whether the Log screen offers the key `D`, with which the operator allows the token and an ssh login for the node's
-/// host.
-pub(crate) fn asks_for_consent(model: &Model) -> bool {
-    let log = &model.cluster.private.node_log;
-    model.place.screen == Screen::Log
-        && matches!(log.link, Link::Failed(_))
-        && !is_allowed(model)
-        && host(model).is_some()
-}
-
-pub(crate) fn allow(model: &mut Model) {
-    model.cluster.private.node_log.allowed_host = host(model).map(str::to_owned);
-    model.cluster.private.node_log.link = Link::Connecting;
-}
-
-fn is_allowed(model: &Model) -> bool {
-    host(model).is_some_and(|host| model.cluster.private.node_log.allowed_host.as_deref() == Some(host))
+/// Whether the Log screen shows this offer among its notes, because a popup would cover the last lines of a node that
+/// has just failed.
+pub(crate) fn has_note_for(model: &Model, offer: &Offer) -> bool {
+    let has_lines = !model.cluster.private.node_log.lines.is_empty();
+    model.place.screen == Screen::Log && (has_lines || *offer != Offer::Consent)
 }
 
 impl NodeLog {
+    pub(crate) fn node(&self) -> &str {
+        &self.node
+    }
+
+    /// The ways to the node's agent, if all have failed.
+    pub(crate) fn attempts(&self) -> &[Attempt] {
+        if let Link::Failed(attempts) = &self.link { attempts } else { &[] }
+    }
+
+    pub(crate) fn reconnect(&mut self) {
+        self.link = Link::Connecting;
+        self.retries = self.retries.wrapping_add(1);
+    }
+
     /// Returns whether the report is about the open log.
     pub(crate) fn apply(&mut self, node: &str, at: WallTime, report: LogReport) -> bool {
         if node != self.node {

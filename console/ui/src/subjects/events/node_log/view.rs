@@ -5,13 +5,15 @@ use ratatui::layout::Rect;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::{Link, NODE_LOG, asks_for_consent, host};
+use super::{Link, NODE_LOG, has_note_for};
 use crate::model::Model;
+use crate::node_agent::{self, Attempt};
 use crate::subjects::events::state::level_word;
 use crate::subjects::events::view::{draw_notes, follow_state, kinds_words};
 use crate::text_width;
 use crate::theme::Part;
-use crate::view::{Scene, filter_line, list, placeholder};
+use crate::update::reach;
+use crate::view::{Scene, filter_line, list, offer, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::{piece, row};
 
@@ -48,13 +50,18 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// The wrapped notes on why the log cannot be read: the next step for the operator, then the failed attempts.
 fn notes(model: &Model) -> Vec<String> {
-    let Link::Failed(attempts) = &model.cluster.private.node_log.link else { return Vec::new() };
-    let advice = match host(model) {
-        None => t!("This node is not a member of the LAN pool, so its agent is unknown.").to_owned(),
-        Some(host) if asks_for_consent(model) => t!("D tries {host} with your token, and then by ssh.", host),
-        Some(host) => t!("The log needs agent:read, and the HTTP port of {host} or ssh without a prompt.", host),
+    let log = &model.cluster.private.node_log;
+    let Link::Failed(attempts) = &log.link else { return Vec::new() };
+    let advice = match (reach::offer(model), node_agent::host(model, &log.node)) {
+        (Some(offer), _) if has_note_for(model, &offer) => offer::paragraphs(model, &offer).join(" "),
+        (Some(_), _) => return Vec::new(),
+        (None, None) => t!("This node is not a member of the LAN pool, so its agent is unknown.").to_owned(),
+        (None, Some(_)) if attempts.iter().any(Attempt::is_withheld) => {
+            t!("You have refused the token and ssh for members. D asks again.").to_owned()
+        }
+        (None, Some(host)) => t!("The log needs agent:read, and the HTTP port of {host} or ssh.", host),
     };
-    let attempts = attempts.iter().map(|(address, error)| format!("{address} {}", error.text()));
+    let attempts = attempts.iter().map(|attempt| attempt.error.text(&attempt.address, &log.node));
     let width = usize::from(model.width.saturating_sub(2));
     let lines = std::iter::once(advice).chain(attempts).flat_map(|note| text_width::wrap(&format::clean(&note), width));
     lines.take(usize::from(model.body_height() / 2)).collect()

@@ -12,14 +12,13 @@ use shared_events::Pool;
 use shared_i18n::t;
 
 use crate::actions::forecast::Change;
-use crate::actions::own_agent::{command_at, node_agent_address};
+use crate::actions::own_agent::OwnAgent;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
-use crate::change_request::{AddressProbe, ProbeResult};
 use crate::job::{InstanceAt, Job};
 use crate::kind::object::ServiceInstance;
 use crate::model::Model;
 use crate::subjects::instances::kind::INSTANCES;
-use crate::view::dialog::{Body, DialogView};
+use crate::view::dialog::{Body, DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -33,9 +32,16 @@ pub(crate) const DEFINITION: Definition = Definition {
 pub struct Deregister {
     services: String,
     /// The instances as they were chosen when the dialog opened.
-    instances: Vec<InstanceAt>,
-    /// Whether the agents of these instances may get the token.
-    is_trusted: bool,
+    instances: Vec<Chosen>,
+    /// The agents of their nodes, as far as those are alive.
+    agents: Vec<OwnAgent>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Chosen {
+    node: String,
+    id: String,
+    service: String,
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
@@ -48,15 +54,12 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     if services.contains("consul") {
         return Err(Refusal::ServiceOfServers);
     }
-    let at = |(node, instance): &(String, ServiceInstance)| {
-        let lives = model.cluster.members.find(Pool::Lan, node).is_some_and(|member| is_up(member.state.status));
-        InstanceAt {
-            node: node.clone(),
-            id: instance.id.clone(),
-            agent: lives.then(|| node_agent_address(model, node).0),
-        }
-    };
-    Ok(Deregister { services: names(services), instances: chosen.iter().map(at).collect(), is_trusted: false }.into())
+    let lives = |node: &&str| model.cluster.members.find(Pool::Lan, node).is_some_and(|it| is_up(it.state.status));
+    let nodes: BTreeSet<&str> = chosen.iter().map(|(node, _)| node.as_str()).filter(lives).collect();
+    let agents = nodes.into_iter().map(|node| OwnAgent::of(model, node)).collect();
+    let services = names(services);
+    let instance = |(node, ServiceInstance { id, name, .. })| Chosen { node, id, service: name };
+    Ok(Deregister { services, instances: chosen.into_iter().map(instance).collect(), agents }.into())
 }
 
 impl DialogAction for Deregister {
@@ -68,55 +71,66 @@ impl DialogAction for Deregister {
         &self.services
     }
 
-    fn probe(&self) -> Option<AddressProbe> {
-        let addresses: Vec<String> = self.instances.iter().filter_map(|instance| instance.agent.clone()).collect();
-        (!addresses.is_empty()).then_some(AddressProbe::Trust { addresses })
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        self.agents.iter().collect()
     }
 
-    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
-        self.is_trusted = result == Some(ProbeResult::Trusted);
-    }
-
-    fn has_target(&self) -> bool {
-        self.is_trusted || self.instances.iter().all(|instance| instance.agent.is_none())
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        self.agents.iter_mut().collect()
     }
 
     fn stakes(&self, _model: &Model) -> Stakes {
-        match self.instances.len() {
-            1 => Stakes::named(self.subject()),
-            count => Stakes::named(count.to_string()).grave_if(true),
+        match &self.instances[..] {
+            [instance] => Stakes::of_service(&instance.service),
+            several => Stakes::named(several.len().to_string()).grave_if(true),
         }
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
-        let disruption = |it: &InstanceAt| Disruption::Deregistration { node: it.node.clone(), id: it.id.clone() };
+        let disruption = |it: &Chosen| Disruption::Deregistration { node: it.node.clone(), id: it.id.clone() };
         Some(Change::Disrupt(self.instances.iter().map(disruption).collect()))
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
-        let evidence = self.instances.iter().map(place).flat_map(|(mark, text)| view.marked(mark, &text)).collect();
+        let evidence = self.instances.iter().flat_map(|instance| self.lines(view, instance)).collect();
         Body { evidence, ..Body::default() }
     }
 
     /// The equivalent shell command. There is none if an instance has no agent, since Consul has no command for that.
     fn command(&self, model: &Model) -> Option<String> {
-        let command = |InstanceAt { node, id, agent }: &InstanceAt| {
+        let command = |Chosen { node, id, .. }: &Chosen| {
             let id = format!("-id={}", quoted(id));
-            command_at(model, node, agent.as_ref()?, false, |shell| shell.command("services deregister", &id))
+            self.agent_of(node)?.command(model, |shell| shell.command("services deregister", &id))
         };
         Some(self.instances.iter().map(command).collect::<Option<Vec<_>>>()?.join(" && "))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
-        Some(Plan::Run(Job::Deregister(self.instances.clone())))
+        let at = |Chosen { node, id, .. }: &Chosen| {
+            let agent = match self.agent_of(node) {
+                Some(agent) => Some(agent.address()?.to_owned()),
+                None => None,
+            };
+            Some(InstanceAt { node: node.clone(), id: id.clone(), agent })
+        };
+        Some(Plan::Run(Job::Deregister(self.instances.iter().map(at).collect::<Option<_>>()?)))
     }
 }
 
-fn place(InstanceAt { node, id, agent }: &InstanceAt) -> (Mark, String) {
-    match agent {
-        Some(address) => {
-            (Mark::Warning, t!("{id} on {node}: at its agent, {address}, which gets the token", id, node, address))
+impl Deregister {
+    fn agent_of(&self, node: &str) -> Option<&OwnAgent> {
+        self.agents.iter().find(|agent| agent.node() == node)
+    }
+
+    fn lines(&self, view: &DialogView<'_>, Chosen { node, id, .. }: &Chosen) -> Vec<Line> {
+        match self.agent_of(node) {
+            Some(agent) if self.agents.len() > 1 => {
+                agent.labelled_lines(view, &t!("{service} on {node}", service = id, node))
+            }
+            Some(_) => view.marked(Mark::Warning, &t!("{id} on {node}: at its agent", id, node)),
+            None => {
+                view.marked(Mark::Warning, &t!("{id} on {node}: in the catalog, since no agent runs there", id, node))
+            }
         }
-        None => (Mark::Warning, t!("{id} on {node}: in the catalog, since no agent runs there", id, node)),
     }
 }

@@ -10,11 +10,10 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::actions::own_agent::{agent_address, command_at};
+use crate::actions::own_agent::{OwnAgent, agent_address};
 use crate::actions::progress::expire;
-use crate::actions::{Definition, Delivery, DialogAction, Marks, Opening, Plan, Refusal, Title};
-use crate::change_request::{AddressProbe, OpenPort, ProbeResult};
-use crate::connection::{AgentKind, Destination, Route};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
+use crate::change_request::{OpenPort, ProbedPort};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
@@ -37,20 +36,16 @@ pub(crate) const DEFINITION: Definition = Definition {
 pub struct Join {
     pub addresses: TextField,
     pool: Pool,
-    probe_result: Option<ProbeResult>,
+    /// The agent in use, which joins.
+    agent: OwnAgent,
+    ports: Vec<ProbedPort>,
     members_before: usize,
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    let is_uncertain = model
-        .cluster
-        .agent()
-        .is_some_and(|agent| agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp));
-    if is_uncertain {
-        return Err(Refusal::JoinThroughProxy);
-    }
-    Ok(Join { addresses: TextField::long(""), pool: model.cluster.members.pool, probe_result: None, members_before: 0 }
-        .into())
+    let agent = OwnAgent::of(model, model.cluster.agent_node());
+    let pool = model.cluster.members.pool;
+    Ok(Join { addresses: TextField::long(""), pool, agent, ports: Vec::new(), members_before: 0 }.into())
 }
 
 impl DialogAction for Join {
@@ -59,7 +54,8 @@ impl DialogAction for Join {
     }
 
     fn title(&self, model: &Model) -> Title {
-        let rest = t!("through {node}, {address}", node = model.cluster.agent_node(), address = agent_address(model));
+        let address = self.agent.address().unwrap_or_else(|| agent_address(model));
+        let rest = t!("through {node}, {address}", node = self.agent.node(), address);
         Title { rest, ..Title::default() }
     }
 
@@ -75,14 +71,20 @@ impl DialogAction for Join {
         self.pool = if self.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
     }
 
-    fn probe(&self) -> Option<AddressProbe> {
-        let addresses: Vec<String> =
-            self.valid_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect();
-        (!addresses.is_empty()).then_some(AddressProbe::Gossip { addresses })
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        vec![&self.agent]
     }
 
-    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
-        self.probe_result = result;
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        vec![&mut self.agent]
+    }
+
+    fn probe(&self) -> Vec<String> {
+        self.valid_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect()
+    }
+
+    fn set_probed_ports(&mut self, ports: Vec<ProbedPort>) {
+        self.ports = ports;
     }
 
     fn has_target(&self) -> bool {
@@ -112,15 +114,11 @@ impl DialogAction for Join {
         let first = self.request(addresses.next().unwrap_or_default());
         let others: Vec<String> = addresses.map(quoted).collect();
         let command = |shell: Shell<'_>| Some([vec![first.shell(shell)?], others.clone()].concat().join(" "));
-        command_at(model, model.cluster.agent_node(), agent_address(model), false, command)
+        self.agent.command(model, command)
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::Send(Delivery {
-            to: Destination { agent: model.cluster.active, address: None },
-            node: Some(model.cluster.agent_node().to_owned()),
-            requests: self.valid_addresses().into_iter().map(|address| self.request(address)).collect(),
-        }))
+        self.agent.plan(model, self.valid_addresses().into_iter().map(|address| self.request(address)).collect())
     }
 
     fn begin(&mut self, model: &mut Model) {
@@ -179,8 +177,7 @@ impl Join {
             let port = full.rsplit(':').next().unwrap_or_default();
             t!(" (port {port} is the default; 8500 is for HTTP)", port)
         };
-        let probed = if let Some(ProbeResult::Ports(ports)) = &self.probe_result { ports.get(at) } else { None };
-        let reach = match probed {
+        let reach = match self.ports.get(at) {
             None => marked(Mark::Unknown, t!("checking {full} ...", full)),
             Some(Ok(OpenPort { address, took_us })) => {
                 let took = format::rtt(*took_us);

@@ -10,14 +10,11 @@ use shared_i18n::t;
 use super::departure::Departure;
 use crate::actions::batch::{self, BatchPart};
 use crate::actions::forecast::Change;
-use crate::actions::own_agent::{ADDRESS, OwnAgent};
+use crate::actions::own_agent::OwnAgent;
 use crate::actions::target::{lan_members, unavailable_reason};
 use crate::actions::{Confirmation, Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
-use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::Model;
-use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::text_field::TextField;
 use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
@@ -34,7 +31,7 @@ pub struct Leave {
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    let part = |node| Leave { agent: OwnAgent::of(model, node), departure: Departure::default() };
+    let part = |node: String| Leave { agent: OwnAgent::of(model, &node), departure: Departure::default() };
     batch::open(model, lan_members(model, OperationKind::Leave)?.into_iter().map(part).collect())
 }
 
@@ -44,39 +41,23 @@ impl DialogAction for Leave {
     }
 
     fn subject(&self) -> &str {
-        &self.agent.node
+        self.agent.node()
     }
 
     fn title(&self, _model: &Model) -> Title {
-        Title { target: self.agent.node.clone(), rest: t!(": it leaves and its agent STOPS").to_owned() }
+        Title { target: self.agent.node().to_owned(), rest: t!(": it leaves and its agent STOPS").to_owned() }
     }
 
-    fn fields(&self) -> Vec<Field> {
-        vec![ADDRESS]
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        vec![&self.agent]
     }
 
-    fn first_focus(&self) -> Field {
-        Field::Cancel
-    }
-
-    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
-        Some(&mut self.agent.address)
-    }
-
-    fn probe(&self) -> Option<AddressProbe> {
-        self.agent.probe()
-    }
-
-    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
-        self.agent.probe_result = result;
-    }
-
-    fn has_target(&self) -> bool {
-        self.agent.is_verified()
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        vec![&mut self.agent]
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        unavailable_reason(model, self.kind(), &self.agent.node)
+        unavailable_reason(model, self.kind(), self.agent.node())
     }
 
     fn stakes(&self, model: &Model) -> Stakes {
@@ -93,11 +74,6 @@ impl DialogAction for Leave {
         let removes_dead = model.cluster.raft.autopilot_limits.map(|limits| limits.removes_dead);
         let own = Body {
             effects: view.unless_blocked(Vec::new()),
-            fields: self.agent.lines(
-                view,
-                t!(", and would leave instead"),
-                t!(", or run the command below on its host"),
-            ),
             details: view.sentences(&consequences::leave(impact.is_some(), removes_dead)),
             ..Body::default()
         };
@@ -105,15 +81,15 @@ impl DialogAction for Leave {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        self.agent.command(model, &self.request(model))
+        self.agent.command(model, |shell| self.request(model).shell(shell))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(self.agent.plan(model, self.request(model)))
+        self.agent.plan(model, vec![self.request(model)])
     }
 
     fn begin(&mut self, model: &mut Model) {
-        self.departure = Departure::of(model, &self.agent.node);
+        self.departure = Departure::of(model, self.agent.node());
     }
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
@@ -123,11 +99,7 @@ impl DialogAction for Leave {
 
 impl BatchPart for Leave {
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.agent.node, false)
-    }
-
-    fn own_agent(&self) -> Option<&OwnAgent> {
-        Some(&self.agent)
+        impact::leaving(&model.cluster.servers, self.agent.node(), false)
     }
 
     fn common_body(&self, view: &DialogView<'_>) -> Body {

@@ -10,10 +10,9 @@ use shared_text::format;
 
 use crate::actions::batch::{self, BatchPart};
 use crate::actions::forecast::Change;
-use crate::actions::own_agent::{ADDRESS, OwnAgent};
+use crate::actions::own_agent::OwnAgent;
 use crate::actions::progress::{FOLLOW_US, asked};
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title, target};
-use crate::change_request::{AddressProbe, ProbeResult};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title, target};
 use crate::kind::object::ServiceInstance;
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -42,8 +41,8 @@ pub struct Maintain {
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    let part = |(node, service)| {
-        let agent = OwnAgent::of(model, node);
+    let part = |(node, service): (String, _)| {
+        let agent = OwnAgent::of(model, &node);
         let mut action = Maintain { agent, service, is_whole_node: false, enables: true, reason: TextField::short("") };
         action.enables = !action.is_on(model);
         action
@@ -78,7 +77,7 @@ impl DialogAction for Maintain {
     }
 
     fn subject(&self) -> &str {
-        &self.agent.node
+        self.agent.node()
     }
 
     fn title(&self, _model: &Model) -> Title {
@@ -92,7 +91,7 @@ impl DialogAction for Maintain {
 
     fn fields(&self) -> Vec<Field> {
         let scope = self.service.as_ref().map(|_| Field::Choice);
-        scope.into_iter().chain(self.enables.then_some(Field::Remark)).chain([ADDRESS]).collect()
+        scope.into_iter().chain(self.enables.then_some(Field::Remark)).collect()
     }
 
     /// The field that has the focus at first: the action's button for a service instance, and Cancel for a whole node,
@@ -101,8 +100,8 @@ impl DialogAction for Maintain {
         if self.service.is_some() { Field::Do } else { Field::Cancel }
     }
 
-    fn text_field(&mut self, field: Field) -> Option<&mut TextField> {
-        Some(if field == Field::Remark { &mut self.reason } else { &mut self.agent.address })
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.reason)
     }
 
     fn next_choice(&mut self, model: &Model) {
@@ -110,16 +109,12 @@ impl DialogAction for Maintain {
         self.enables = !self.is_on(model);
     }
 
-    fn probe(&self) -> Option<AddressProbe> {
-        self.agent.probe()
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        vec![&self.agent]
     }
 
-    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
-        self.agent.probe_result = result;
-    }
-
-    fn has_target(&self) -> bool {
-        self.agent.is_verified()
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        vec![&mut self.agent]
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
@@ -132,7 +127,7 @@ impl DialogAction for Maintain {
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
-        let node = self.agent.node.clone();
+        let node = self.agent.node().to_owned();
         let disruption = match self.scope() {
             Some(service) => Disruption::InstanceMaintenance { node, id: service.id.clone() },
             None => Disruption::NodeMaintenance(node),
@@ -140,8 +135,12 @@ impl DialogAction for Maintain {
         self.enables.then(|| Change::Disrupt(vec![disruption]))
     }
 
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::of_node(self.subject())
+    }
+
     fn body(&self, view: &DialogView<'_>) -> Body {
-        let node = &self.agent.node;
+        let node = self.agent.node();
         let mut body = Body { fields: self.scope_choice(view), ..Body::default() };
         let service = self.scope().map(|service| service.name.as_str());
         let notes = consequences::maintenance(node, service, self.enables);
@@ -151,16 +150,15 @@ impl DialogAction for Maintain {
         } else {
             body.effects = notes;
         }
-        body.fields.extend(self.agent.lines(view, "", ""));
         Body { effects: view.unless_blocked(body.effects), ..body }
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        self.agent.command(model, &self.request())
+        self.agent.command(model, |shell| self.request().shell(shell))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(self.agent.plan(model, self.request()))
+        self.agent.plan(model, vec![self.request()])
     }
 
     /// Ends when the maintenance check appears in the catalog or disappears from it.
@@ -190,10 +188,6 @@ impl DialogAction for Maintain {
 }
 
 impl BatchPart for Maintain {
-    fn own_agent(&self) -> Option<&OwnAgent> {
-        Some(&self.agent)
-    }
-
     fn label(&self) -> String {
         self.describe(|service| &service.id)
     }
@@ -228,13 +222,13 @@ impl Maintain {
     }
 
     fn is_on(&self, model: &Model) -> bool {
-        model.cluster.checks.is_in_maintenance(&self.agent.node, self.scope().map(|service| service.id.as_str()))
+        model.cluster.checks.is_in_maintenance(self.agent.node(), self.scope().map(|service| service.id.as_str()))
     }
 
     /// The target in words: `web on web-1`, or only the node.
     fn describe(&self, label: fn(&ServiceInstance) -> &str) -> String {
-        let node = &self.agent.node;
-        self.scope().map(label).map_or(node.clone(), |service| t!("{service} on {node}", service, node))
+        let node = self.agent.node();
+        self.scope().map(label).map_or(node.to_owned(), |service| t!("{service} on {node}", service, node))
     }
 
     fn request(&self) -> ChangeRequest {

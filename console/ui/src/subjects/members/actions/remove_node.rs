@@ -76,7 +76,10 @@ impl DialogAction for RemoveNode {
     }
 
     fn stakes(&self, _model: &Model) -> Stakes {
-        Stakes::named(if let [node] = &self.nodes[..] { node.clone() } else { format!("all {}", self.nodes.len()) })
+        match &self.nodes[..] {
+            [node] => Stakes::of_node(node),
+            nodes => Stakes::named(format!("all {}", nodes.len())),
+        }
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {

@@ -1,0 +1,175 @@
+//! The ways to a node's own agent, for every action and view that needs that agent: directly, and otherwise by ssh.
+//!
+//! This file chooses the addresses, and `console/client` tries them. An address of the member list may be anybody's, so
+//! it gets the token and a login only with the operator's [consent](crate::model::consent).
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use shared_api::address::{self, Parts};
+use shared_events::Pool;
+use shared_i18n::t;
+
+use crate::connection::{AgentId, AgentKind, ConnectionError, Route};
+use crate::model::Model;
+use crate::model::agent::Agent;
+use crate::model::discovery::Discover;
+
+/// The agent of one node, and where it is expected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAgent {
+    /// The agent whose token and certificates are used.
+    pub like: AgentId,
+    pub node: String,
+    pub datacenter: Option<String>,
+    pub purpose: Purpose,
+    /// The best way comes first.
+    pub ways: Vec<Way>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    /// The request acts on the agent that receives it, so it must be certain to arrive at this one.
+    Change,
+    /// The request may be relayed or pass a tunnel, and is worth a try without the token.
+    Read,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Way {
+    pub address: String,
+    /// Whether the operator allows the token and a login at this address. It may also be trusted already.
+    pub is_accepted: bool,
+}
+
+/// The address at which the node's agent has answered, or the failure of each way.
+pub type Reached = Result<String, Vec<Attempt>>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub address: String,
+    pub error: WayError,
+}
+
+/// Why an address does not lead to the wanted agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WayError {
+    /// The address is not trusted with the token or a login, and is of no use without them.
+    Withheld,
+    /// This other node answers. One of another datacenter is named `NODE.DATACENTER`.
+    OtherAgent(String),
+    /// A proxy is in between, and the agents behind it would obey a request that is meant for another node.
+    Proxy,
+    Unreachable(ConnectionError),
+}
+
+impl WayError {
+    pub fn text(&self, address: &str, node: &str) -> String {
+        match self {
+            Self::Withheld => t!("{address} needs your consent to the token or to ssh", address),
+            Self::OtherAgent(found) => {
+                t!("{address} is not the agent of {node}: {found} answers", address, node, found)
+            }
+            Self::Proxy => {
+                t!("{address} is a proxy or tunnel, which may lead to another agent than {node}", address, node)
+            }
+            Self::Unreachable(error) => format!("{address} {}", error.text()),
+        }
+    }
+}
+
+impl Attempt {
+    pub(crate) fn is_withheld(&self) -> bool {
+        self.error == WayError::Withheld
+    }
+
+    /// Whether `ssh` itself has failed, as it does when it has to ask about a host key or for a password.
+    pub(crate) fn is_failed_login(&self) -> bool {
+        address::is_ssh(&self.address) && matches!(self.error, WayError::Unreachable(ConnectionError::Unreachable(_)))
+    }
+}
+
+impl NodeAgent {
+    pub(crate) fn of(model: &Model, node: &str, purpose: Purpose) -> Self {
+        let datacenter = model.cluster.datacenter.clone();
+        let mut target =
+            Self { like: model.cluster.active, node: node.to_owned(), datacenter, purpose, ways: Vec::new() };
+        let Some(in_use) = model.cluster.agent() else { return target };
+        let has_consent = model.consent() == Some(true);
+        if let Some(own) = connected(model, node) {
+            target.add(own.address.clone(), has_consent);
+        }
+        if let Some(address) = through_agent_in_use(model, in_use, node, purpose) {
+            target.add(address, has_consent);
+        }
+        let Some(host) = host(model, node) else { return target };
+        if !address::is_ssh(&in_use.address) {
+            // `--send-token` is consent only for servers, and not to ssh.
+            let is_allowed_by_flag = model.setup.discover == Discover::WithToken && is_server(model, node);
+            target.add(address::at_host(&in_use.address, host), has_consent || is_allowed_by_flag);
+        }
+        for like in ssh_forms(model, in_use) {
+            target.add(address::at_host(&like, host), has_consent);
+        }
+        target
+    }
+
+    fn add(&mut self, address: String, is_accepted: bool) {
+        if self.ways.iter().all(|way| way.address != address) {
+            self.ways.push(Way { address, is_accepted });
+        }
+    }
+}
+
+/// The node's agent among those that the console is connected to, preferably one without a proxy.
+pub(crate) fn connected<'a>(model: &'a Model, node: &str) -> Option<&'a Agent> {
+    let own = model.cluster.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
+    own.min_by_key(|agent| agent.route != Route::Direct)
+}
+
+/// The node's IP address in the member list.
+pub(crate) fn host<'a>(model: &'a Model, node: &str) -> Option<&'a str> {
+    let host = model.cluster.members.find(Pool::Lan, node)?.state.address.as_str();
+    host.parse::<IpAddr>().is_ok().then_some(host)
+}
+
+fn is_server(model: &Model, node: &str) -> bool {
+    model.cluster.members.find(Pool::Lan, node).is_some_and(|member| member.is_server())
+}
+
+/// The address of the agent in use, if it is a balancer before the node, or relays reads to it.
+fn through_agent_in_use(model: &Model, in_use: &Agent, node: &str, purpose: Purpose) -> Option<String> {
+    // A balancer that leads to one server is assumed to lead to all, because the samples may have missed some.
+    let is_like = |other: &String| other == node || (is_server(model, other) && is_server(model, node));
+    let is_behind = match &in_use.route {
+        Route::Balancer(nodes) => model.cluster.agent_node() == node || nodes.iter().any(is_like),
+        Route::Direct | Route::Proxy => false,
+    };
+    // Clients have no RPC port, so no agent relays to them.
+    let is_relayed = in_use.kind == Some(AgentKind::Quorate) && is_server(model, node);
+    match purpose {
+        Purpose::Read if is_relayed => Some(address::with_node(&in_use.address, node)),
+        Purpose::Read | Purpose::Change => is_behind.then(|| in_use.address.clone()),
+    }
+}
+
+/// The `ssh://` addresses whose user, ports and scheme are expected to work at any host.
+fn ssh_forms(model: &Model, in_use: &Agent) -> Vec<String> {
+    const PLAIN: &str = "ssh://host";
+    if let Some(typed) = model.remembered_ssh() {
+        return vec![typed.to_owned()];
+    }
+    if address::is_ssh(&in_use.address) {
+        return vec![in_use.address.clone()];
+    }
+    match (&in_use.route, address::parts(&in_use.address)) {
+        // Servers often offer HTTPS to other hosts while clients keep plain HTTP on loopback.
+        (Route::Direct, Parts { scheme: "https://", port: Some(port), .. }) => {
+            vec![format!("{PLAIN}/https/{port}"), PLAIN.to_owned()]
+        }
+        (Route::Direct, Parts { scheme: "" | "http://", port: Some(port), .. }) if port != "8500" => {
+            vec![format!("{PLAIN}/{port}")]
+        }
+        _ => vec![PLAIN.to_owned()],
+    }
+}

@@ -1,0 +1,168 @@
+//! Searches for the own agents of nodes, and the operator's part in them: the consent, and logins that need a terminal.
+
+use shared_api::address;
+use shared_i18n::t;
+use shared_time::WallTime;
+
+use super::dialog;
+use crate::actions::own_agent::OwnAgent;
+use crate::model::Model;
+use crate::model::place::Overlay;
+use crate::msg::{Effect, Screen};
+use crate::node_agent::{Attempt, NodeAgent, Reached};
+use crate::subjects::compare;
+use crate::view::offer;
+
+/// The step that `ctrl-t` takes towards an agent that is out of reach.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Offer {
+    /// Allows the token and ssh for all members.
+    Consent,
+    /// Allows the token and ssh for the address in the dialog's field.
+    Accept(String),
+    /// Gives the terminal to `ssh`.
+    LogIn(String),
+}
+
+/// The offer of the open dialog, or else of the screen.
+pub(crate) fn offer(model: &Model) -> Option<Offer> {
+    if let Some(form) = model.form() {
+        let has_field = form.agent_with_field().is_some();
+        let offers = form.action.get().own_agents().into_iter().filter_map(|agent| agent.offer(model, has_field));
+        return offers.min_by_key(|offer| *offer != Offer::Consent);
+    }
+    let (_, attempts) = failed_search(model);
+    question(model, attempts).or_else(|| login(attempts))
+}
+
+/// The node whose agent the screen needs, and the ways to it that have failed.
+pub(crate) fn failed_search(model: &Model) -> (&str, &[Attempt]) {
+    let is_in_sight = model.place.overlay == Overlay::None && model.playhead.is_none();
+    let log = &model.cluster.private.node_log;
+    let compare = &model.cluster.compare;
+    match model.place.screen {
+        Screen::Log if is_in_sight => (log.node(), log.attempts()),
+        Screen::Network if is_in_sight => (compare.awaited.as_deref().unwrap_or_default(), &compare.attempts),
+        _ => ("", &[]),
+    }
+}
+
+/// Asks for consent if that could open a way, and the operator has not answered yet.
+pub(crate) fn question(model: &Model, attempts: &[Attempt]) -> Option<Offer> {
+    (model.consent().is_none() && attempts.iter().any(Attempt::is_withheld)).then_some(Offer::Consent)
+}
+
+pub(crate) fn login(attempts: &[Attempt]) -> Option<Offer> {
+    attempts.iter().rfind(|attempt| attempt.is_failed_login()).map(|attempt| Offer::LogIn(attempt.address.clone()))
+}
+
+/// Takes the offer.
+pub(super) fn accept(model: &mut Model) -> Vec<Effect> {
+    match readable_offer(model) {
+        None => Vec::new(),
+        Some(Offer::Consent) => answer(model, true),
+        Some(Offer::Accept(_)) => {
+            dialog::with_agents(model, |agent, _| agent.accept());
+            due_search(model)
+        }
+        Some(Offer::LogIn(address)) => {
+            dialog::with_agents(model, |agent, _| agent.retry());
+            let mut effects = vec![Effect::LogIn { like: model.cluster.active, address }];
+            effects.extend(search_again(model));
+            effects
+        }
+    }
+}
+
+pub(super) fn refuse(model: &mut Model) -> Vec<Effect> {
+    if readable_offer(model) == Some(Offer::Consent) { answer(model, false) } else { Vec::new() }
+}
+
+/// Whether `D` concerns the node's log instead of the other servers.
+pub(super) fn is_log_withheld(model: &Model) -> bool {
+    model.place.screen == Screen::Log && failed_search(model).1.iter().any(Attempt::is_withheld)
+}
+
+/// Handles `D` in a log: it gives the consent, or takes back a refusal so that the question appears again.
+pub(super) fn reconsider(model: &mut Model) -> Vec<Effect> {
+    if model.consent().is_none() {
+        return accept(model);
+    }
+    if model.consents.configured.is_some() {
+        return dialog::reject(model, t!("this context has trust_members = false").to_owned());
+    }
+    model.change_answer().trust_members = None;
+    Vec::new()
+}
+
+/// The offer, unless the operator cannot have read it.
+fn readable_offer(model: &mut Model) -> Option<Offer> {
+    let offer = offer(model).filter(|offer| offer::fits(model, offer))?;
+    if let Some(why) = model.form().and_then(|form| form.rejection(model)) {
+        dialog::reject(model, why);
+        return None;
+    }
+    Some(offer)
+}
+
+fn answer(model: &mut Model, is_given: bool) -> Vec<Effect> {
+    model.change_answer().trust_members = Some(is_given);
+    dialog::with_agents(model, |agent, model| *agent = OwnAgent::of(model, agent.node()));
+    search_again(model)
+}
+
+fn search_again(model: &mut Model) -> Vec<Effect> {
+    match model.place.screen {
+        _ if model.form().is_some() => due_search(model),
+        Screen::Network => compare::update::search(model),
+        _ => {
+            // The log's task starts again with the next watch.
+            model.cluster.private.node_log.reconnect();
+            Vec::new()
+        }
+    }
+}
+
+/// Starts the search for the agents of the open dialog, if one of them needs it.
+pub(super) fn due_search(model: &mut Model) -> Vec<Effect> {
+    let Some(form) = model.form_mut() else { return Vec::new() };
+    let agents = form.action.get_mut().own_agents_mut();
+    if !agents.iter().any(|agent| agent.is_due()) {
+        return Vec::new();
+    }
+    let mut targets: Vec<NodeAgent> = agents.into_iter().filter_map(OwnAgent::begin_search).collect();
+    targets.dedup();
+    vec![Effect::Reach(targets)]
+}
+
+pub(super) fn due_save(model: &mut Model) -> Option<Effect> {
+    let datacenter = model.consents.unsaved.take()?;
+    let answer = model.consents.answers.get(&datacenter)?.clone();
+    Some(Effect::SaveConsent { store: model.consents.store.clone()?, datacenter, answer })
+}
+
+/// Stores the result of a search, unless the node or its ways have changed since.
+pub(super) fn reached(model: &mut Model, at: WallTime, target: &NodeAgent, result: Reached) -> bool {
+    model.now = model.now.max(at);
+    let offered = offer(model);
+    let mut is_typed = false;
+    dialog::with_agents(model, |agent, model| {
+        if agent.target() == target {
+            is_typed = agent.is_typed();
+            agent.set_result(model, result.clone());
+        }
+    });
+    let has_new_offer = offer(model).is_some_and(|offer| Some(offer) != offered);
+    let now = model.now;
+    if let Some(form) = model.form_mut() {
+        form.follow_typed_words(form.focus);
+        if has_new_offer {
+            form.unread_since = now;
+        }
+    }
+    match result {
+        Ok(address) if is_typed && address::is_ssh(&address) => model.change_answer().ssh = Some(address),
+        result => compare::update::reached(model, target, result),
+    }
+    true
+}
