@@ -115,8 +115,8 @@ pub(super) fn start(
     let backend = &backend.clone().translating(config.translate_wan_addrs);
     let prepared_queries = prepared_queries(config, backend, lan);
     let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
-    let cache = AgentCache::new(config.use_streaming_backend && !config.server);
-    let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, &cache, edges);
+    let cache = &start.cache;
+    let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, cache, edges);
     let context = Arc::new(Context {
         backend: backend.clone(),
         local: local.clone(),
@@ -129,13 +129,15 @@ pub(super) fn start(
         requests: request_options(config),
         kv: kv_options(config),
         discovery: Discovery {
-            cache,
-            replies: Arc::clone(&start.replies),
+            cache: cache.clone(),
             prepared_queries,
             dns: names.first().map(|handle| Box::new(TestedDns(handle.clone())) as Box<dyn DnsTest>),
             coordinates: !config.disable_coordinates,
         },
-        connect: Connect { leaf_certificates: LeafCertificates::default(), no_mesh: super::build::no_mesh(config) },
+        connect: Connect {
+            leaf_certificates: LeafCertificates::new(cache.clone()),
+            no_mesh: super::build::no_mesh(config),
+        },
         info: agent_info(start, lan, checks),
         monitoring: Monitoring {
             telemetry: start.telemetry.clone(),

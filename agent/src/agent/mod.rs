@@ -6,6 +6,7 @@ mod auto_encrypt;
 mod auto_reload;
 mod bootstrap_snapshot;
 mod build;
+mod cache_budget;
 mod certificates;
 mod control;
 mod coordinate_updates;
@@ -149,7 +150,7 @@ fn open_and_run(
         node_id,
         tokens: tokens(&config),
         session_timers: SessionTimers::default(),
-        replies: Arc::default(),
+        cache: cache_budget::new_cache(&config),
         started_over: Default::default(),
         logs,
         telemetry,
@@ -479,6 +480,7 @@ async fn reload(
 /// Applies the limits of `new` that can change while the agent runs, and records them in `config`.
 fn reload_limits(config: &mut Config, new: &Config, start: &StartContext, running: &Running) {
     build::set_limits(&running.backend, new);
+    start.cache.set_budget(cache_budget::budget(new));
     start.http_connections.set(new.limits.http_max_conns_per_client);
     running.rpc_connections.iter().for_each(|limit| limit.set(new.limits.rpc_max_conns_per_client));
     config.limits.http_max_conns_per_client = new.limits.http_max_conns_per_client;
@@ -487,6 +489,7 @@ fn reload_limits(config: &mut Config, new: &Config, start: &StartContext, runnin
     config.limits.rpc_client_timeout = new.limits.rpc_client_timeout;
     config.limits.cache_fetch_rate = new.limits.cache_fetch_rate;
     config.limits.cache_fetch_max_burst = new.limits.cache_fetch_max_burst;
+    config.limits.cache_max_bytes = new.limits.cache_max_bytes;
     config.limits.rpc_rate = new.limits.rpc_rate;
     config.limits.rpc_max_burst = new.limits.rpc_max_burst;
 }

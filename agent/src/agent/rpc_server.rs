@@ -1,6 +1,5 @@
 //! Starts the RPC server, for the agents of Quorate and of HashiCorp, and the gRPC ports.
 
-use std::sync::Arc;
 
 use agent_audit::Audit;
 use agent_backend::Backend;
@@ -31,7 +30,7 @@ pub(super) fn serve(
         audit: start.audit.clone().filter(Audit::records_rpc),
         lan: lan.clone(),
         datacenter: config.datacenter.clone(),
-        replies: Arc::clone(&start.replies),
+        cache: start.cache.clone(),
         feeds: config.enable_streaming.then(agent_consul_rpc::Feeds::default),
         no_mesh: super::build::no_mesh(config),
         certificates: start.certificates.clone(),

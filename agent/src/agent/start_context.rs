@@ -1,12 +1,11 @@
 //! Everything that the process sets up before the agent is built: configuration, data directory, log and metrics.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use agent_audit::Audit;
 use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_backend::server::session_timers::SessionTimers;
-use agent_cache::ReplyCache;
+use agent_cache::AgentCache;
 use agent_config::{Config, FileStamps, LastRead, Settings, file_stamps};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_telemetry::Telemetry;
@@ -42,7 +41,7 @@ pub(super) struct StartContext {
     pub tokens: AgentTokens,
     pub session_timers: SessionTimers,
     /// The cache of rendered replies. HTTP and RPC use the same one, so that they share its limits.
-    pub replies: Arc<ReplyCache>,
+    pub cache: AgentCache,
     pub audit: Option<Audit>,
     pub logs: Logs,
     pub telemetry: Telemetry,

@@ -63,7 +63,7 @@ pub(super) async fn restart(
     }
     start.config.join_lan.retry.push(JoinTarget::Address(peer.to_string()));
     start.session_timers = Default::default();
-    start.replies = Default::default();
+    start.cache = super::cache_budget::new_cache(&start.config);
     let running = super::launch(start, None, tasks).await?;
     for registration in registrations {
         if let Err(error) = running.local.change(registration).await {

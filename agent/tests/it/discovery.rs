@@ -10,7 +10,7 @@ use crate::dns::questions;
 use crate::login::ask;
 use crate::streaming::gauge;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
-use crate::support::{Agent, eventually, http_request_with, own_address, scratch, simulate};
+use crate::support::{Agent, eventually, http_request_with, own_address, scratch, simulate, within};
 use crate::tls::{STRICT, make_certificates, settings, start_servers};
 
 const USE_CACHE: &str = "-hcl=dns_config { use_cache = true }";
@@ -243,7 +243,7 @@ fn answers_beyond_the_subscriptions_are_revalidated_and_outlast_the_servers() {
         assert_eq!(answer.status, 200, "{path}: {}", answer.body);
         (answer.header("x-cache").unwrap().to_owned(), answer.body)
     };
-    for number in 0..4_096 {
+    for number in 0..agent_runtime::limits::SUBSCRIPTIONS.max() {
         cached(&format!("/v1/health/service/{number}"));
     }
     let rare = "/v1/catalog/service/web";
@@ -252,10 +252,37 @@ fn answers_beyond_the_subscriptions_are_revalidated_and_outlast_the_servers() {
         let (cache, body) = cached(rare);
         assert!(cache == "MISS" && body.contains(address), "{cache}: {body}");
     }
-    assert_eq!((0..20).map(|_| cached(WEB).0).collect::<Vec<_>>()[19], "HIT", "what is used often gets in");
+    within(Duration::from_secs(180), "the slot of an unread query", || cached(WEB).0, |cache| cache == "HIT");
     server.stop(Signal::KILL);
     for path in [WEB, rare] {
         let (cache, body) = cached(path);
         assert!(cache == "HIT" && body.contains("10.0.0.2"), "{path}: {cache}: {body}");
     }
+}
+
+#[test]
+fn the_budget_of_the_cache_evicts_plain_reads_first_and_reports_other_evictions() {
+    simulate!();
+    let dirs = [scratch(), scratch()];
+    let file = dirs[1].path().join("cache.hcl");
+    std::fs::write(&file, "cache { max_bytes = 1 }").unwrap();
+    let mut server = server(dirs[0].path(), &[]);
+    let client = client(dirs[1].path(), &server, &[USE_CACHE, SHORT_HOLD, "-config-file", &file.to_string_lossy()]);
+    register(&server, "10.0.0.1");
+    let answers = || (client.get(&format!("{WEB}?cached")).status, dig(&client, "web.service.consul A"));
+    let expected = (200, vec!["10.0.0.1".to_owned()]);
+    assert_eq!(answers(), expected);
+    eventually("the condition", || client.get("/v1/operator/conditions").body, |body| body.contains("cache.max_bytes"));
+    std::fs::write(&file, "cache { max_bytes = 300000 }").unwrap();
+    assert_eq!(client.put("/v1/agent/reload", "").status, 200);
+    assert_eq!(answers(), expected);
+    for number in 0..20 {
+        let service = json!({"Service": format!("large-{number}"), "Tags": ["x".repeat(50_000)]});
+        let body = json!({"Node": "other", "Address": "10.0.0.9", "Service": service});
+        assert_eq!(server.put("/v1/catalog/register", &body.to_string()).status, 200);
+        assert!(client.get(&format!("/v1/health/service/large-{number}")).body.len() > 50_000);
+    }
+    assert!((100_000.0..=300_000.0).contains(&gauge(&client, "cache.bytes")));
+    server.stop(Signal::KILL);
+    assert_eq!(answers(), expected);
 }

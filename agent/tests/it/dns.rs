@@ -283,7 +283,14 @@ pub(crate) async fn serve(settings: agent_config::Dns) -> Served {
 async fn context(backend: Backend, settings: agent_config::Dns) -> Context {
     let recursors = agent_dns::recursors(&settings.recursors).await.unwrap();
     let prepared_queries = PreparedQueries { backend: backend.clone(), lan: None, node_name: NODE.to_owned() };
-    Context { backend, cache: Default::default(), prepared_queries, settings, recursors, datacenter: "dc1".to_owned() }
+    Context {
+        backend,
+        cache: agent_cache::AgentCache::new(usize::MAX, false),
+        prepared_queries,
+        settings,
+        recursors,
+        datacenter: "dc1".to_owned(),
+    }
 }
 
 impl Served {

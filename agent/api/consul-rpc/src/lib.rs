@@ -35,7 +35,7 @@ use std::sync::Arc;
 use agent_audit::Audit;
 use agent_backend::Backend;
 use agent_ca::NoMesh;
-use agent_cache::ReplyCache;
+use agent_cache::AgentCache;
 use agent_gossip::Gossip;
 use agent_rpc::{ConsulHandler, ConsulProtocol};
 use agent_runtime::connection_limit::ConnectionLimit;
@@ -56,7 +56,7 @@ pub struct Context {
     pub audit: Option<Audit>,
     pub lan: Gossip,
     pub datacenter: String,
-    pub replies: Arc<ReplyCache>,
+    pub cache: AgentCache,
     /// The feeds that subscriptions share; `None` unless `rpc.enable_streaming` is set.
     pub feeds: Option<Feeds>,
     pub no_mesh: NoMesh,

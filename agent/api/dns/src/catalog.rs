@@ -1,4 +1,4 @@
-//! Reads the catalog for DNS: through the caches, with the consistency that the settings allow. Reports the services
+//! Reads the catalog for DNS: through the agent cache, with the consistency that the settings allow. Reports the services
 //! that ACLs hide.
 
 use std::sync::Arc;
@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::{Backend, Call, ETag, Error, LazyAnswer, ReadOptions, Reply, Reuse};
-use agent_cache::{AgentCache, Cached};
+use agent_cache::{AgentCache, Cached, Instances, Query};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
+use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use shared_api::conditions::Kind;
 use shared_time::Moment;
 use tokio::time::timeout;
 
-use super::cache::{ServiceCache, ServiceInstances};
+use super::answer::instance_alias;
 use super::settings::LiveSettings;
 
 /// How long the condition `DnsDenied` stays set after the last query that ACLs denied. A successful query or a new
@@ -25,15 +26,14 @@ pub(super) const DENIAL_TIME: Duration = Duration::from_secs(120);
 const DATACENTERS_AGE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Catalog {
-    cache: ServiceCache,
     pub(super) agent_cache: AgentCache,
     /// The last list of datacenters, and the time until which it is reused.
     datacenters: Mutex<(Vec<String>, Moment)>,
 }
 
 impl Catalog {
-    pub(super) fn new(is_server: bool, agent_cache: AgentCache) -> Self {
-        Self { cache: ServiceCache::new(is_server), agent_cache, datacenters: Mutex::default() }
+    pub(super) fn new(agent_cache: AgentCache) -> Self {
+        Self { agent_cache, datacenters: Mutex::default() }
     }
 
     /// While the servers do not answer, their last list counts.
@@ -60,9 +60,10 @@ impl Catalog {
         live: &LiveSettings,
         service: &str,
         tag: Option<String>,
-    ) -> Result<Arc<ServiceInstances>, Error> {
+    ) -> Result<Arc<Instances>, Error> {
         let query = ServiceHealth { tag, ..ServiceHealth::of(service) };
-        let cached = self.cache.get(&query);
+        let entry = self.agent_cache.query(backend, &query);
+        let cached = entry.instances();
         if live.allow_stale
             && let Some((etag, found)) = &cached
             && backend.revalidate(&query, *etag).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
@@ -70,16 +71,16 @@ impl Catalog {
             return Ok(Arc::clone(found));
         }
         let known = cached.as_ref().map(|(etag, _)| *etag);
-        let reply = read_cacheable(&self.agent_cache, backend, live, &query, known.as_slice()).await?;
+        let reply = read_cacheable(&entry, backend, live, &query, known.as_slice()).await?;
         let Reply { etag, is_filtered, .. } = reply;
         let (found, new_etag) = match cached {
             Some((_, found)) if etag == known => (found, None),
-            _ => (Arc::new(ServiceInstances::new(reply.evaluate().await?.answer)), etag),
+            _ => (Arc::new(with_aliases(reply.evaluate().await?.answer)), etag),
         };
         if live.is_for_client {
             self.note_denial(backend, &query, found.instances.is_empty(), is_filtered).await;
             if let Some(etag) = new_etag {
-                self.cache.put(query, etag, &found);
+                entry.keep_instances(etag, &found);
             }
         }
         Ok(found)
@@ -111,6 +112,11 @@ impl Catalog {
     }
 }
 
+fn with_aliases(instances: Vec<InstanceHealth>) -> Instances {
+    let aliases = instances.iter().filter_map(instance_alias).map(str::to_owned).collect();
+    Instances { instances, aliases }
+}
+
 /// Sets the condition `DnsDenied` for this service, and clears `DnsEmpty`, since the denial explains the empty answer.
 /// Unless the service is known to exist, the condition is set only when the query recurs, because a single query may be
 /// a typing error.
@@ -126,14 +132,14 @@ fn report_denial(service: &str, cause: &str, exists: bool) {
 
 /// Like [`read`], from the agent cache with `use_cache`.
 pub(super) async fn read_cacheable<C: Call>(
-    cache: &AgentCache,
+    query: &Query,
     backend: &Backend,
     live: &LiveSettings,
     call: &C,
     known: &[ETag],
 ) -> Result<Reply<LazyAnswer<C>>, Error> {
     if live.uses_cache(backend) {
-        let Cached { reply, age, .. } = cache.call(backend, call, ReadOptions::STALE).boxed().await?;
+        let Cached { reply, age, .. } = query.cached(backend, call, ReadOptions::STALE).await?;
         let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
             let is_known = reply.etag.is_some_and(|etag| known.contains(&etag));
@@ -158,4 +164,20 @@ pub(super) async fn read<C: Call>(
         // As in Consul, an answer older than `max_stale` is discarded, and the read is repeated at the leader below.
     }
     backend.call_lazy(call, ReadOptions::default(), Reuse::of_cache(known)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::command::CheckStatus;
+
+    use super::super::tests::instance;
+    use super::*;
+
+    #[test]
+    fn addresses_that_are_names_are_listed_once() {
+        let at = |node: &str, service: &str| instance("n", node, service, 80, CheckStatus::Passing);
+        let instances =
+            vec![at("a.example", ""), at("a.example", "10.0.0.1"), at("10.0.0.1", "b"), at("a.example", "")];
+        assert_eq!(with_aliases(instances).aliases, ["a.example", "b"].map(str::to_owned).into());
+    }
 }

@@ -7,7 +7,6 @@
 //! read is answered.
 
 mod answer;
-mod cache;
 mod catalog;
 mod connections;
 mod counters;

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
 use agent_backend::{Backend, Consistency, ReadOptions};
-use agent_cache::{AgentCache, CacheControl};
+use agent_cache::{AgentCache, CacheControl, Instances};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
@@ -28,7 +28,6 @@ use shared_time::Moment;
 use tokio::sync::Semaphore;
 
 use super::answer::{AnswerBuilder, at_port, authoritative, instance_alias, node_alias};
-use super::cache::ServiceInstances;
 use super::catalog::{Catalog, DENIAL_TIME, read, read_cacheable};
 use super::counters::Counters;
 use super::domain::Name;
@@ -99,7 +98,7 @@ impl Responder {
             tracing::debug!(target: "agent.dns", "recursor enabled");
         }
         Self {
-            catalog: Catalog::new(backend.is_server(), cache),
+            catalog: Catalog::new(cache),
             backend,
             prepared_queries,
             zone: Zone::new(&settings.domain, settings.alt_domain.as_deref(), &datacenter),
@@ -332,8 +331,9 @@ impl Responder {
                 authoritative(ResponseCode::NoError)
             }
             Lookup::Node { node, .. } => {
-                let reply =
-                    read_cacheable(&self.catalog.agent_cache, backend, live, &CatalogNode { node }, &[]).await?;
+                let call = CatalogNode { node };
+                let query = self.catalog.agent_cache.query(backend, &call);
+                let reply = read_cacheable(&query, backend, live, &call, &[]).await?;
                 let found = reply.evaluate().await?.answer;
                 let alias = found.as_ref().and_then(|found| node_alias(&found.node));
                 self.with_aliases(live, depth, alias.into_iter(), builder, |it| it.node(found.as_ref())).await?
@@ -488,7 +488,7 @@ impl Responder {
         })
     }
 
-    async fn name_servers(&self, live: &LiveSettings) -> Arc<ServiceInstances> {
+    async fn name_servers(&self, live: &LiveSettings) -> Arc<Instances> {
         self.catalog.service(&self.backend, live, SERVER_SERVICE, None).await.unwrap_or_else(|error| {
             tracing::warn!(target: "agent.dns", %error, "Unable to get list of servers");
             Arc::default()

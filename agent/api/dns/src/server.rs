@@ -142,7 +142,7 @@ mod tests {
         let context = Context {
             prepared_queries: PreparedQueries { backend: backend.clone(), lan: None, node_name: "one".to_owned() },
             backend,
-            cache: Default::default(),
+            cache: agent_cache::AgentCache::new(usize::MAX, false),
             settings: agent_config::Dns { recursor_timeout: PATIENCE, ..Default::default() },
             recursors: vec![recursor],
             datacenter: "dc1".to_owned(),

@@ -4,14 +4,15 @@
 mod validation;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use agent_backend::calls::catalog::AtAddress;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::prepared_query::QueryResolve;
 use agent_backend::{Backend, ExecutedQuery, QueryExecution, ReadOptions, Reply};
-use agent_cache::{AgentCache, CacheControl, Cached};
+use agent_cache::{AgentCache, CacheControl, Cached, Execution as Kept};
 use agent_gossip::Gossip;
-use agent_query_rules::{TemplateError, move_to_front, render, select};
+use agent_query_rules::{move_to_front, render, select};
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
 use futures_util::future::BoxFuture;
@@ -32,12 +33,10 @@ const NEAR_CLIENT: &str = "_ip";
 pub enum Error {
     #[error("Query not found")]
     NotFound,
-    #[error("prepared query templates can only be resolved up by name, not by ID")]
-    TemplateById,
-    /// A stored template does not compile. Templates are validated when written, so Consul accepted this one and this
-    /// version does not.
+    /// A template was named by its ID, or a stored one does not compile. Templates are validated when written, so Consul
+    /// accepted that one and this version does not.
     #[error("{0}")]
-    InvalidTemplate(TemplateError),
+    Rejected(String),
     #[error(transparent)]
     Backend(#[from] agent_backend::Error),
 }
@@ -63,9 +62,6 @@ pub struct Execution<'a> {
     pub options: ReadOptions,
 }
 
-/// The approximate memory of a query, or of one of its instances, in the agent cache.
-const INSTANCE_BYTES: usize = 2_048;
-
 /// The query as it was executed, and the instances in order.
 #[derive(Clone, Debug)]
 pub struct Executed {
@@ -78,6 +74,16 @@ pub struct Executed {
     pub last_contact_ms: u64,
     /// Whether ACLs left out instances.
     pub is_filtered: bool,
+}
+
+/// Keeps only the fields of the query that a response has.
+impl From<Executed> for ExecutedQuery {
+    fn from(executed: Executed) -> Self {
+        let Executed { query, instances, datacenter, failovers, known_leader, last_contact_ms, is_filtered } = executed;
+        let service = query.fields.service.service;
+        let dns_ttl = query.fields.dns_ttl;
+        Self { service, dns_ttl, instances, datacenter, failovers, known_leader, last_contact_ms, is_filtered }
+    }
 }
 
 impl From<ExecutedQuery> for Executed {
@@ -106,9 +112,11 @@ impl PreparedQueries {
         let mut query = PreparedQuery::clone(reply.answer.as_ref().ok_or(Error::NotFound)?);
         if query.fields.is_template() {
             if Uuid::try_parse(id_or_name).is_ok_and(|id| id == query.fields.id) {
-                return Err(Error::TemplateById);
+                return Err(Error::Rejected(
+                    "prepared query templates can only be resolved up by name, not by ID".to_owned(),
+                ));
             }
-            query.fields = render(&query.fields, id_or_name).map_err(Error::InvalidTemplate)?;
+            query.fields = render(&query.fields, id_or_name).map_err(|error| Error::Rejected(error.to_string()))?;
         }
         let known_leader = reply.known_leader;
         let last_contact_ms = reply.last_contact_ms;
@@ -142,23 +150,26 @@ impl PreparedQueries {
         control: CacheControl,
     ) -> Result<Cached<Executed>, Error> {
         let Execution { id_or_name, near, client, .. } = execution;
-        let request = ("PreparedQuery.Execute", id_or_name, near);
+        let name_and_near = (id_or_name, near);
         let queries = self.clone();
         let id_or_name = id_or_name.to_owned();
         let near = near.to_owned();
         let fetch = async move {
             let execution = Execution { id_or_name: &id_or_name, near: &near, client, options: ReadOptions::STALE };
             match queries.execute(execution).await {
+                Ok(executed) => Ok(Kept::Done(executed.into())),
+                Err(Error::NotFound) => Ok(Kept::NotFound),
+                Err(Error::Rejected(text)) => Ok(Kept::Rejected(text)),
                 Err(Error::Backend(error)) => Err(error),
-                // "Query not found" is cached like any other result, so that a deleted query stops being served.
-                result => Ok(result),
             }
         };
-        let weigh = |result: &Result<Executed, Error>| {
-            INSTANCE_BYTES * (1 + result.as_ref().map_or(0, |it| it.instances.len()))
+        let Cached { reply, age, .. } = cache.execution(&self.backend, name_and_near, control, Box::pin(fetch)).await?;
+        let to_result = |kept: Arc<Kept>| match &*kept {
+            Kept::Done(executed) => Ok(executed.clone().into()),
+            Kept::NotFound => Err(Error::NotFound),
+            Kept::Rejected(text) => Err(Error::Rejected(text.clone())),
         };
-        let Cached { reply, age, .. } = cache.fetch(&self.backend, &request, control, Box::pin(fetch), weigh).await?;
-        Ok(Cached::new(reply.try_map(|result| result)?, age))
+        Ok(Cached::new(reply.try_map(to_result)?, age))
     }
 
     /// Executes a query that is not stored here, without its failover.

@@ -86,7 +86,7 @@ limits! {
         "wait their turn, at most for their `wait`";
     DATACENTER_CALLS = "datacenter-calls", Count(1_024), "other requests in progress to one other datacenter",
         "wait their turn";
-    SUBSCRIPTIONS = "subscriptions", Count(4_096), "cached queries that an agent keeps current",
+    SUBSCRIPTIONS = "subscriptions", Count(16_384), "cached queries that an agent keeps current",
         "ask the servers for each read";
     SUBSCRIBERS = "subscribers", Count(65_536), "views at a server, and as many subscriptions of Consul's clients",
         "are refused";

@@ -18,10 +18,7 @@ use crate::scope::PerAgent;
 
 static CACHES: PerAgent<Mutex<Vec<Weak<dyn Expiring>>>> = PerAgent::new(Mutex::default);
 
-/// The most second chances of an entry.
-const CHANCES_MAX: u8 = 32;
-
-/// Beyond `entries` or `weight`, the least recently used entry is evicted, unless it has a second chance.
+/// Beyond `entries` or `weight`, the least recently used entry is evicted.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     pub entries: NonZeroUsize,
@@ -48,11 +45,17 @@ struct Entry<V> {
     value: V,
     weight: usize,
     used_at: Moment,
-    chances: u8,
 }
 
-trait Expiring: Send + Sync {
+pub trait Expiring: Send + Sync {
     fn expire(&self, now: Moment);
+}
+
+/// Lets [`expire_all`] reach a cache.
+pub fn register(cache: Weak<impl Expiring + 'static>) {
+    let mut caches = CACHES.lock();
+    caches.retain(|cache| cache.strong_count() > 0);
+    caches.push(cache);
 }
 
 /// Drops the expired entries of all caches.
@@ -68,9 +71,7 @@ impl<K: Hash + Eq + Send + 'static, V: Send + 'static> WeightedCache<K, V> {
         // The map is unbounded so that it allocates only as it grows; this type enforces the limits.
         let entries = LruCache::unbounded();
         let cache = Arc::new(Mutex::new(Self { entries, weight: 0, limits, evictions: None }));
-        let mut caches = CACHES.lock();
-        caches.retain(|cache| cache.strong_count() > 0);
-        caches.push(Arc::<Mutex<Self>>::downgrade(&cache));
+        register(Arc::downgrade(&cache));
         cache
     }
 }
@@ -102,33 +103,10 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
 
     /// Adds or replaces an entry. One that is heavier than the whole cache is not kept.
     pub fn insert(&mut self, key: K, value: V, weight: usize) {
-        let replaced = self.entries.put(key, Entry { value, weight, used_at: clock::now(), chances: 0 });
+        let replaced = self.entries.put(key, Entry { value, weight, used_at: clock::now() });
         self.weight += weight;
         self.weight -= replaced.map_or(0, |entry| entry.weight);
         self.evict();
-    }
-
-    /// Changes the weight of an entry, if it still exists.
-    pub fn set_weight<Q: Hash + Eq + ?Sized>(&mut self, key: &Q, weight: usize)
-    where
-        K: Borrow<Q>,
-    {
-        if weight > self.limits.weight {
-            self.remove(key);
-        } else if let Some(entry) = self.entries.peek_mut(key) {
-            self.weight = self.weight + weight - std::mem::replace(&mut entry.weight, weight);
-            self.evict();
-        }
-    }
-
-    /// Lets an entry survive one more eviction, so that a scan of other keys does not displace one that is often used.
-    pub fn give_second_chance<Q: Hash + Eq + ?Sized>(&mut self, key: &Q)
-    where
-        K: Borrow<Q>,
-    {
-        if let Some(entry) = self.entries.peek_mut(key) {
-            entry.chances = CHANCES_MAX.min(entry.chances + 1);
-        }
     }
 
     pub fn remove<Q: Hash + Eq + ?Sized>(&mut self, key: &Q)
@@ -139,25 +117,10 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
     }
 
     fn evict(&mut self) {
-        // Only the older half is spared, so that a new entry gets in even if all others have chances.
-        let mut spares = self.entries.len() / 2;
         while self.weight > self.limits.weight || self.entries.len() > self.limits.entries.get() {
-            if spares > 0 && self.spare_oldest() {
-                spares -= 1;
-                continue;
-            }
             self.remove_oldest();
             self.evictions.get_or_insert_with(|| metrics::counter!(self.limits.eviction_counter)).increment(1);
         }
-    }
-
-    /// Makes the oldest entry the newest, if it has a second chance to spend.
-    fn spare_oldest(&mut self) -> bool {
-        let has_chance = self.entries.peek_lru().is_some_and(|(_, oldest)| oldest.chances > 0);
-        if has_chance && let Some((key, entry)) = self.entries.pop_lru() {
-            self.entries.put(key, Entry { chances: entry.chances - 1, ..entry });
-        }
-        has_chance
     }
 
     fn remove_oldest(&mut self) {
@@ -205,25 +168,10 @@ mod tests {
         cache.insert(3, 3, 85);
         check(&mut cache, &[3, 4], 95);
         cache.get(&4);
-        cache.set_weight(&4, 20);
+        cache.insert(4, 4, 20);
         check(&mut cache, &[4], 20);
         cache.insert(5, 5, 101);
         check(&mut cache, &[], 0);
-    }
-
-    #[test]
-    fn second_chances_outlast_a_scan_and_keep_no_new_entry_out() {
-        let shared = WeightedCache::shared(LIMITS);
-        let mut cache = shared.lock();
-        cache.insert(0, 0, 1);
-        cache.give_second_chance(&0);
-        (1..=5).for_each(|key| cache.insert(key, key, 1));
-        check(&mut cache, &[0, 4, 5], 3);
-        cache.insert(6, 6, 1);
-        check(&mut cache, &[4, 5, 6], 3);
-        (4..=6).for_each(|key| cache.give_second_chance(&key));
-        cache.insert(7, 7, 1);
-        check(&mut cache, &[4, 5, 7], 3);
     }
 
     #[test]

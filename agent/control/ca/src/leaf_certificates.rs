@@ -27,7 +27,7 @@ const RETRY_MICROS: i64 = 2_000_000;
 pub struct LeafCertificates {
     /// The cached certificates, by service name.
     slots: SharedCache<String, Slot>,
-    roots: AgentCache,
+    cache: AgentCache,
 }
 
 /// The cached certificate of one service. It is locked during signing, so that concurrent requests cause only one
@@ -42,23 +42,22 @@ struct Leaf {
     renew_at: WallTime,
 }
 
-impl Default for LeafCertificates {
-    fn default() -> Self {
+impl LeafCertificates {
+    pub fn new(cache: AgentCache) -> Self {
         let slots = WeightedCache::shared(Limits {
             entries: LEAVES_MAX,
             weight: usize::MAX,
             idle_time: IDLE_TIME_MAX,
             eviction_counter: "quorate.cache.certificates.evicted",
         });
-        Self { slots, roots: AgentCache::default() }
+        Self { slots, cache }
     }
-}
 
-impl LeafCertificates {
     /// Returns the CA roots from the agent cache. All tokens share one entry, because the roots need no permission.
     pub async fn roots(&self, backend: &Backend, options: ReadOptions) -> Result<Cached<Roots>, Error> {
         let anybody = backend.with_sent_token("");
-        let Cached { reply, age, .. } = self.roots.call(&anybody, &RootList, options).await?;
+        let query = self.cache.query(&anybody, &RootList);
+        let Cached { reply, age, .. } = query.cached(&anybody, &RootList, options).await?;
         let reply = reply.try_map(|answer| answer.decode::<Option<Roots>>())?;
         match reply.try_map(|roots| roots.map(Roots::public).ok_or(())) {
             Ok(reply) => Ok(Cached::new(reply, age)),

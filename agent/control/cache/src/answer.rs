@@ -16,6 +16,8 @@ pub struct Row {
 /// An answer that is no list has one row. Clones share the rows.
 #[derive(Clone)]
 pub struct Answer {
+    /// A hash of the rows' IDs, which is the same for all servers and tokens.
+    pub(crate) id: u64,
     pub(crate) rows: Arc<[Arc<Row>]>,
     pub(crate) is_list: bool,
 }
@@ -32,6 +34,11 @@ impl Row {
 }
 
 impl Answer {
+    pub(crate) fn new(key: RowKey, rows: Vec<Arc<Row>>, is_list: bool) -> Self {
+        let ids: Vec<u8> = rows.iter().flat_map(|row| row.id.to_be_bytes()).collect();
+        Self { id: key.id_of(&ids), rows: rows.into(), is_list }
+    }
+
     /// The rows, if the answer is a list.
     pub fn rows(&self) -> Option<&[Arc<Row>]> {
         self.is_list.then_some(&*self.rows)

@@ -1,46 +1,76 @@
 //! Encodes a list of rows, each row once. The list of a later state copies the bytes of unchanged rows, and the lists
 //! of one state for different tokens share them.
 
-use std::any::Any;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use agent_store::query::InstanceHealth;
+use agent_store::query::{Check, InstanceHealth};
 use bytes::Bytes;
 
-/// The approximate memory that a row takes in addition to its encoded bytes.
-const ROW_BYTES: usize = 100;
+use crate::Row;
+
+/// The approximate memory of a body, and of a chunk, without their contents.
+const HEAD_BYTES: usize = 128;
 /// Longer lists share no bytes, since each response would take milliseconds and its own memory to join its parts.
 const SHARED_BYTES_MAX: usize = 512 << 10;
 const CHUNKS_MAX: usize = 32;
 
-/// A row of shared records. The store replaces a record that changes, so the same addresses mean the same content.
-pub trait SharedRow: Send + Sync + 'static {
-    /// The memory address of the record that identifies the row.
-    fn address(&self) -> usize;
+/// A row that the next list can recognize.
+pub trait SharedRow {
+    /// Rows with the same ID have the same content, for as long as the `pins` of the first exist.
+    fn id(&self) -> u64;
 
-    fn is_shared_with(&self, other: &Self) -> bool {
-        self.address() == other.address()
+    fn pin(&self, _pins: &mut Pins) {}
+}
+
+/// Keeps the addresses of records from passing to other records. The store replaces a record that changes, so the same
+/// address then means the same content.
+#[derive(Default)]
+pub struct Pins {
+    records: Vec<Weak<dyn Send + Sync>>,
+    /// The memory that stays allocated after the store has dropped these records.
+    bytes: usize,
+}
+
+impl Pins {
+    fn add<T: Send + Sync + 'static>(&mut self, record: &Arc<T>) {
+        self.records.push(Arc::<T>::downgrade(record));
+        self.bytes += size_of::<T>();
     }
 }
 
-impl<T: Send + Sync + 'static> SharedRow for Arc<T> {
-    fn address(&self) -> usize {
-        Arc::as_ptr(self).addr()
+impl SharedRow for &Row {
+    fn id(&self) -> u64 {
+        self.id
+    }
+}
+
+impl SharedRow for Arc<Check> {
+    fn id(&self) -> u64 {
+        Arc::as_ptr(self).addr() as u64
+    }
+
+    fn pin(&self, pins: &mut Pins) {
+        pins.add(self);
     }
 }
 
 impl SharedRow for InstanceHealth {
-    fn address(&self) -> usize {
-        self.service.address()
+    fn id(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_usize(Arc::as_ptr(&self.node).addr());
+        hasher.write_usize(Arc::as_ptr(&self.service).addr());
+        self.checks.iter().for_each(|check| hasher.write_u64(check.id()));
+        hasher.finish()
     }
 
-    fn is_shared_with(&self, other: &Self) -> bool {
-        self.service.is_shared_with(&other.service)
-            && self.node.is_shared_with(&other.node)
-            && self.checks.iter().map(SharedRow::address).eq(other.checks.iter().map(SharedRow::address))
+    fn pin(&self, pins: &mut Pins) {
+        pins.add(&self.node);
+        pins.add(&self.service);
+        self.checks.iter().for_each(|check| pins.add(check));
     }
 }
 
@@ -60,16 +90,21 @@ pub struct Encoded {
 }
 
 struct Chunk {
-    /// A `Vec<T>` of the rows. Holding them keeps other records from getting their memory addresses.
-    rows: Box<dyn Any + Send + Sync>,
-    /// The place of each row in `bytes`; empty for a row that was left out.
-    places: Vec<Range<usize>>,
+    /// The ID of each row, and its place in `bytes`, which is empty for a row that was left out.
+    rows: Box<[(u64, Range<usize>)]>,
+    pins: Pins,
     bytes: Bytes,
+}
+
+impl Chunk {
+    fn weight(&self) -> usize {
+        HEAD_BYTES + self.bytes.len() + size_of_val(&*self.rows) + size_of_val(&*self.pins.records) + self.pins.bytes
+    }
 }
 
 impl From<Vec<u8>> for Encoded {
     fn from(bytes: Vec<u8>) -> Self {
-        Self::default().replaced(bytes.into())
+        Self::default().replaced(bytes)
     }
 }
 
@@ -87,16 +122,16 @@ impl Encoded {
         let mut weight = 0;
         for body in bodies {
             let new_chunks = body.chunks.iter().filter(|chunk| counted.insert(Arc::as_ptr(chunk)));
-            weight += new_chunks.map(|chunk| chunk.bytes.len() + ROW_BYTES * chunk.places.len()).sum::<usize>();
-            weight += body.own_bytes + size_of_val(&*body.parts);
+            weight += new_chunks.map(|chunk| chunk.weight()).sum::<usize>();
+            weight += HEAD_BYTES + body.own_bytes + size_of_val(&*body.parts);
         }
         weight
     }
 
-    /// Forgets the rows. Rows that were decoded from a message share no record with the next list, and take more memory
-    /// than the body.
+    /// Forgets the rows. Rows that were decoded from a message share no record with the next list.
     pub(crate) fn without_rows(self) -> Self {
-        Self { count: self.count, ..Self::default().replaced(self.bytes()) }
+        let bytes = self.bytes();
+        Self { count: self.count, own_bytes: bytes.len(), parts: Arc::new([bytes]), ..Self::default() }
     }
 
     /// Lets the next list share the bytes of this one, since it is another selection of the same state.
@@ -109,21 +144,22 @@ impl Encoded {
     /// bytes.
     pub fn next<T: SharedRow, E>(
         &self,
-        rows: Vec<T>,
+        rows: impl IntoIterator<Item = T>,
         [open, separator, close]: [&[u8]; 3],
         encode: impl Fn(&T) -> Result<Vec<u8>, E>,
     ) -> Result<Self, E> {
-        let mut finder = Finder::new(&self.chunks);
+        let mut finder = Finder { chunks: &self.chunks, next: (0, 0), by_id: None };
         let mut body = Builder { chunks: &self.chunks, bytes: Vec::new(), parts: Vec::new() };
         if !self.is_shared {
             body.bytes.reserve(self.chunks.iter().map(|chunk| chunk.bytes.len() + chunk.bytes.len() / 64).sum());
         }
         let mut new_rows = Vec::new();
-        let mut places = Vec::new();
+        let mut pins = Pins::default();
         let mut count = 0;
         body.punctuate(open);
         for row in rows {
-            let known = finder.find(&row);
+            let id = row.id();
+            let known = finder.find(id);
             let encoded = match &known {
                 Some((chunk, place)) => Cow::Borrowed(&self.chunks[*chunk].bytes[place.clone()]),
                 None => Cow::Owned(encode(&row)?),
@@ -135,22 +171,24 @@ impl Encoded {
             if let Some((chunk, place)) = known.filter(|_| self.is_shared) {
                 body.refer(Some(chunk), place);
             } else {
-                places.push(body.append(&encoded));
-                new_rows.push(row);
+                new_rows.push((id, body.append(&encoded)));
+                row.pin(&mut pins);
             }
         }
         body.punctuate(close);
         let (bytes, parts) = body.finish();
         let shared = self.chunks.iter().filter(|_| self.is_shared).cloned();
-        let own = (!places.is_empty()).then(|| Arc::new(Chunk { rows: Box::new(new_rows), places, bytes }));
-        Ok(Self { parts, count, chunks: shared.chain(own).collect(), own_bytes: 0, is_shared: false })
+        let own_bytes = if new_rows.is_empty() { bytes.len() } else { 0 };
+        pins.records.shrink_to_fit();
+        let own = (!new_rows.is_empty()).then(|| Arc::new(Chunk { rows: new_rows.into(), pins, bytes }));
+        Ok(Self { parts, count, chunks: shared.chain(own).collect(), own_bytes, is_shared: false })
     }
 
     /// Replaces the body, for example by its compressed form, and keeps the encoded rows for reuse in the next version
     /// of the list.
     #[must_use]
-    pub fn replaced(self, bytes: Bytes) -> Self {
-        Self { own_bytes: bytes.len(), parts: Arc::new([bytes]), ..self }
+    pub fn replaced(self, bytes: Vec<u8>) -> Self {
+        Self { own_bytes: bytes.len(), parts: Arc::new([bytes.into_boxed_slice().into()]), ..self }
     }
 }
 
@@ -199,40 +237,32 @@ impl Builder<'_> {
 }
 
 /// Finds rows in the chunks, which mostly have them in the same order.
-struct Finder<'a, T> {
+struct Finder<'a> {
     chunks: &'a [Arc<Chunk>],
-    /// The rows of each chunk.
-    rows: Vec<&'a [T]>,
     /// The chunk and the position after the last row that was found.
     next: (usize, usize),
     /// Built only when a row is not the next one in order.
-    by_address: Option<HashMap<usize, (usize, usize)>>,
+    by_id: Option<HashMap<u64, (usize, usize)>>,
 }
 
-impl<'a, T: SharedRow> Finder<'a, T> {
-    fn new(chunks: &'a [Arc<Chunk>]) -> Self {
-        let rows_of = |chunk: &'a Arc<Chunk>| chunk.rows.downcast_ref::<Vec<T>>().map_or(&[][..], Vec::as_slice);
-        Self { chunks, rows: chunks.iter().map(rows_of).collect(), next: (0, 0), by_address: None }
-    }
-
+impl Finder<'_> {
     /// Returns the chunk that has the row, and its place there.
-    fn find(&mut self, row: &T) -> Option<(usize, Range<usize>)> {
-        let rows = &self.rows;
-        let address = row.address();
+    fn find(&mut self, id: u64) -> Option<(usize, Range<usize>)> {
+        let chunks = self.chunks;
         let is_at = |(chunk, at): &(usize, usize)| {
-            rows.get(*chunk).and_then(|rows| rows.get(*at)).is_some_and(|known| known.address() == address)
+            chunks.get(*chunk).and_then(|chunk| chunk.rows.get(*at)).is_some_and(|(known, _)| *known == id)
         };
         let index = || {
             let mut positions = HashMap::new();
-            for (chunk, rows) in rows.iter().enumerate() {
-                positions.extend(rows.iter().enumerate().map(|(at, row)| (row.address(), (chunk, at))));
+            for (number, chunk) in chunks.iter().enumerate() {
+                positions.extend(chunk.rows.iter().enumerate().map(|(at, (id, _))| (*id, (number, at))));
             }
             positions
         };
         let near = Some(self.next).filter(is_at);
-        let (chunk, at) = near.or_else(|| self.by_address.get_or_insert_with(index).get(&address).copied())?;
+        let (chunk, at) = near.or_else(|| self.by_id.get_or_insert_with(index).get(&id).copied())?;
         self.next = (chunk, at + 1);
-        rows[chunk][at].is_shared_with(row).then(|| (chunk, self.chunks[chunk].places[at].clone()))
+        Some((chunk, chunks[chunk].rows[at].1.clone()))
     }
 }
 
@@ -241,6 +271,12 @@ mod tests {
     use std::cell::RefCell;
 
     use super::*;
+
+    impl SharedRow for Arc<&str> {
+        fn id(&self) -> u64 {
+            Arc::as_ptr(self).addr() as u64
+        }
+    }
 
     #[test]
     fn only_new_rows_are_encoded_in_any_order() {
@@ -259,7 +295,7 @@ mod tests {
                 seen.borrow_mut().push_str(row);
                 Ok::<_, ()>(row.as_bytes().to_vec())
             };
-            last = last.next(rows.into_iter().cloned().collect(), [b"[", b",", b"]"], encode).expect("encoded");
+            last = last.next(rows.into_iter().cloned(), [b"[", b",", b"]"], encode).expect("encoded");
             assert_eq!((&*last.bytes(), last.count, &**seen.borrow()), (list.as_bytes(), count, encoded));
         }
     }
@@ -279,7 +315,7 @@ mod tests {
                 assert_eq!((body.bytes(), body.count), (format!("[{}]", texts.join(",")).into(), texts.len()));
                 bodies.push(body);
             }
-            assert_eq!(bodies[32].chunks.iter().map(|chunk| chunk.places.len()).sum::<usize>(), rows.len());
+            assert_eq!(bodies[32].chunks.iter().map(|chunk| chunk.rows.len()).sum::<usize>(), rows.len());
         }
     }
 }

@@ -623,6 +623,7 @@ fn limits(v: &mut Values<'_>) -> Limits {
         rpc_client_timeout: v.duration_if_positive("limits.rpc_client_timeout"),
         cache_fetch_rate: v.float_if_set("cache.entry_fetch_rate").filter(|rate| *rate > 0.0),
         cache_fetch_max_burst: v.count_or_default("cache.entry_fetch_max_burst"),
+        cache_max_bytes: Some(v.count("cache.max_bytes")).filter(|bytes| *bytes > 0),
         kv_max_value_size: value_size(v, "limits.kv_max_value_size"),
         txn_max_req_len: value_size(v, "limits.txn_max_req_len"),
     }

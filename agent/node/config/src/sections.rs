@@ -175,6 +175,8 @@ pub struct Limits {
     /// Refreshes per second of an entry of the agent cache. None: no limit.
     pub cache_fetch_rate: Option<f64>,
     pub cache_fetch_max_burst: usize,
+    /// The budget of the agent cache. None: a share of the host's memory.
+    pub cache_max_bytes: Option<usize>,
     /// The size limit of a KV value, in bytes.
     pub kv_max_value_size: usize,
     pub txn_max_req_len: usize,

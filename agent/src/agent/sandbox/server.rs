@@ -129,7 +129,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
         snapshot_index: None,
         tokens: AgentTokens::new(&config.acl.tokens),
         session_timers: SessionTimers::default(),
-        replies: Arc::default(),
+        cache: agent_cache::AgentCache::new(crate::agent::cache_budget::FALLBACK_BYTES, false),
         logs: Logs::new(shared_events::Level::Error),
         telemetry: Telemetry::default(),
         systemd: Systemd::default(),

@@ -104,7 +104,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
             backend,
             lan,
             datacenter: "dc1".to_owned(),
-            replies: Default::default(),
+            cache: agent_cache::AgentCache::new(usize::MAX, false),
             feeds: Some(Default::default()),
             no_mesh: Default::default(),
             certificates: Default::default(),
@@ -261,7 +261,7 @@ static DNS: LazyLock<(tokio::runtime::Runtime, agent_dns::Handle)> = LazyLock::n
     let settings = agent_config::Dns::default();
     let context = Context {
         backend,
-        cache: Default::default(),
+        cache: agent_cache::AgentCache::new(usize::MAX, false),
         prepared_queries,
         settings,
         recursors: Vec::new(),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use agent_backend::Reuse;
-use agent_backend::calls::Read;
 use agent_backend::calls::catalog::{CatalogNode, has_tags};
 use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use agent_cache::{Encoded, Renderings};
@@ -91,8 +90,8 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
                 Ok::<_, MethodError>(selected.first().map(msgpack::encode).unwrap_or_default())
             })
         };
-        let key = format!("{} {call:?} {variant:?}", ServiceHealth::METHOD);
-        let rows = context.replies.render(&key, &Renderings::default(), reply, render).await?;
+        let query = context.cache.query(&incoming.backend, &call);
+        let rows = query.render(&format!("rpc {variant:?}"), &Renderings::default(), reply, render).await?;
         return Ok(meta.write().encoded_list("Nodes", rows.count, &rows.bytes()).finish());
     }
     let (meta, mut found) = if args.connect {

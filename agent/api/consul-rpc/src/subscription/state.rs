@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 
 use agent_backend::Reply;
 use agent_backend::views::{Edit, ViewUpdate};
-use agent_cache::SharedRow;
 use agent_store::query::InstanceHealth;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -150,12 +149,19 @@ struct Diff<'a> {
     gone: Vec<&'a InstanceHealth>,
 }
 
+/// Whether two instances are the same records of the store, which is quicker to tell than their equality.
+fn shares_records(one: &InstanceHealth, other: &InstanceHealth) -> bool {
+    Arc::ptr_eq(&one.service, &other.service)
+        && Arc::ptr_eq(&one.node, &other.node)
+        && one.checks.iter().map(Arc::as_ptr).eq(other.checks.iter().map(Arc::as_ptr))
+}
+
 fn diff<'a>(old: &'a [InstanceHealth], new: &'a [InstanceHealth]) -> Diff<'a> {
     let key = |it: &'a InstanceHealth| (&it.node.fields.name, &it.service.fields.id);
     let mut positions: HashMap<_, usize> = old.iter().map(key).zip(0..).collect();
     let mut edits = Vec::new();
     for instance in new {
-        let is_same = |at: &usize| old[*at].is_shared_with(instance) || old[*at] == *instance;
+        let is_same = |at: &usize| shares_records(&old[*at], instance) || old[*at] == *instance;
         match (positions.remove(&key(instance)).filter(is_same), edits.last_mut()) {
             (Some(at), Some(Edit::Keep(_, end))) if *end == at => *end += 1,
             (Some(at), _) => edits.push(Edit::Keep(at, at + 1)),

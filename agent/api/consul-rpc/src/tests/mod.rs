@@ -70,7 +70,7 @@ impl Fixture {
             backend: server.backend.clone(),
             lan,
             datacenter: "dc1".to_owned(),
-            replies: Default::default(),
+            cache: agent_cache::AgentCache::new(usize::MAX, false),
             feeds: Some(Default::default()),
             no_mesh: Default::default(),
             certificates: Default::default(),

@@ -219,9 +219,7 @@ impl From<agent_prepared_query::Error> for Error {
         match error {
             agent_prepared_query::Error::NotFound => Self::QueryNotFound(error.to_string()),
             agent_prepared_query::Error::Backend(error) => Self::Backend(error),
-            error @ (agent_prepared_query::Error::TemplateById | agent_prepared_query::Error::InvalidTemplate(_)) => {
-                Self::RejectedByServer(error.to_string())
-            }
+            agent_prepared_query::Error::Rejected(text) => Self::RejectedByServer(text),
         }
     }
 }

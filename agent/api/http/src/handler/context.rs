@@ -1,13 +1,12 @@
 //! The handles and settings that the agent's startup code gives to the HTTP handlers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use agent_audit::Audit;
 use agent_backend::Backend;
 use agent_backend::server::session_timers::SessionTimers;
 use agent_ca::{LeafCertificates, NoMesh};
-use agent_cache::{AgentCache, ReplyCache};
+use agent_cache::AgentCache;
 use agent_checks::Checks;
 use agent_gossip::Gossip;
 use agent_local::Local;
@@ -76,7 +75,6 @@ pub struct KvOptions {
 /// The dependencies of the endpoints for the catalog, health, prepared queries and coordinates.
 pub struct Discovery {
     pub cache: AgentCache,
-    pub replies: Arc<ReplyCache>,
     pub prepared_queries: PreparedQueries,
     /// The DNS interface. None if DNS is off.
     pub dns: Option<Box<dyn DnsTest>>,

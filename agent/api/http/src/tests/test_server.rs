@@ -254,6 +254,7 @@ impl TestServer {
         let (local, checks) = register_service(&backend, &tasks);
         let prepared_queries =
             PreparedQueries { backend: backend.clone(), lan: Some(lan.clone()), node_name: "one".to_owned() };
+        let cache = agent_cache::AgentCache::new(usize::MAX, false);
         let context = Context {
             backend,
             local,
@@ -271,14 +272,11 @@ impl TestServer {
                 block_endpoints: vec!["/v1/agent/reload".to_owned()],
             },
             kv: KvOptions { validates_keys: false, max_value_size: 16, txn_max_request_len: 1024 },
-            discovery: Discovery {
-                cache: Default::default(),
-                replies: Arc::default(),
-                prepared_queries,
-                dns: None,
-                coordinates: true,
+            discovery: Discovery { cache: cache.clone(), prepared_queries, dns: None, coordinates: true },
+            connect: Connect {
+                leaf_certificates: agent_ca::LeafCertificates::new(cache),
+                no_mesh: agent_ca::NoMesh::Enabled,
             },
-            connect: Connect { leaf_certificates: Default::default(), no_mesh: agent_ca::NoMesh::Enabled },
             info: AgentInfo {
                 node_id: NODE_ID.to_owned(),
                 bootstrap: true,

@@ -34,18 +34,10 @@ pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorRe
     request.check_consistency()?;
     if request.is_cached() {
         // The list of datacenters is the same for all tokens, so the agent's own backend reads it for the cache.
-        let anybody = request.context.backend.clone();
-        let fetch = async move { anybody.datacenters().await }.boxed();
-        let control = request.cache_control()?;
-        let Cached { reply, age, .. } = request
-            .context
-            .discovery
-            .cache
-            .fetch(&request.context.backend, &"Catalog.ListDatacenters", control, fetch, |names| {
-                size_of_val(&names[..])
-            })
-            .await?;
-        return Ok(response::from_cache(response::json(&request, &reply.answer)?, age));
+        let context = &request.context;
+        let Cached { reply, age, .. } =
+            context.discovery.cache.datacenters(&context.backend, request.cache_control()?).await?;
+        return Ok(response::from_cache(response::json(&request, &reply.answer.to_vec())?, age));
     }
     request.check_servers()?;
     response::json(&request, &request.context.backend.datacenters().await?)

@@ -1,17 +1,16 @@
 //! The reads of the catalog and health endpoints, from the parameters to the response body.
 //!
 //! [`ApiRequest::read_rows`] applies `?filter` and `?near`, and lets the endpoint render the rows. Bodies
-//! that do not depend on distances come from the cache of rendered replies.
+//! that do not depend on distances come from the agent cache.
 
-use std::fmt::{Debug, Write};
-use std::sync::Arc;
+use std::fmt::Write;
 
 use agent_backend::calls::Read;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::views::VIEW_AGE_MAX;
 use agent_backend::{Call, Reuse};
-use agent_cache::{Answer, Cached, Encoded, Renderings, Row, SharedRow, Viewed};
+use agent_cache::{Answer, Cached, Encoded, Query, Renderings, Row, SharedRow, Viewed};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
 use agent_runtime::bulk;
@@ -94,7 +93,9 @@ impl RowRenderer {
         render: &Render<'_, T>,
     ) -> Result<Encoded, Error> {
         let Some(rows) = answer.rows().filter(|_| self.near.is_none()) else { return render(answer.decode()?, self) };
-        self.list(last.unwrap_or(&self.last), rows.to_vec(), |row: &Arc<Row>| render(row.decode_as_list()?, self))
+        self.list(last.unwrap_or(&self.last), rows.iter().map(|row| &**row), |row: &&Row| {
+            render(row.decode_as_list()?, self)
+        })
     }
 
     /// Joins rows to a list. `render_alone` renders a list with only that row, so that the row gets the indentation of
@@ -102,7 +103,7 @@ impl RowRenderer {
     fn list<T: SharedRow>(
         &self,
         last: &Encoded,
-        rows: Vec<T>,
+        rows: impl IntoIterator<Item = T>,
         render_alone: impl Fn(&T) -> Result<Encoded, Error>,
     ) -> Result<Encoded, Error> {
         let close = self.layout.list_end();
@@ -112,7 +113,7 @@ impl RowRenderer {
             Ok::<_, Error>(if is_empty { Vec::new() } else { list[1..list.len() - close.len()].to_vec() })
         };
         let list = last.next(rows, [b"[", b",", close], encode)?;
-        Ok(if list.count == 0 { list.replaced(self.json::<[()]>(&[])?.bytes()) } else { list })
+        Ok(if list.count == 0 { list.replaced(self.json::<[()]>(&[])?.bytes().into()) } else { list })
     }
 
     pub(super) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Encoded, Error> {
@@ -122,8 +123,8 @@ impl RowRenderer {
 
 /// Parameters that change the rendered rows and are not part of the query.
 const RENDER_PARAMS: &[&str] = &["filter", "passing", "tag"];
-/// The initial capacity of a cache key for a rendered response, enough for the usual key.
-const KEY_BYTES_EXPECTED: usize = 256;
+/// The initial capacity of the name of a variant, enough for the usual one.
+const KEY_BYTES_EXPECTED: usize = 96;
 
 impl ApiRequest {
     /// Compiles `?filter`, and finds the distances for `?near`.
@@ -168,23 +169,24 @@ impl ApiRequest {
             return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes(), false));
         }
         let is_gzip = response::accepts_gzip(&self.headers);
-        let key = self.rendering_key(view, &call, is_gzip);
+        let variant = self.variant(view, is_gzip);
         let render = |answer, last: Option<&Encoded>| compressed_if(is_gzip, render(answer, &renderer.after(last))?);
-        let replies = &self.context.discovery.replies;
+        let query = self.context.discovery.cache.query(&self.backend, &call);
         // A blocking query is not made conditional on the ETags of cached responses: it mostly ends with a new answer,
         // and would keep the old responses in memory while it waits.
-        let known = if params.index == 0 { replies.known(&key) } else { Renderings::default() };
+        let known = if params.index == 0 { query.renderings(&variant) } else { Renderings::default() };
         let etags = known.etags();
         let reply = self.read_lazy(&call, &mut params, Reuse::of_cache(&etags)).await;
         let reply = reply.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        let body = replies.render(&key, &known, reply, render).await?;
+        let body = query.render(&variant, &known, reply, render).await?;
         Ok(response::json_bytes(meta, body.bytes(), is_gzip))
     }
 
-    fn rendering_key(&self, view: &str, call: &dyn Debug, is_gzip: bool) -> String {
+    /// Names all that a rendering depends on, except the query and the token.
+    fn variant(&self, view: &str, is_gzip: bool) -> String {
         let mut key = String::with_capacity(KEY_BYTES_EXPECTED);
-        let _ = write!(key, "{view} {call:?} {:?} {is_gzip}", self.layout());
+        let _ = write!(key, "{view} {:?} {is_gzip}", self.layout());
         for (name, value) in self.params.pairs().iter().filter(|(name, _)| RENDER_PARAMS.contains(&name.as_str())) {
             let _ = write!(key, " {name}={value:?}");
         }
@@ -210,38 +212,38 @@ impl ApiRequest {
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
         let renderer = self.renderer(&read.call, params, read.schema).await?;
-        let cached = self.answer(&read.call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        let query = self.context.discovery.cache.query(&self.backend, &read.call);
+        let cached = self.answer(&query, &read.call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
         let Cached { reply, age, is_streamed } = cached;
         let is_gzip = response::accepts_gzip(&self.headers);
         // A server renders the same request from its own rows too.
-        let key = self.rendering_key(read.view, &read.call, is_gzip) + " cached";
+        let variant = self.variant(read.view, is_gzip) + " cached";
         // A rendering sorted by `?near` is not shared, because distances change without a change of the answer.
         let etag = if renderer.near.is_some() { None } else { reply.etag };
         let render = |last: Option<&Encoded>| {
             let body = || compressed_if(is_gzip, renderer.kept_rows(&reply.answer, last, read.render)?);
             bulk::run_now(reply.answer.weight(), body)
         };
-        let body = self.context.discovery.replies.cached_or(&key, reply.index, etag, render).boxed().await?;
+        let body = query.rendered_or(&variant, reply.index, etag, render).boxed().await?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency).streamed_if(is_streamed);
         let response = response::json_bytes(meta, body.bytes(), is_gzip);
         Ok(if self.is_cached() { response::from_cache(response, age) } else { response })
     }
 
     /// Gets the answer from the agent cache, from a view, or else from the servers. `params` become those of the reply.
-    async fn answer<C: Call>(&self, call: &C, params: &mut ReadParams) -> Result<Cached<Answer>, Error> {
-        let cache = &self.context.discovery.cache;
+    async fn answer<C: Call>(&self, query: &Query, call: &C, params: &mut ReadParams) -> Result<Cached<Answer>, Error> {
         if self.is_cached() {
-            let reading = cache.call(&self.backend, call, params.to_options()).boxed();
+            let reading = query.cached(&self.backend, call, params.to_options());
             return Ok(self.stop.run_until_cancelled(reading).await.ok_or(Error::ShuttingDown)??);
         }
         if self.may_stream(*params) {
-            match self.stop.run_until_cancelled(cache.block_on_view(&self.backend, call, params.to_options())).await {
+            match self.stop.run_until_cancelled(query.block_on_view(&self.backend, call, params.to_options())).await {
                 Some(Viewed::Answer(reply)) => return Ok(Cached { reply, age: None, is_streamed: true }),
                 Some(Viewed::AskServers { wait }) => params.wait = wait,
                 None => {}
             }
         }
-        let read = cache.begin_read(&self.backend, call);
+        let read = query.begin_read();
         let reply = self.read_lazy(call, params, read.reuse()).await?;
         Ok(Cached::new(read.complete(reply).await?, None))
     }
@@ -281,5 +283,5 @@ fn compressed_if(is_gzip: bool, body: Encoded) -> Result<Encoded, Error> {
     if !is_gzip {
         return Ok(body);
     }
-    response::compress(&body.bytes()).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
+    response::compress(&body.bytes()).map(|bytes| body.replaced(bytes.into())).ok_or(Error::Compress)
 }

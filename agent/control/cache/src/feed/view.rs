@@ -15,10 +15,11 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
-use super::State;
+use super::Feed;
 use super::connection::Connection;
-use super::feed::Feed;
 use crate::Row;
+use crate::readers::State;
+use crate::view_reads::streamed;
 
 const OPEN_VIEWS: &str = "quorate.views.open";
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,9 +90,9 @@ impl<'a> Subscriber<'a> {
         while let Some(server) = self.feed.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
             let lifetime = Duration::from_millis(rng.random_range(LIFETIME_MS));
             let ended = timeout(lifetime, self.follow(server)).await;
-            let had_snapshot = self.feed.is_streaming();
+            let had_snapshot = streamed(&self.feed.states.borrow()).is_some();
             if had_snapshot {
-                self.feed.interrupt(State::Moving);
+                self.feed.publish(State::Moving);
                 self.rows = Arc::default();
             }
             if let Ok(Err(error)) = ended {
@@ -112,11 +113,8 @@ impl<'a> Subscriber<'a> {
     }
 
     async fn follow(&mut self, server: SocketAddr) -> Result<(), Error> {
-        let connection = self.feed.cache.0.subscriptions.connections.to(
-            server,
-            self.feed.backend.admit_call()?,
-            self.feed.backend.tasks(),
-        );
+        let connection =
+            self.feed.query.cache.connections.to(server, self.feed.backend.admit_call()?, self.feed.backend.tasks());
         self.connection = Some(Arc::clone(&connection));
         let mut received = BytesMut::new();
         let snapshot = async {
@@ -141,9 +139,9 @@ impl<'a> Subscriber<'a> {
             body.flow_control().release_capacity(data.len())?;
             received.extend_from_slice(&data);
         };
-        let key = self.feed.cache.0.store.row_key;
+        let key = self.feed.query.cache.row_key;
         let reply = update.apply(&self.rows, |instance| Row::new(key, &agent_codec::encode(&instance)))?;
-        self.rows = self.feed.publish_streamed(reply).rows;
+        self.rows = self.feed.publish_streamed(reply);
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ const WINDOW_BYTES: u32 = 1 << 20;
 /// The open connections by server, and by whether TLS was required. After a reload switches TLS on, no token thus
 /// travels on an older plain connection.
 #[derive(Default)]
-pub(super) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
+pub(crate) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
 
 /// A gRPC connection to one server. The channel has no value during the handshake, and closes with the connection.
 pub(super) struct Connection(watch::Receiver<Option<SendRequest<Bytes>>>);

@@ -1,0 +1,216 @@
+//! The tokens of a query: the *readers*, which rely on it with `?cached` or `use_cache`, and the subscriptions.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{Error, ExecutedQuery};
+use agent_runtime::clock;
+use shared_acl::Authorizer;
+use shared_time::Moment;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use crate::{Answer, Cached, instances};
+
+/// A reader is forgotten when it has not read for three days, as in Consul.
+pub(crate) const IDLE_TIME_MAX: Duration = Duration::from_secs(72 * 3_600);
+/// The approximate memory of a reader without its token and result, and of a subscription with its task and request.
+const READER_BYTES: usize = 512;
+const SUBSCRIPTION_BYTES: usize = 4_608;
+
+#[derive(Default)]
+pub(crate) struct Readers {
+    pub(crate) by_token: HashMap<Arc<str>, Reader>,
+    pub(crate) subscriptions: HashMap<Arc<str>, Subscription>,
+    bytes: usize,
+}
+
+pub(crate) struct Reader {
+    /// The permissions of the token. None if only the remote datacenter of the query knows it.
+    authorizer: Option<Arc<Authorizer>>,
+    /// The last result, unless a subscription has a current one.
+    pub(crate) last: Option<LastResult>,
+    pub(crate) read_at: Moment,
+}
+
+#[derive(Clone)]
+pub(crate) struct LastResult {
+    pub(crate) value: Value,
+    /// The last moment at which the value was known to be current.
+    pub(crate) current_at: Moment,
+    /// Has one permit, so that at most one late request of this reader goes on in the background.
+    pub(crate) late_request: Arc<Semaphore>,
+}
+
+#[derive(Clone)]
+pub(crate) enum Value {
+    Rows(Cached<Answer>),
+    /// A result, and its memory.
+    Execution(Arc<Execution>, usize),
+    Datacenters(Arc<[String]>),
+}
+
+/// The result of a prepared query. Failures are results too, so that a deleted query stops being served.
+pub enum Execution {
+    Done(ExecutedQuery),
+    NotFound,
+    Rejected(String),
+}
+
+pub(crate) struct Subscription {
+    pub(crate) states: watch::Sender<State>,
+    /// The end of the last blocking query that has used this subscription.
+    pub(crate) wanted_until: Moment,
+    pub(crate) _slot: OwnedSemaphorePermit,
+}
+
+pub(crate) type States = watch::Receiver<State>;
+
+#[derive(Clone)]
+pub(crate) enum State {
+    Starting,
+    /// The answer, and the moment since which it has been followed without a gap.
+    Current(Cached<Answer>, Moment),
+    /// The view is moving to another server.
+    Moving,
+    /// Nothing keeps the answer current. Has the error of the last read, if one was tried.
+    Down(Option<Error>),
+}
+
+/// The state of the cache for one read of a token.
+pub(crate) enum Standing {
+    Current(Cached<Answer>),
+    /// The token's subscription is interrupted, so asking the servers is of no use.
+    Interrupted(LastResult),
+    Unknown(Option<LastResult>),
+}
+
+impl State {
+    pub(crate) fn current(&self) -> Option<&Cached<Answer>> {
+        if let Self::Current(cached, _) = self { Some(cached) } else { None }
+    }
+}
+
+impl Value {
+    pub(crate) fn of_execution(execution: Execution) -> Self {
+        let found = if let Execution::Done(executed) = &execution { &executed.instances[..] } else { &[] };
+        let bytes = size_of::<Execution>() + instances::weight(found);
+        Self::Execution(Arc::new(execution), bytes)
+    }
+}
+
+impl Reader {
+    /// `is_unrestricted`: the token may read everything, such as by `acl.down_policy = "allow"`.
+    pub(crate) fn has_permissions(&self, authorizer: Option<&Arc<Authorizer>>, is_unrestricted: bool) -> bool {
+        is_unrestricted || self.authorizer.as_ref().map(Arc::as_ptr) == authorizer.map(Arc::as_ptr)
+    }
+
+    fn rows(&self) -> Option<&Cached<Answer>> {
+        if let Value::Rows(cached) = &self.last.as_ref()?.value { Some(cached) } else { None }
+    }
+
+    /// The memory of a reader. The entry counts the rows.
+    fn weight(&self, token: &str) -> usize {
+        let result = match self.last.as_ref().map(|last| &last.value) {
+            None | Some(Value::Rows(_)) => 0,
+            Some(Value::Execution(_, bytes)) => *bytes,
+            Some(Value::Datacenters(names)) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),
+        };
+        READER_BYTES + token.len() + result
+    }
+}
+
+impl Readers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_token.is_empty()
+    }
+
+    pub(crate) fn weight(&self) -> usize {
+        self.bytes + SUBSCRIPTION_BYTES * self.subscriptions.len()
+    }
+
+    pub(crate) fn answer_ids(&self) -> impl Iterator<Item = u64> {
+        let id = |cached: &Cached<Answer>| cached.reply.answer.id;
+        let current = self.subscriptions.values().filter_map(move |it| it.states.borrow().current().map(id));
+        self.by_token.values().filter_map(Reader::rows).map(id).chain(current)
+    }
+
+    /// Makes a token a reader with these permissions, and drops what it has read with others. A view that a blocking
+    /// query has started stays, since its server follows the token's permissions.
+    pub(crate) fn admit(&mut self, token: &Arc<str>, authorizer: Option<&Arc<Authorizer>>) {
+        let is_down = self.subscriptions.get(token).is_some_and(|it| matches!(*it.states.borrow(), State::Down(_)));
+        if is_down || self.by_token.contains_key(token) {
+            self.remove(token);
+        }
+        let reader = Reader { authorizer: authorizer.cloned(), last: None, read_at: clock::now() };
+        self.bytes += reader.weight(token);
+        self.by_token.insert(Arc::clone(token), reader);
+    }
+
+    /// Counts a read. A result without a subscription of its own is current for up to `token_ttl`, while that of
+    /// another token has the same index. After a gap, that index may stand for another history.
+    pub(crate) fn visit(&mut self, token: &str, token_ttl: Option<Duration>) -> Standing {
+        let now = clock::now();
+        let Some(reader) = self.by_token.get_mut(token) else { return Standing::Unknown(None) };
+        reader.read_at = now;
+        match (self.subscriptions.get(token).map(|it| it.states.borrow()).as_deref(), &reader.last) {
+            (Some(State::Current(cached, _)), _) => return Standing::Current(cached.clone()),
+            (Some(State::Moving | State::Down(_)), Some(last)) => return Standing::Interrupted(last.clone()),
+            _ => {}
+        }
+        if let (Some(cached), Some(last), Some(other)) =
+            (reader.rows(), &reader.last, self.subscriptions.values().next())
+            && let State::Current(seen, since) = &*other.states.borrow()
+            && seen.reply.index == cached.reply.index
+            && last.current_at >= *since
+            && token_ttl.is_none_or(|ttl| now.since(last.current_at) < ttl)
+        {
+            return Standing::Current(cached.clone());
+        }
+        Standing::Unknown(reader.last.clone())
+    }
+
+    /// Replaces the last result of a reader, unless that is newer than `current_at`.
+    pub(crate) fn put(&mut self, token: &str, value: Option<Value>, current_at: Moment) {
+        let Some(reader) = self.by_token.get_mut(token) else { return };
+        if reader.last.as_ref().is_none_or(|last| last.current_at <= current_at) {
+            self.bytes -= reader.weight(token);
+            reader.last =
+                value.map(|value| LastResult { value, current_at, late_request: Arc::new(Semaphore::new(1)) });
+            self.bytes += reader.weight(token);
+        }
+    }
+
+    /// Changes the state of a subscription. An answer that ceases to be current becomes its reader's last result.
+    pub(crate) fn publish(&mut self, token: &str, next: State) {
+        let Some(subscription) = self.subscriptions.get(token) else { return };
+        let is_current = next.current().is_some();
+        match subscription.states.send_replace(next) {
+            _ if is_current => self.put(token, None, clock::now()),
+            State::Current(last, _) => self.put(token, Some(Value::Rows(last)), clock::now()),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn unsubscribe(&mut self, token: &str) {
+        if self.subscriptions.get(token).is_some_and(|it| it.states.borrow().current().is_some()) {
+            self.publish(token, State::Down(None));
+        }
+        self.subscriptions.remove(token);
+        self.subscriptions.shrink_to(2 * self.subscriptions.len());
+    }
+
+    pub(crate) fn remove(&mut self, token: &str) {
+        self.unsubscribe(token);
+        self.bytes -= self.by_token.remove(token).map_or(0, |reader| reader.weight(token));
+        self.by_token.shrink_to(2 * self.by_token.len());
+    }
+
+    /// Returns whether a reader was idle.
+    pub(crate) fn forget_idle(&mut self, now: Moment) -> bool {
+        let idle = self.by_token.iter().filter(|(_, reader)| now.since(reader.read_at) > IDLE_TIME_MAX);
+        let idle: Vec<_> = idle.map(|(token, _)| Arc::clone(token)).collect();
+        idle.iter().for_each(|token| self.remove(token));
+        !idle.is_empty()
+    }
+}
