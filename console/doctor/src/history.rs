@@ -51,7 +51,7 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                 }
                 let here = surveyed.survey.agents.first_mut().filter(|agent| !agent.log.has_conditions);
                 if let Some((here, holder)) = here.zip(provenance.held_by.as_ref()) {
-                    let addresses = format!("{}, {}", host_port(&state.address, state.port), holder.address);
+                    let addresses = format!("both {} and {}", holder.address, host_port(&state.address, state.port));
                     here.log.add_symptom(conditions::Kind::NodeNameConflict, &state.name, *time, &addresses);
                 }
             }

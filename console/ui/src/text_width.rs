@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use shared_cluster::wording::short_name::{self, Room};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// Width in columns.
@@ -29,6 +30,20 @@ pub fn fit<'a>(text: &'a str, columns: usize, mark: &str) -> Cow<'a, str> {
     }
     let (kept, _) = head(text, columns.saturating_sub(of(mark)));
     Cow::Owned(format!("{kept}{}", head(mark, columns).0))
+}
+
+/// Shortens `text` to `columns`, so that it still differs from the texts beside it.
+pub fn fit_among<'a, 'o>(
+    text: impl Into<Cow<'a, str>>,
+    others: impl Iterator<Item = &'o str>,
+    columns: usize,
+    ellipsis: &str,
+) -> Cow<'a, str> {
+    let text = text.into();
+    if of(&text) <= columns {
+        return text;
+    }
+    short_name::fit(&text, others, Room { columns, ellipsis, char_width: |c| c.width().unwrap_or(0) }).into()
 }
 
 /// Shortens `text` to its end, for input lines. Shortened text begins with `mark`.

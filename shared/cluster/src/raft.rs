@@ -4,7 +4,7 @@
 //! server ID; its address is used only until the ID is known. The agent whose members and catalog are shown is the
 //! *active* agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use shared_events::{MemberState, MemberStatus, Progress, RaftPeer, RaftState, Role, StateDifference, WidenedTiming};
@@ -256,6 +256,9 @@ pub struct ObservedRaft {
     pub reports: Vec<Report>,
     /// Servers whose host refuses connections to them, by ID, with the time of the first refusal.
     pub stopped: BTreeMap<String, WallTime>,
+    /// The IDs of the servers without a report whose Raft port has accepted the last probe.
+    #[serde(default)]
+    pub listening: BTreeSet<String>,
 }
 
 impl From<RaftPeer> for Peer {

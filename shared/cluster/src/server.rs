@@ -78,6 +78,14 @@ impl ServerRow {
         [&self.node, &self.address, &self.id].into_iter().find(|text| !text.is_empty()).map_or("?", String::as_str)
     }
 
+    /// One of the server's own figures, such as its term. `None` unless the leader or the server reports it:
+    /// [`Self::progress`] keeps the last one that was seen.
+    pub fn current(&self, figure: fn(&ServerProgress) -> Option<u64>) -> Option<u64> {
+        let is_in_contact = self.up == Some(true) && self.role != ServerRole::Unknown;
+        let is_heard = is_in_contact || matches!(self.evidence, Evidence::Itself(_));
+        figure(&self.progress).filter(|_| is_heard)
+    }
+
     /// The server answers, and autopilot calls it unhealthy.
     pub fn is_up_and_unhealthy(&self) -> bool {
         self.up == Some(true) && self.progress.healthy == Some(false)
@@ -172,6 +180,10 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
     };
     let up = match role {
         ServerRole::CutOff | ServerRole::Silent | ServerRole::Down => Some(false),
+        // Either sign alone proves little: gossip is late, and a process that hangs still accepts connections.
+        ServerRole::Unknown if !raft.has_leader() && status == Some(MemberStatus::Alive) => {
+            raft.listening.contains(&peer.id).then_some(true)
+        }
         ServerRole::Unknown => None,
         _ => Some(true),
     };
@@ -183,6 +195,11 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
         // For a server that is cut off, or without a leader, a short time since the last contact is outdated: it is
         // just the last value that a leader reported. It is dropped.
         progress.contact_ms = report.and_then(|it| it.contact_ms).or(progress.contact_ms.filter(|ms| *ms > SILENCE_MS));
+    }
+    // Autopilot runs on the leader, and its last answer may be older than the loss of a server.
+    let is_contradicted = progress.healthy == Some(true) && up != Some(true);
+    if !raft.has_leader() || is_contradicted {
+        (progress.healthy, progress.stable_since) = (None, None);
     }
     ServerRow {
         id: peer.id.clone(),
@@ -196,7 +213,7 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
         down_since,
         status: status.filter(|status| is_up(*status) || up != Some(true) || *status == MemberStatus::Left),
         expects: None,
-        behind: raft.behind(&peer.id),
+        behind: raft.behind(&peer.id).filter(|_| raft.has_leader()),
         progress,
     }
 }

@@ -1,17 +1,17 @@
 //! The "Needs attention" list: the findings of [`diagnose`], one row for each cause, worst first.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use shared_api::conditions::Conditions;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::raft::ObservedRaft;
 use shared_cluster::server::ServerRow;
-use shared_cluster::wording::server_mark;
+use shared_cluster::wording::{first_names, server_mark};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::{Facts, Finding, diagnose, merge_effects};
+use super::{Facts, Finding, Rule, diagnose, merge_effects};
 
 const ROWS_MAX: usize = 200;
 
@@ -76,12 +76,35 @@ impl Concern {
         let since = since.or_else(|| parts.iter().filter_map(|part| part.since).min());
         Some(Self { mark, what: what.to_owned(), subject, ordinal: 0, text, fix, since, member, check, parts })
     }
+
+    /// One row for all advice of one rule, with the text of the first. `None` if there is none.
+    fn of_advice(mut parts: Vec<Self>) -> Option<Self> {
+        if parts.len() < 2 {
+            return parts.pop();
+        }
+        let first = &parts[0];
+        let subject = first_names(parts.iter().map(|part| part.subject.as_str()), 1);
+        let row = Self { subject, member: None, check: None, ..first.clone() };
+        Some(Self { since: parts.iter().filter_map(|part| part.since).min(), parts, ..row })
+    }
 }
 
-/// Builds the rows of the list from the findings for these facts, and from `own`, the front end's own problems.
+/// Builds the rows of the list from the findings for these facts, and from `own`, the front end's own problems. Advice
+/// is listed only while there is no problem; the doctor always has it.
 pub fn concerns(facts: &Facts<'_>, own: Vec<Concern>) -> Vec<Concern> {
-    let causes = merge_effects(facts, diagnose(facts));
-    let mut rows: Vec<Concern> = causes.into_iter().filter_map(Concern::of).chain(own).collect();
+    let mut rows: Vec<Concern> = Vec::new();
+    let mut advice: BTreeMap<Rule, Vec<Concern>> = BTreeMap::new();
+    for cause in merge_effects(facts, diagnose(facts)) {
+        let rule = cause.id;
+        match Concern::of(cause) {
+            Some(row) if row.mark == Mark::Quiet => advice.entry(rule).or_default().push(row),
+            row => rows.extend(row),
+        }
+    }
+    rows.extend(own);
+    if rows.is_empty() {
+        rows.extend(advice.into_values().filter_map(Concern::of_advice));
+    }
     rows.sort_by_key(|row| rank(row.mark));
     rows.truncate(ROWS_MAX);
     let mut counts = HashMap::new();

@@ -9,6 +9,7 @@ use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_events::MemberStatus;
+use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
@@ -23,9 +24,16 @@ const INSTANCES_NAMED_MAX: usize = 16;
 const CHECKS_MAX: usize = 10 * FINDINGS_MAX;
 
 impl CheckReport<'_> {
-    /// Whether the check has not run yet: a new check is critical and has no output.
+    /// Whether the check may not have run yet: a new check is critical and has no output.
     fn awaits_result(&self) -> bool {
         self.health == Health::Critical && self.output.is_empty() && !is_maintenance(self.id)
+    }
+
+    /// Whether the check's agent may have an output that the catalog lacks.
+    ///
+    /// Consul: an agent defers an output that comes without a change of status, also the first one.
+    fn may_have_deferred_output(&self, facts: &Facts<'_>) -> bool {
+        self.awaits_result() && facts.member(self.node).is_some_and(|state| !is_quorate(&state.tags))
     }
 
     /// Whether this is the check of an instance that has not been healthy yet, of a service that is new and that no
@@ -49,18 +57,25 @@ impl CheckReport<'_> {
         (self.service.is_empty() || self.service == service) && instances.nodes.iter().any(|node| node == self.node)
     }
 
-    fn reason(&self) -> String {
+    fn reason(&self, facts: &Facts<'_>) -> String {
         match self.output {
             reason if is_maintenance(self.id) => wording::maintenance(reason),
+            _ if self.may_have_deferred_output(facts) => t!("critical, reason only at its agent").to_owned(),
             _ if self.awaits_result() => t!("no result yet").to_owned(),
             "" => self.health.word().to_owned(),
             output => wording::check_output::reason(output),
         }
     }
 
-    fn fix(&self) -> String {
+    fn fix(&self, facts: &Facts<'_>) -> String {
         let id = self.id;
-        if self.awaits_result() {
+        if self.may_have_deferred_output(facts) {
+            t!(
+                "on {node}, `/v1/agent/checks` has the output of {id}; Consul sends it to the catalog within `check_update_interval`",
+                node = self.node,
+                id
+            )
+        } else if self.awaits_result() {
             t!("the check {id} is critical until its first result; that of a TTL check must come from its program", id)
         } else if self.service.is_empty() {
             t!("repair what the node's check {id} checks, or give that check only to the services that need it", id)
@@ -69,13 +84,13 @@ impl CheckReport<'_> {
         }
     }
 
-    fn finding(&self, id: Rule, severity: Severity, remark: &str, fix: String) -> Finding {
+    fn finding(&self, facts: &Facts<'_>, id: Rule, severity: Severity, remark: &str, fix: String) -> Finding {
         let subject = match self.service {
             "" if is_maintenance(self.id) => self.node,
             "" => self.id,
             service => service,
         };
-        let evidence = t!("{reason}, on {node}", reason = self.reason(), node = self.node) + remark;
+        let evidence = t!("{reason}, on {node}", reason = self.reason(facts), node = self.node) + remark;
         let finding = Finding::new(severity, subject, evidence, fix).since(self.since);
         let finding = match wording::check_mark(self.id, self.health) {
             mark if is_maintenance(self.id) => finding.marked(mark, "maint"),
@@ -102,12 +117,12 @@ pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
         let check = unplanned.min_by_key(|check| check.awaits_result())?;
         let evidence = t!(
             "{reason}, on {node}; 0 of {count} instances pass, so DNS omits it",
-            reason = check.reason(),
+            reason = check.reason(facts),
             node = check.node,
             count = instances.nodes.len()
         );
         let severity = if failures.iter().all(|check| check.is_of_new_service(facts)) { Advice } else { Warning };
-        let finding = Finding::new(severity, service, evidence, check.fix()).marked(Mark::Failed, "service");
+        let finding = Finding::new(severity, service, evidence, check.fix(facts)).marked(Mark::Failed, "service");
         let is_still_down = instances.nodes.iter().all(|node| nodes.contains(node.as_str()));
         is_still_down.then(|| finding.since(check.since).about(if nodes.len() == 1 { check.node } else { "" }))
     };
@@ -126,7 +141,7 @@ fn own_checks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a CheckReport<
 pub(super) fn flapping(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |check: &CheckReport<'_>| {
         let remark = t!(", flapped {count}x in 10m", count = check.flaps?);
-        Some(check.finding(Rule::CheckFlapping, Warning, &remark, remedies::fix(facts, Kind::CheckFlapping)))
+        Some(check.finding(facts, Rule::CheckFlapping, Warning, &remark, remedies::fix(facts, Kind::CheckFlapping)))
     };
     own_checks(facts).filter_map(finding).take(FINDINGS_MAX).collect()
 }
@@ -151,7 +166,7 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
         let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
         let is_missed = !check.awaits_result() && super::conditions::is_looked_for(facts, check.service);
         let severity = if is_missed || is_long && check.health == Health::Critical { Warning } else { Advice };
-        check.finding(Rule::CheckFailing, severity, "", check.fix())
+        check.finding(facts, Rule::CheckFailing, severity, "", check.fix(facts))
     };
     let effects: Vec<Finding> = checks.iter().map(single).collect();
     let own = checks.iter().find(|check| check.service.is_empty());
@@ -160,13 +175,13 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
     let hosted = names(hosted.into_iter().flatten().map(|(service, _)| service.as_str()));
     let services: BTreeSet<&str> = checks.iter().map(|check| check.service).filter(|name| !name.is_empty()).collect();
     let (is_harmful, evidence) = if !hosted.is_empty() {
-        let reason = check.reason();
+        let reason = check.reason(facts);
         let id = check.id;
         let status = check.health.word();
         let evidence = t!("{reason}; the node's check {id} makes {hosted} {status} there", reason, id, hosted, status);
         (!check.awaits_result(), evidence)
     } else if services.len() >= SERVICES_OF_NODE_MIN {
-        let reason = check.reason();
+        let reason = check.reason(facts);
         let has_failed = |name: &str| checks.iter().any(|it| it.service == name && !it.is_of_new_service(facts));
         let is_down = facts.services().any(|(name, instances)| instances.is_down && has_failed(name));
         let count = checks.len();
@@ -175,7 +190,7 @@ fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
         return effects;
     };
     let severity = if is_harmful || effects.iter().any(|it| it.severity == Warning) { Warning } else { Advice };
-    let finding = Finding::new(severity, check.node, evidence, check.fix()).since(check.since);
+    let finding = Finding::new(severity, check.node, evidence, check.fix(facts)).since(check.since);
     let mark = wording::check_mark(check.id, check.health);
     vec![Finding {
         effects,
@@ -204,5 +219,5 @@ fn of_maintenance(facts: &Facts<'_>, check: &CheckReport<'_>) -> Finding {
     let service = check.id.split_once(':').map_or(String::new(), |(_, id)| format!(" -service={}", quoted(id)));
     let fix =
         t!("on {node}: `{program} maint -disable{service}`", node = check.node, program = facts.program(), service);
-    check.finding(Rule::CheckFailing, if down.is_empty() { Advice } else { Warning }, &remark, fix)
+    check.finding(facts, Rule::CheckFailing, if down.is_empty() { Advice } else { Warning }, &remark, fix)
 }

@@ -1,6 +1,7 @@
 //! Turns conditions into findings: those that agents report, and those derived from the [log] of agents that keep none.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
 
 use shared_api::conditions::{Condition, Kind};
 use shared_cluster::member::is_server;
@@ -8,8 +9,9 @@ use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 use shared_time::WallTime;
 
+use super::name_claims::{claimant, is_settled};
 use super::remedies::{cause, fix};
-use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Rule, Severity, joined, log, names};
+use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Rule, SECOND_US, Severity, joined, log, names};
 
 /// The kinds that concern the network path between two agents. Both ends report them, with the other end as the
 /// subject.
@@ -21,6 +23,11 @@ const OF_PEERS: [Kind; 5] =
 /// The kinds whose subject is a name that programs look up and do not find.
 const LOOKUPS: [Kind; 2] = [Kind::DnsEmpty, Kind::EmptyLookup];
 
+/// The kinds whose subject tells one program from another.
+const OF_PROGRAMS: [Kind; 2] = [Kind::CallerRefused, Kind::RequestsFailing];
+/// How long a program that a deployment has deregistered may go on with its heartbeats.
+const SHUTDOWN_US: u64 = 60 * SECOND_US;
+
 /// Makes one finding for each kind of condition and each agent that is at fault for it.
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let logged = log::conditions(facts);
@@ -30,7 +37,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let is_read = |node: &str| facts.agent(node).is_some_and(|agent| agent.log.is_read);
     let is_known_better =
         |it: &Condition| it.kind == Kind::EmptyLookup && is_read(&it.node) && severity(facts, it) == Severity::Advice;
-    for condition in facts.reported().filter(|it| !is_known_better(it)).chain(&logged) {
+    let lasts = |it: &&Condition| !is_settled(it, facts.members.iter().map(|member| member.state));
+    for condition in facts.reported().filter(|it| !is_known_better(it)).chain(&logged).filter(lasts) {
         by_kind.entry(condition.kind).or_default().push(condition);
     }
     if by_kind.is_empty() {
@@ -39,9 +47,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let pool = Pool::of(facts);
     let of_kind = |(kind, all): (&Kind, &Vec<&Condition>)| {
         let culprits = by_culprit(&pool, *kind, all).into_iter().take(FINDINGS_MAX);
-        // The refused programs of one agent have nothing to do with each other.
+        // The programs of one agent have nothing to do with each other.
         let of_culprit = |(culprit, all): (&str, Vec<&Condition>)| {
-            let groups = all.chunks(if *kind == Kind::CallerRefused { 1 } else { all.len() });
+            let groups = all.chunks(if OF_PROGRAMS.contains(kind) { 1 } else { all.len() });
             groups.filter_map(|group| finding(facts, &pool, culprit, group)).collect::<Vec<_>>()
         };
         culprits.flat_map(of_culprit).collect::<Vec<_>>()
@@ -132,6 +140,10 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
 fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]) -> Option<Finding> {
     let sample = all.iter().min_by_key(|it| (severity(facts, it), it.evidence.is_empty()))?;
     let kind = sample.kind;
+    let former_holder = pool.find(culprit).filter(|holder| holder.status != MemberStatus::Alive);
+    if let Some((holder, claimant)) = former_holder.zip(claimant(sample)) {
+        return Some(replacement(holder, claimant).since(Some(sample.since)));
+    }
     let is_withheld = sample.evidence.is_empty() && sample.subject.is_empty();
     let mut reason = if is_withheld && (OF_PATHS.contains(&kind) || OF_PEERS.contains(&kind)) {
         t!("it reports `{kind}`, about itself or another agent", kind = kind.name())
@@ -164,9 +176,17 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
     let member = pool.find(only_reporter.unwrap_or(culprit)).map_or("", |state| &state.name);
     let finding = Finding::new(severity(facts, sample), culprit, evidence, fix(facts, kind)).since(since).about(member);
     let check = meant.map(|check| (check.node.to_owned(), check.id.to_owned()));
-    let object = (kind == Kind::CallerRefused).then(|| sample.subject.clone());
+    let object = OF_PROGRAMS.contains(&kind).then(|| sample.subject.clone());
     let quote = sample.evidence.clone();
     Some(Finding { id: Rule::of(kind), condition: Some(kind), check, object, quote, ..finding.listed("agent") })
+}
+
+/// The finding for a name that is claimed while its holder does not answer.
+fn replacement(holder: &MemberState, claimant: SocketAddr) -> Finding {
+    let evidence = t!("{new} waits for this name; {old} does not answer", new = claimant.ip(), old = holder.address);
+    let fix = t!("nothing, if the host was replaced: the new one takes over about 30 s after the old one has failed");
+    let finding = Finding::new(Severity::Warning, &holder.name, evidence, fix).about(&holder.name).listed("name");
+    Finding { id: Rule::DuplicateIdentity, condition: Some(Kind::NodeNameConflict), ..finding }
 }
 
 /// The ID of a check or an instance that failing requests name, and that their agent does not have. It ends in `…` if
@@ -185,10 +205,12 @@ fn meant_check<'a>(facts: &'a Facts<'_>, condition: &Condition) -> Option<&'a Ch
 }
 
 /// The severity of a condition. An agent reports mere advice where it cannot see any harm; this raises it to a warning
-/// if the catalog or another condition shows the harm. A deregistration of something that is already gone does none.
+/// if the catalog or another condition shows the harm. A deregistration of something that is already gone does none, and
+/// neither do the last heartbeats of a program that is stopping.
 fn severity(facts: &Facts<'_>, condition: &Condition) -> Severity {
-    let is_deregistration = condition.subject.contains("/deregister") && unknown_id(condition).is_some();
-    if is_deregistration && meant_check(facts, condition).is_none() {
+    let may_be_stopping = facts.now.micros_since(condition.since) < SHUTDOWN_US;
+    let is_needless = unknown_id(condition).is_some() && (may_be_stopping || condition.subject.contains("/deregister"));
+    if is_needless && meant_check(facts, condition).is_none() {
         return Severity::Advice;
     }
     let name = &condition.subject;

@@ -14,7 +14,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
-use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names, remedies};
+use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names, per_finding, remedies};
 
 /// The local health score from which on an agent is named. A single lost member raises it by 1 or 2 for a moment.
 const HEALTH_SCORE_MIN: u64 = 4;
@@ -274,12 +274,16 @@ pub(super) fn loopback_advertised(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn invalid_names(facts: &Facts<'_>) -> Vec<Finding> {
-    let finding = |state: &MemberState| {
-        let bad = state.name.chars().find(|c| !c.is_ascii_alphanumeric() && *c != '-')?;
+    let invalid_char = |name: &str| name.chars().find(|c| !c.is_ascii_alphanumeric() && *c != '-');
+    let present = facts.members.iter().map(|member| member.state).filter(|state| state.status != MemberStatus::Left);
+    let invalid: Vec<(&str, char)> =
+        present.filter_map(|state| Some((state.name.as_str(), invalid_char(&state.name)?))).collect();
+    let finding = |group: &[(&str, char)]| {
+        let (name, bad) = group[0];
         let evidence = t!("'{bad}' is invalid in DNS names", bad);
         let fix = t!("use letters, digits and `-` in `node_name`");
-        Some(Finding::new(Advice, &state.name, evidence, fix).listed("name").about(&state.name))
+        let finding = Finding::new(Advice, &names(group.iter().map(|(name, _)| *name)), evidence, fix);
+        finding.listed("name").about(if group.len() == 1 { name } else { "" })
     };
-    let present = facts.members.iter().map(|member| member.state).filter(|state| state.status != MemberStatus::Left);
-    present.filter_map(finding).take(FINDINGS_MAX).collect()
+    per_finding(&invalid).map(finding).collect()
 }

@@ -20,6 +20,7 @@ mod hosts;
 mod instances;
 mod interruptions;
 mod log;
+mod name_claims;
 mod passed_checks;
 mod paths;
 mod proportions;
@@ -45,6 +46,7 @@ pub use facts::{
 pub use instances::{DoubtfulCheck, Instances, Peculiarity, tells_of_failure};
 pub use interruptions::{Interruption, interruptions};
 pub use log::{Log, LogEntry};
+pub use name_claims::is_settled;
 pub use passed_checks::passed_checks;
 pub use paths::{AddressFault, BadAddress, DnsMismatch, DnsTrial, EmptyQuery, ROUND_TRIP_MS_MAX, is_dns_label};
 pub use proportions::{Census, GroupedBy, Record, RecordGroup, rate_text};

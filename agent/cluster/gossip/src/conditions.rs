@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_runtime::conditions;
 use agent_swim::admission::Rejection;
-use agent_swim::{LogEvent, Notice};
+use agent_swim::{LogEvent, Notice, Swim};
 use shared_api::conditions::Kind;
 use shared_events::MemberEvent;
 
@@ -16,8 +16,11 @@ use super::keyring::DecryptError;
 /// minute.
 const RETRY_TIME: Duration = Duration::from_secs(100);
 
-pub(super) fn note(notice: &Notice) {
+pub(super) fn note(notice: &Notice, swim: &Swim) {
+    let has_live_peer = || swim.members().filter(|member| !member.is_dead_or_left()).nth(1).is_some();
     match notice {
+        // The other members report a conflict about this agent's name, since only they see it end.
+        Notice::Log(LogEvent::NameConflict { is_us: true, .. }) if has_live_peer() => {}
         Notice::Log(event) => note_event(event),
         Notice::Member(event @ (MemberEvent::Joined(_) | MemberEvent::Rejoined(_))) => {
             let member = event.state();

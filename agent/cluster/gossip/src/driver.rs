@@ -250,7 +250,7 @@ impl Driver {
         // Log before publishing the members: readers of the members log what they do about them.
         for notice in &out.notices {
             log_lines::notice(self.scope, notice);
-            super::conditions::note(notice);
+            super::conditions::note(notice, &self.swim);
         }
         self.publish(self.swim.identity());
         if std::mem::take(&mut out.members_changed) {

@@ -58,6 +58,8 @@ pub struct Cluster {
     pub catalog_watch: CatalogWatch,
     pub event_log: EventLog,
     pub past_events: PastEvents,
+    /// Whether the event log has what is known about the health from before the console connected.
+    pub has_past_health: bool,
     /// Endpoints whose last request failed.
     pub poll_errors: BTreeMap<Source, PollError>,
     /// Highest event sequence number that was logged, by origin node and boot ID. Prevents duplicate entries when
@@ -76,6 +78,8 @@ pub struct Cluster {
     pub servers: Vec<ServerRow>,
     pub impacts: Vec<Impact>,
     pub attention: Attention,
+    /// The domain that the names of the nodes share, and that tables leave out.
+    pub domain: String,
 
     /// Operations that were started here, with their progress.
     pub operations: Operations,
@@ -209,6 +213,11 @@ impl Cluster {
 
     pub fn verdict(&self) -> Verdict {
         if self.is_catching_up() { Verdict::Waiting } else { Verdict::of(&self.servers, &self.raft) }
+    }
+
+    /// Whether the cluster is known to take no writes, so that the catalog keeps the last health of each check.
+    pub fn is_catalog_frozen(&self) -> bool {
+        self.verdict().has_writes() == Some(false)
     }
 
     /// Whether the token may read which servers have a vote.

@@ -82,12 +82,15 @@ pub fn undiscovered(model: &Model) -> Vec<ListedServer> {
     servers
 }
 
-/// Whether a discovered agent is out of reach, and neither the member list nor Raft has it as a server.
+/// Whether a discovered agent is out of reach, and neither the member list nor Raft has it as a server. One that was
+/// read through a former agent in use departs too, so that it is found again through the present one.
 pub fn is_departing(model: &Model, agent: &Agent) -> bool {
     let is_followed = agent.discovered.is_some() && !agent.has_departed();
     let is_out_of_reach = matches!(agent.connection, ConnectionState::Unobserved { .. });
     let is_listed = || listed(model, |_| false).iter().any(|it| is_at(agent, it) || agent.is_node(&it.node));
-    is_followed && is_out_of_reach && !is_listed()
+    let is_relay = |other: &Agent| address::gateway(&other.address) == address::gateway(&agent.address);
+    let has_former_relay = agent.is_relayed() && !model.cluster.agent().is_some_and(is_relay);
+    is_followed && is_out_of_reach && (has_former_relay || !is_listed())
 }
 
 /// Whether this agent's address leads to the server. It compares addresses, because an agent that was given by its IP

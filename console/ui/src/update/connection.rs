@@ -82,12 +82,21 @@ fn log_message(agent: &Agent, address: &str, state: &ConnectionState) -> Option<
         ConnectionState::Observed { .. } if was_unobserved => {
             Some((Level::Info, Mark::Good, t!("reads the elections of {address} again", address)))
         }
+        // Only a refusal is known to come from a relayed server. Any other failure may be that of the relay.
+        ConnectionState::Unobserved { error } if !was_unobserved && agent.is_relayed() && !is_refusal(error) => {
+            let relay = shared_api::address::gateway(&agent.address);
+            Some((Level::Info, Mark::Quiet, t!("{relay} no longer relays the elections of {address}", relay, address)))
+        }
         ConnectionState::Unobserved { error } if !was_unobserved => {
             let text = t!("cannot read the elections of {address}: it {error}", address, error = error.text());
             Some((Level::Warn, Mark::Warning, text))
         }
         _ => None,
     }
+}
+
+fn is_refusal(error: &ConnectionError) -> bool {
+    *error == ConnectionError::Refused || error.is_denial()
 }
 
 /// Whether this agent currently tells the console what happens in the cluster.

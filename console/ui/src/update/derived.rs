@@ -6,6 +6,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::raft::Leader;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::timeline::Phase;
+use shared_cluster::wording::short_name::shared_domain;
 use shared_events::MemberStatus;
 use shared_i18n::t;
 
@@ -45,6 +46,9 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     }
     let second = model.second();
     if model.cluster.attention.gathered_in.replace(second) != Some(second) {
+        let members = model.cluster.members.lan().map(|member| member.state.name.as_str());
+        let servers = model.cluster.servers.iter().map(|row| row.node.as_str());
+        model.cluster.domain = shared_domain(members.chain(servers)).to_owned();
         model.cluster.members.find_late(model.now);
         model.cluster.network.forget_departed(&model.cluster.members, model.now);
         model.cluster.attention.rows = attention::gather(model);

@@ -15,6 +15,7 @@ use crate::model::history::Playhead;
 use crate::model::screens::{self, SCREENS};
 use crate::msg::Action;
 use crate::subjects::members::member::Member;
+use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
@@ -51,7 +52,8 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
         && !agent.is_remote()
         && let Some(identity) = &agent.identity
     {
-        pieces.splice(..0, [piece(identity.node.clone(), strong), piece(" ", text)]);
+        let node = short_names::fit_name(model, &identity.node, usize::from(room / 2), scene.ellipsis());
+        pieces.splice(..0, [piece(node.into_owned(), strong), piece(" ", text)]);
     }
     let usable = |count| model.cluster.agents.iter().take(count).filter(|agent| agent.can_be_used()).count();
     let number = usable(usize::from(model.cluster.active.0) + 1);

@@ -13,6 +13,7 @@ use super::dialog::{DialogView, Line};
 use super::popup::Popup;
 use crate::actions::forecast::{self, Change};
 use crate::actions::target;
+use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};
@@ -69,14 +70,16 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
         return vec![vec![piece(t!("the voters are unknown"), faint)]];
     }
     let selected = model.selected_node();
-    let widths = model.cluster.impacts.iter().map(|impact| text_width::of(&wording::lost(&impact.lost)));
+    let names = model.cluster.impacts.iter().map(|impact| wording::lost(&impact.lost));
+    let widths = names.map(|name| text_width::of(&short_names::without_domain(model, name, scene.ellipsis())));
     let name_width = widths.max().unwrap_or(0).clamp(8, 24);
     let mut lines = vec![vec![piece(format!("  {:name_width$}   LEFT  NEED  THEN", "CRASH OF"), faint)]];
     for impact in &model.cluster.impacts {
         let (mark, words) = wording::consequence(impact);
         let is_selected = selected.as_deref().is_some_and(|node| impact.is_of(node));
         let star = if impact.leader { theme.glyph(Mark::Leader) } else { " " };
-        let name = text_width::fit(&wording::lost(&impact.lost), name_width, scene.ellipsis()).into_owned();
+        let name =
+            short_names::fit_name(model, &wording::lost(&impact.lost), name_width, scene.ellipsis()).into_owned();
         let gap = " ".repeat(name_width + 1 - text_width::of(&name));
         let lead = if is_selected { theme.lines().pointer } else { " " };
         let part = if is_selected { theme.part(Part::Strong) } else { text };

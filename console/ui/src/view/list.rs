@@ -16,7 +16,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Emphasis, Heading, Value};
 use crate::kind::lists::List;
 use crate::model::Model;
-use crate::msg::Action;
+use crate::msg::{Action, Screen};
 use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
@@ -72,8 +72,8 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
         top
     };
     for at in start..visible.end {
-        let mut lead = Lead { mark: list.row_mark(model, at), selected: selected == Some(at) };
-        let cell = |column: usize| columns[column].cell(scene, list, at, at - visible.start, fit.width(column));
+        let mut lead = Lead { mark: known(model, kind, list.row_mark(model, at)), selected: selected == Some(at) };
+        let cell = |column: usize| columns[column].cell(scene, kind, list, at, at - visible.start, fit.width(column));
         let start = line;
         if list.is_marked(model, at) {
             table.star(row(body, line), buf);
@@ -101,6 +101,13 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
         }
         (start..line).for_each(|line| scene.on_click(row(body, line), select(at)));
     }
+}
+
+/// The mark to show for one that the data give. Without a leader no failure reaches the catalog, so it is unknown
+/// whether a check still passes.
+fn known(model: &Model, kind: &ObjectKind, mark: Option<Mark>) -> Option<Mark> {
+    let is_outdated = mark == Some(Mark::Good) && kind.screen == Screen::Services && model.cluster.is_catalog_frozen();
+    if is_outdated { Some(Mark::Unknown) } else { mark }
 }
 
 /// The first row to draw if rows take several lines, so that the selected row is visible, or else the last one.
@@ -139,7 +146,7 @@ fn columns<'a>(
             return None;
         }
         let (least, most) = heading.width;
-        let shorten = |text: Cow<'a, str>| short_names::fit(model, text, most, scene.ellipsis());
+        let shorten = |text: Cow<'a, str>| short_names::without_domain(model, text, scene.ellipsis());
         let texts: Vec<_> = visible
             .clone()
             .map(|at| match list.value(model, at, index) {
@@ -148,15 +155,13 @@ fn columns<'a>(
                     let text = value.text(model);
                     (text_width::head(&text, usize::from(most)).0.to_owned().into(), Vec::new())
                 }
-                Value::Text(text) if !heading.grows => (shorten(text), Vec::new()),
+                Value::Text(text) => (shorten(text), Vec::new()),
                 value => text(scene, value),
             })
             .collect();
         let title = match heading.glyph {
             Some(mark) => scene.theme.glyph(mark).into(),
-            None => {
-                text_width::fit(&shorten(list.title(model, index)?), usize::from(most), scene.ellipsis()).into_owned()
-            }
+            None => shorten(list.title(model, index)?).into_owned(),
         };
         let title = if has_header { title } else { String::new() };
         let longest = texts.iter().map(|(text, _)| text.as_ref()).chain([title.as_str()]);
@@ -215,9 +220,21 @@ fn text<'a>(scene: Scene<'a>, value: Value<'a>) -> Styled<'a> {
 }
 
 impl<'a> Shown<'a> {
-    fn cell(&self, scene: Scene<'a>, list: &dyn List, at: usize, line: usize, width: u16) -> Cell<'_> {
+    fn cell(
+        &self,
+        scene: Scene<'a>,
+        kind: &ObjectKind,
+        list: &dyn List,
+        at: usize,
+        line: usize,
+        width: u16,
+    ) -> Cell<'_> {
         let theme = scene.theme;
-        let style = match list.cell_mark(scene.model, at, self.index) {
+        let last_mark = list.cell_mark(scene.model, at, self.index);
+        if known(scene.model, kind, last_mark) != last_mark {
+            return Cell::new("?", theme.mark(Mark::Unknown));
+        }
+        let style = match last_mark {
             Some(mark) => theme.mark(mark),
             None => theme.part(match self.heading.emphasis {
                 Emphasis::Strong => Part::Strong,
@@ -226,7 +243,12 @@ impl<'a> Shown<'a> {
             }),
         };
         let (text, parts) = &self.texts[line];
-        let text = short_names::fit_cell(scene.model, text, width, scene.ellipsis());
+        let others = self.texts.iter().map(|(other, _)| other.as_ref());
+        let text = if parts.is_empty() {
+            text_width::fit_among(format::clean(text), others, usize::from(width), scene.ellipsis())
+        } else {
+            Cow::Borrowed(text.as_ref())
+        };
         let parts = parts.iter().cloned().chain(self.highlights(scene, list, &text)).collect();
         Cell { text, style, parts }
     }

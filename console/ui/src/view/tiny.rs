@@ -8,6 +8,7 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_text::format;
 
+use super::verdict::Brevity;
 use super::{Scene, verdict};
 use crate::model::panes::LEAST;
 use crate::model::place::Overlay;
@@ -24,8 +25,11 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let ellipsis = scene.ellipsis();
-    let pieces =
-        if model.has_live_verdict() { verdict::verdict(scene, area.width) } else { verdict::banner(scene, area.width) };
+    let pieces = if model.has_live_verdict() {
+        verdict::verdict(scene, area.width, Brevity::ShortWords)
+    } else {
+        verdict::banner(scene, area.width)
+    };
     // Moves the leader to a second line if the verdict fills the first.
     let verdict_width: usize = pieces.iter().map(|(text, _)| text_width::of(text)).sum();
     let leader_at = pieces.iter().position(|(text, _)| text == theme.glyph(Mark::Leader));

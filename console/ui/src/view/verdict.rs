@@ -8,6 +8,7 @@ use shared_api::conditions::Severity;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
+use shared_diagnosis::is_settled;
 use shared_i18n::{fill, t};
 use shared_text::format;
 use shared_time::WallTime;
@@ -21,9 +22,32 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
-/// How many counts of problems are shown even if the verdict must be shortened to make room for them. A count of
-/// warnings shortens the verdict only if it is the first count.
-const COUNTS_MIN: usize = 2;
+/// The width of a server's name from [`Brevity::ShortNames`] on.
+const SHORT_NAME_WIDTH: usize = 10;
+
+/// The steps by which the verdict gives way to the counts of problems. Each includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Brevity {
+    Whole,
+    ShortWords,
+    NoTerm,
+    ShortNames,
+    NoLeader,
+    Shortest,
+}
+
+impl Brevity {
+    const ALL: [Self; 6] =
+        [Self::Whole, Self::ShortWords, Self::NoTerm, Self::ShortNames, Self::NoLeader, Self::Shortest];
+
+    fn form(self) -> Form {
+        match self {
+            Self::Whole => Form::Long,
+            Self::Shortest => Form::Shortest,
+            _ => Form::Short,
+        }
+    }
+}
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
@@ -34,10 +58,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let is_short = area.width < 98;
     let problems =
         if scene.model.cluster.is_live() { problems(scene, area.width, is_short) } else { data_time(scene, is_short) };
-    let pieces = verdict(scene, area.width.saturating_sub(columns(&problems)));
-    let taken = line(buf, area, &pieces, scene.ellipsis());
-    let rest = Rect { x: area.x + taken, width: area.width - taken, ..area };
-    line_right(buf, rest, &problems);
+    let width = area.width.saturating_sub(line_right(buf, area, &problems));
+    line(buf, Rect { width, ..area }, &verdict(scene, width, Brevity::Shortest), scene.ellipsis());
 }
 
 /// The time of the last data from the lost agent in use. Everything on screen but the verdict is that old.
@@ -53,17 +75,13 @@ fn columns(pieces: &[Piece<'_>]) -> u16 {
     u16::try_from(width).unwrap_or(u16::MAX)
 }
 
-/// The verdict, in short words if `width` requires it. Also used on the smallest screen.
-pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
-    let long = verdict_pieces(scene, Form::Long);
-    let mut pieces = if columns(&long) <= width { long } else { verdict_pieces(scene, Form::Short) };
-    if columns(&pieces) > width {
-        for (text, _) in &mut pieces {
-            *text = short_names::in_text(scene.model, text, scene.ellipsis()).into();
-        }
-    }
+/// The fullest verdict that fits into `width`, or else that of the step `last`. Also used on the smallest screen.
+pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16, last: Brevity) -> Vec<Piece<'a>> {
+    let mut fuller = Brevity::ALL.into_iter().filter(|step| *step < last).map(|step| verdict_pieces(scene, step));
+    let mut pieces = fuller.find(|pieces| columns(pieces) <= width).unwrap_or_else(|| verdict_pieces(scene, last));
     if scene.model.cluster.has_one_leader_view() && scene.model.cluster.verdict().has_writes().is_some() {
-        let label = [piece(format!("  {}", point_of_view(&scene.model.cluster.raft)), scene.theme.part(Part::Faint))];
+        let view = short_names::without_domain(scene.model, point_of_view(&scene.model.cluster.raft), scene.ellipsis());
+        let label = [piece(format!("  {view}"), scene.theme.part(Part::Faint))];
         if columns(&pieces) + columns(&label) <= width {
             pieces.extend(label);
         }
@@ -71,7 +89,7 @@ pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     pieces
 }
 
-fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
+fn verdict_pieces<'a>(scene: Scene<'a>, brevity: Brevity) -> Vec<Piece<'a>> {
     let model = scene.model;
     let theme = scene.theme;
     let advice = if discovery::needing_token(model).is_some() {
@@ -96,7 +114,9 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
         now: model.now,
         utc_offset_s: model.setup.utc_offset_s,
     };
-    let line = verdict_line(facts, form);
+    let line = verdict_line(facts, brevity.form());
+    let name_width = if brevity < Brevity::ShortNames { usize::MAX } else { SHORT_NAME_WIDTH };
+    let shorten = |text: &str| short_names::in_text(model, text, name_width, scene.ellipsis());
     let text = theme.part(Part::Text);
     let style = theme.mark(line.mark);
     let mut pieces = vec![piece(theme.glyph(line.mark), style), piece(" ", text), piece(line.heading, style)];
@@ -110,24 +130,25 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
             Join::Dot => format!(" {} ", scene.dot()),
         };
         let style = if phrase.is_warning { theme.mark(Mark::Warning) } else { text };
-        pieces.extend([piece(join, text), piece(phrase.text, style)]);
+        pieces.extend([piece(join, text), piece(shorten(&phrase.text), style)]);
     }
-    if !model.cluster.is_catching_up()
+    if brevity < Brevity::NoLeader
+        && !model.cluster.is_catching_up()
         && let Some((name, words)) = line.leader
     {
         pieces.extend([
-            piece(if form == Form::Short { " " } else { "    " }, text),
+            piece(if brevity == Brevity::Whole { "    " } else { " " }, text),
             piece(theme.glyph(Mark::Leader), theme.mark(Mark::Leader)),
             piece(" ", text),
-            piece(name, theme.part(Part::Strong)),
-            piece(words, text),
+            piece(shorten(name), theme.part(Part::Strong)),
         ]);
+        pieces.extend((brevity < Brevity::NoTerm).then(|| piece(words, text)));
     }
     pieces
 }
 
-/// The counts of problems, such as `✖ 1 member  ✖ 2 checks  ▲ 1 check`. The milder ones are left out if the verdict
-/// needs their room.
+/// The counts of problems, such as `✖ 1 member  ✖ 2 checks  ▲ 1 check`. The failures and the first count
+/// are always shown; the others are left out if the verdict needs their room.
 fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
     let model = scene.model;
     let theme = scene.theme;
@@ -139,7 +160,9 @@ fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
     let critical = model.cluster.checks.count(Health::Critical);
     let warning = model.cluster.checks.count(Health::Warning);
     let conditions = model.cluster.conditions().into_iter().flat_map(|all| &all.conditions);
-    let serious = conditions.filter(|condition| condition.severity != Severity::Advice);
+    let members = || model.cluster.members.lan().map(|member| &member.state);
+    let lasting = conditions.filter(|condition| !is_settled(condition, members()));
+    let serious = lasting.filter(|condition| condition.severity != Severity::Advice);
     let worst = serious.clone().map(|condition| condition.severity).min().map_or(Mark::Warning, Mark::from);
     let agents = serious.map(|condition| &condition.node).collect::<HashSet<_>>().len();
     let rows = [
@@ -149,16 +172,18 @@ fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
         (Mark::Failed, critical, t!("{n} check"), t!("{n} checks")),
         (Mark::Warning, warning, t!("{n} check"), t!("{n} checks")),
     ];
+    let mut rows: Vec<_> = rows.into_iter().filter(|(_, n, _, _)| *n > 0).collect();
+    rows.sort_by_key(|(mark, ..)| *mark != Mark::Failed);
     let mut pieces = Vec::new();
-    for (at, (mark, n, one, more)) in rows.into_iter().filter(|(_, n, _, _)| *n > 0).enumerate() {
+    for (mark, n, one, more) in rows {
         let count = [
             piece(if short { " " } else { "  " }, text),
             piece(theme.glyph(mark), theme.mark(mark)),
             piece(format!("{gap}{}", many(n, one, more)), text),
         ];
+        let gives_way = mark != Mark::Failed && !pieces.is_empty();
         let room = width.saturating_sub(columns(&pieces));
-        let gives_way = at >= COUNTS_MIN || (at > 0 && mark == Mark::Warning);
-        if gives_way && columns(&verdict(scene, room)) + columns(&count) > room {
+        if gives_way && columns(&verdict(scene, room, Brevity::Shortest)) + columns(&count) > room {
             break;
         }
         pieces.extend(count);

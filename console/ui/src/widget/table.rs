@@ -1,6 +1,7 @@
 //! Tables with a header row. Only visible rows are drawn; columns are dropped by rank in narrow terminals.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ratatui::buffer::Buffer;
@@ -126,8 +127,13 @@ impl Table<'_> {
             kept.retain(|at| *at != dropped);
         }
         let mut remaining = width.saturating_sub(total_width(&kept));
-        let excess = total_width(&kept).saturating_sub(width);
         let mut widths: Vec<u16> = kept.iter().map(|at| self.columns[*at].least).collect();
+        // If even the columns that are never dropped lack room, the widest gives way.
+        for _ in width..total_width(&kept) {
+            if let Some(widest) = widths.iter_mut().max().filter(|widest| **widest > 1) {
+                *widest -= 1;
+            }
+        }
         for (at, width) in kept.iter().zip(&mut widths) {
             let more = self.columns[*at].width.saturating_sub(*width).min(remaining);
             (*width, remaining) = (*width + more, remaining - more);
@@ -135,8 +141,7 @@ impl Table<'_> {
         let growing = kept.iter().copied().find(|at| self.columns[*at].grows).or(kept.first().copied());
         let final_width = |(at, width): (usize, u16)| {
             let most = self.columns[at].most.max(width);
-            let grown =
-                if growing == Some(at) { (width + remaining).min(most).saturating_sub(excess).max(1) } else { width };
+            let grown = if growing == Some(at) { (width + remaining).min(most).max(1) } else { width };
             (at, grown)
         };
         Fit { columns: kept.into_iter().zip(widths).map(final_width).collect(), gap }
@@ -161,7 +166,11 @@ impl Table<'_> {
         let mut x = area.x + self.lead();
         for (at, width) in &fit.columns {
             let column = &self.columns[*at];
-            self.draw_text(buf, (x, area.y), *width, column.header.trim(), style, column.right, area.right());
+            // A header may be the name of a node.
+            let others = self.columns.iter().map(|other| other.header.trim());
+            let ellipsis = self.theme.lines().ellipsis;
+            let header = text_width::fit_among(column.header.trim(), others, usize::from(*width), ellipsis);
+            self.draw_text(buf, (x, area.y), *width, &header, style, column.right, area.right());
             x += width + fit.gap;
         }
     }
@@ -206,8 +215,22 @@ impl Table<'_> {
         }
     }
 
-    /// Draws the header and as many rows as fit, from `top` on. Returns the number of rows.
+    /// Draws the header and as many rows as fit. `window` has the first row, the number of all rows, and the selected
+    /// one. Returns the number of drawn rows.
     pub fn draw<'a>(
+        &self,
+        area: Rect,
+        buf: &mut Buffer,
+        window: (usize, usize, Option<usize>),
+        mark: impl Fn(usize) -> Option<Mark>,
+        cell: impl Fn(usize, usize) -> Cell<'a>,
+    ) -> usize {
+        self.header(&self.fit(area.width), row(area, 0), buf);
+        self.rows(Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area }, buf, window, mark, cell)
+    }
+
+    /// Like [`Self::draw`], without the header.
+    pub fn rows<'a>(
         &self,
         area: Rect,
         buf: &mut Buffer,
@@ -216,13 +239,20 @@ impl Table<'_> {
         cell: impl Fn(usize, usize) -> Cell<'a>,
     ) -> usize {
         let fit = self.fit(area.width);
-        self.header(&fit, row(area, 0), buf);
-        let rows = usize::from(area.height.saturating_sub(1)).min(len.saturating_sub(top));
+        let rows = usize::from(area.height).min(len.saturating_sub(top));
+        let texts = |column: usize| (top..top + rows).map(|at| cell(at, column).text).collect::<Vec<_>>();
+        let texts: BTreeMap<usize, _> = fit.columns.iter().map(|(column, _)| (*column, texts(*column))).collect();
+        let fitted = |at: usize, column: usize| {
+            let Cell { text, style, parts } = cell(at, column);
+            let others = texts[&column].iter().map(AsRef::as_ref);
+            let columns = if parts.is_empty() { usize::from(fit.width(column)) } else { usize::MAX };
+            Cell { text: text_width::fit_among(text, others, columns, self.theme.lines().ellipsis), style, parts }
+        };
         for line in 0..rows {
             let at = top + line;
             let lead = Lead { mark: mark(at), selected: selected == Some(at) };
-            let place = row(area, u16::try_from(line + 1).unwrap_or(u16::MAX));
-            self.row(&fit, place, buf, lead, |column| cell(at, column));
+            let place = row(area, u16::try_from(line).unwrap_or(u16::MAX));
+            self.row(&fit, place, buf, lead, |column| fitted(at, column));
         }
         rows
     }

@@ -6,7 +6,7 @@ use console_fixture::{
     self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t, won,
 };
 use console_ui::connection::{AgentKind, ConnectionState, Identity};
-use console_ui::msg::{Action, TimeStep};
+use console_ui::msg::{Action, Msg, TimeStep};
 use console_ui::polled::Polled;
 use serde_json::json;
 use shared_cluster::quorum::Verdict;
@@ -122,6 +122,34 @@ fn polled_voter_that_never_answered_is_not_seen() {
     let mut scenario = three_polled();
     poll_health(&mut scenario, 1_000, "-1ns", false);
     check_first_line(&mut scenario, "2 of 3 voters up (1 not seen)");
+}
+
+#[test]
+fn voter_out_of_reach_is_up_in_an_election_while_its_raft_port_is_open() {
+    let mut scenario = three_polled();
+    poll_health(&mut scenario, 1_000, "20ms", true);
+    scenario.polled(9_000, Polled::Leader(None));
+    scenario.stopped(9_000, &[0]);
+    check_first_line(&mut scenario, "1 of 3 down (1 not seen)");
+    scenario.send(Msg::RaftPorts { at: t(9_500), open: vec![IDS[2].into()], closed: vec![IDS[0].into()] });
+    check_first_line(&mut scenario, "2 of 3 voters up · needs 2");
+}
+
+#[test]
+fn values_that_are_no_longer_known_are_unknown() {
+    let mut scenario = three_polled();
+    let known = |scenario: &mut Scenario| {
+        scenario.screen(120, 36);
+        let rows = scenario.model.cluster.servers.iter();
+        Vec::from_iter(rows.map(|row| (row.progress.healthy, row.current(|it| it.last_log), row.behind)))
+    };
+    poll_health(&mut scenario, 1_000, "20ms", true);
+    assert_eq!(known(&mut scenario), [(Some(true), Some(12), Some(0)); 3]);
+    scenario.stopped(2_000, &[2]);
+    assert_eq!(known(&mut scenario)[2], (None, None, Some(0)));
+    scenario.polled(9_000, Polled::Leader(None));
+    scenario.stopped(9_000, &[0, 2]);
+    assert_eq!(known(&mut scenario), [(None, None, None), (None, Some(12), None), (None, None, None)]);
 }
 
 #[test]

@@ -141,6 +141,7 @@ fn earlier_state_is_rebuilt_from_many_messages() {
     for round in 0..1_500 {
         scenario.event(61_000 + round, "srv-1", progress(1, 0, 18_300 + u64::try_from(round).expect("small"), 9));
     }
+    scenario.event(62_900, "srv-1", progress(0, 0, 19_799, 0));
     fails(&mut scenario, 63_000, 1);
     for round in 0..1_500 {
         scenario.event(64_000 + round, "srv-1", progress(0, 0, 30_000, 0));

@@ -1,7 +1,7 @@
 //! With ACLs and one address, the verdict outlives the agent in use.
 
 use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, t};
-use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
+use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::model::discovery::Discover;
 use console_ui::msg::{DiscoveredServer, Effect, Msg};
 use console_ui::subjects::raft::public_status::ServerStatus;
@@ -94,4 +94,16 @@ fn agents_of_another_cluster_give_no_verdict() {
     scenario.lost(101_000, ConnectionError::Refused, 1, 102_000);
     round(&mut scenario, 101_100, OTHERS, Some(7), &[7]);
     assert_shows(&mut scenario, &["DISCONNECTED"]);
+}
+
+#[test]
+fn the_loss_of_a_relay_is_not_blamed_on_the_server_behind_it() {
+    for (error, expected) in [
+        (ConnectionError::Ended, "172.20.20.10:8500 no longer relays the elections of srv-2"),
+        (ConnectionError::Refused, "cannot read the elections of srv-2: it refused the connection"),
+    ] {
+        let mut scenario = Scenario::new(&["172.20.20.10:8500", "172.20.20.10:8500#srv-2"]);
+        scenario.send(Msg::Connection { agent: AgentId(1), at: t(1), state: ConnectionState::Unobserved { error } });
+        assert_shows(&mut scenario, &[expected]);
+    }
 }

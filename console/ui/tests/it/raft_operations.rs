@@ -268,7 +268,7 @@ fn recovery_shows_the_survivors_and_saves_peers_json() {
         ],
     );
     let effects = scenario.press("w");
-    let [Effect::Save { name, text }] = &effects[..] else { panic!("{effects:?}") };
+    let [Effect::Save { name, text, is_public: true }] = &effects[..] else { panic!("{effects:?}") };
     assert_eq!(name, "peers.json");
     let rows: serde_json::Value = serde_json::from_str(text).expect("JSON");
     let expected = serde_json::json!([{"id": IDS[0], "address": "172.20.20.10:8300", "non_voter": false}]);
@@ -296,9 +296,9 @@ fn leader_without_a_quorum_is_shown_as_doubtful() {
     let state = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(-1_000)) };
     scenario.event(61_000, "srv-1", Body::Raft(RaftEvent::State(state)));
     scenario.press("3");
-    assert_shows(&mut scenario, &["as srv-1 sees it: no quorum answers", "leader?"]);
+    assert_shows(&mut scenario, &["as srv-1 sees it: no quorum answers", "no quorum "]);
     scenario.stopped(61_000, &[1]);
-    assert_shows(&mut scenario, &["LEADER ?  srv-1 leads term 41 without a quorum", "leader?"]);
+    assert_shows(&mut scenario, &["LEADER ?  srv-1 leads term 41 without a quorum", "no quorum "]);
     assert_hides(&mut scenario, &["QUORUM OK"]);
     scenario.tick(62_000);
     assert_eq!(scenario.model.cluster.raft.timeline.at("srv-1", t(62_000)), Some(Phase::NoLeader));

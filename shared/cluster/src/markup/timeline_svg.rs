@@ -8,7 +8,7 @@ use shared_text::format;
 use shared_time::WallTime;
 
 use crate::timeline::{Phase, Timeline};
-use crate::wording::short_name::shorten;
+use crate::wording::short_name::{self, Room};
 
 const WIDTH: f64 = 1_000.0;
 const LABELS: f64 = 130.0;
@@ -57,11 +57,15 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
     let mut labelled = f64::MIN;
     let mut has_room = |at: f64| (at - labelled >= TERM_SPACING).then(|| labelled = at).is_some();
     let tick = |part: i64| WallTime::from_micros(start.micros() + end.micros_since(start).cast_signed() / 4 * part);
-    let name_of = |node: &str| {
-        let all = timeline.nodes_since(start).map(|(node, _)| node);
-        let name = if node.chars().count() > NAME_CHARS_MAX { shorten(node, all, "…") } else { node.to_owned() };
-        format::clean(&name).chars().take(NAME_CHARS_MAX).collect::<String>()
+    let nodes = || timeline.nodes_since(start).map(|(node, _)| node);
+    let domain = short_name::shared_domain(nodes());
+    let host = |node: &str| match node.strip_suffix(domain).filter(|_| !domain.is_empty()) {
+        Some(host) => format!("{}…", format::clean(host)),
+        None => format::clean(node).into_owned(),
     };
+    let hosts: Vec<String> = nodes().map(host).collect();
+    let room = Room { columns: NAME_CHARS_MAX, ellipsis: "…", char_width: |_| 1 };
+    let name_of = |node: &str| short_name::fit(&host(node), hosts.iter().map(String::as_str), room);
     html! {
         svg .timeline role="img" aria-label=(t!("the role of each server over time")) viewBox=(format!("0 0 {WIDTH} {}", middle(legend) + ROW / 2.0)) {
             @for (row, (node, intervals)) in timeline.nodes_since(start).enumerate() {

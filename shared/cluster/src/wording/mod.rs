@@ -90,6 +90,7 @@ pub fn timing_causes(timing: &WidenedTiming) -> String {
 pub fn evidence(row: &ServerRow, here: &str, now: WallTime) -> String {
     let age = |at: WallTime| format::age(now.micros_since(at));
     match row.evidence {
+        Evidence::None if row.up == Some(true) => t!("the gossip of {here}", here),
         Evidence::None => t!("nobody: it is unreachable").to_owned(),
         Evidence::Itself(at) => t!("its own agent, {age} ago", age = age(at)),
         Evidence::Followers => t!("its followers").to_owned(),
@@ -120,13 +121,14 @@ pub fn role_word(row: &ServerRow) -> &'static str {
         ServerRole::Leader => "leader",
         ServerRole::Follower => "follower",
         ServerRole::Candidate => "candidate",
-        ServerRole::Unconfirmed => "leader?",
+        ServerRole::Unconfirmed => "no quorum",
         ServerRole::Learner => "learner",
         ServerRole::NoLeader => "no leader",
         ServerRole::CutOff => "cut off",
         ServerRole::Silent => "silent",
         ServerRole::Down => row.status.filter(|status| !is_up(*status)).map_or("down", status_word),
         ServerRole::NotInRaft => "no peer",
+        ServerRole::Unknown if row.up == Some(true) => "up",
         ServerRole::Unknown => "?",
     }
 }

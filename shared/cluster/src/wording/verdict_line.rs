@@ -33,6 +33,8 @@ pub enum Form {
     Long,
     /// The form for narrow terminals.
     Short,
+    /// The short form without the number of voters that a quorum needs.
+    Shortest,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +74,7 @@ fn warning(text: String) -> Phrase {
 }
 
 pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
-    let is_short = form == Form::Short;
+    let is_short = form != Form::Long;
     let either = |long: &'static str, short: &'static str| if is_short { short } else { long };
     let line = |mark, heading, phrases| VerdictLine { mark, heading, since: None, phrases, leader: None };
     match facts.verdict {
@@ -144,19 +146,21 @@ fn arithmetic(form: Form, quorum: Quorum) -> Vec<Phrase> {
     if unhealthy > 0 {
         unseen += &t!(" ({unhealthy} unhealthy)", unhealthy);
     }
-    // "0 up" would read as if the voters that are not seen were down.
-    let is_only_down_known = up == 0 && quorum.unseen > 0;
+    // Too few voters up would read as if those that are not seen were down.
+    let is_undecided = quorum.down() > 0 && !quorum.is_met() && up + quorum.unseen >= quorum.need();
+    let is_only_down_known = is_undecided || (up == 0 && quorum.unseen > 0);
     let up = match form {
         _ if is_only_down_known => {
             phrase(Join::Spaces, t!("{down} of {voters} down{unseen}", down = quorum.down(), voters, unseen))
         }
-        Form::Short => phrase(Join::Blank, t!("{up}/{voters} up{unseen}", up, voters, unseen)),
+        Form::Short | Form::Shortest => phrase(Join::Blank, t!("{up}/{voters} up{unseen}", up, voters, unseen)),
         Form::Long => {
             let voters = wording::voters(voters);
             phrase(Join::Spaces, t!("{up} of {voters} up{unseen}", up, voters, unseen))
         }
     };
-    vec![up, phrase(Join::Dot, t!("needs {need}", need = quorum.need()))]
+    let need = (form != Form::Shortest).then(|| phrase(Join::Dot, t!("needs {need}", need = quorum.need())));
+    std::iter::once(up).chain(need).collect()
 }
 
 /// The phrase that says how many voters may still fail: `can lose 0`.
@@ -238,7 +242,9 @@ fn term_age(facts: Facts<'_>) -> Option<String> {
 fn not_in_raft(facts: Facts<'_>, form: Form) -> Vec<Phrase> {
     let here = facts.here;
     match form {
-        Form::Short => vec![phrase(Join::Spaces, t!("{here} was removed from Raft, or not added yet", here))],
+        Form::Short | Form::Shortest => {
+            vec![phrase(Join::Spaces, t!("{here} was removed from Raft, or not added yet", here))]
+        }
         Form::Long => with_advice(facts, t!("{here} (in use) was removed from Raft, or not added yet", here)),
     }
 }
@@ -261,7 +267,7 @@ fn unconfirmed_leader(raft: &ObservedRaft, form: Form) -> String {
 fn leader(facts: Facts<'_>, form: Form) -> Option<(&str, String)> {
     let name = facts.raft.leader_name()?;
     let words = match (facts.raft.leader_term(), term_age(facts)) {
-        (term, _) if form == Form::Short => term.map_or(String::new(), |term| format!(" {}", t!("term {term}", term))),
+        (term, _) if form != Form::Long => term.map_or(String::new(), |term| format!(" {}", t!("term {term}", term))),
         (Some(term), Some(age)) => t!(" leads term {term} for {age}", term, age),
         (Some(term), None) => t!(" leads term {term}", term),
         (None, Some(age)) => t!(" leads for {age}", age),
@@ -349,10 +355,10 @@ mod tests {
         let raft = ObservedRaft { term: Some(41), leader: Leader::None { since }, ..ObservedRaft::default() };
         let quorum = Quorum { voters: 3, up: 1, unseen: 1, unhealthy: 0 };
         check(
-            Verdict::NoQuorum { quorum, since },
+            Verdict::NoQuorum { quorum: Quorum { unseen: 0, ..quorum }, since },
             &raft,
-            "✖ NO QUORUM 3.0s  1 of 3 voters up (1 not seen) · needs 2 · no leader can be elected, writes fail",
-            "✖ NO QUORUM 3.0s 1/3 up (1 not seen) · needs 2 · no leader, writes fail",
+            "✖ NO QUORUM 3.0s  1 of 3 voters up · needs 2 · no leader can be elected, writes fail",
+            "✖ NO QUORUM 3.0s 1/3 up · needs 2 · no leader, writes fail",
         );
         check(
             Verdict::NoQuorum { quorum: Quorum { up: 0, ..quorum }, since },
@@ -363,8 +369,8 @@ mod tests {
         check(
             Verdict::NoLeader { quorum, since: None },
             &raft,
-            "▲ NO LEADER  term 41  1 of 3 voters up (1 not seen) · needs 2  only stale reads work, writes fail",
-            "▲ NO LEADER  term 41 · 1/3 up (1 not seen) · needs 2  writes fail",
+            "▲ NO LEADER  term 41  1 of 3 down (1 not seen) · needs 2  only stale reads work, writes fail",
+            "▲ NO LEADER  term 41 · 1 of 3 down (1 not seen) · needs 2  writes fail",
         );
     }
 

@@ -300,9 +300,38 @@ fn the_refused_programs_of_one_host_are_findings_with_their_own_ages() {
 }
 
 #[test]
-fn a_new_check_is_not_to_be_repaired() {
+fn a_check_without_output_is_new_unless_consul_may_have_deferred_it() {
+    let on_quorate = |it: &mut Cluster| {
+        it.members[3].tags.insert("impl".into(), "quorate-0.7.0".into());
+        it.fail("web-1", "api", "");
+    };
     let awaits = "no result yet, on web-1 => the check ping is critical until its first result";
-    check("check-failing", |it| it.fail("web-1", "api", ""), &[(Advice, awaits)]);
+    check("check-failing", on_quorate, &[(Advice, awaits)]);
+    let deferred = "critical, reason only at its agent, on web-1 => on web-1, `/v1/agent/checks` has the output";
+    check("check-failing", |it| it.fail("web-1", "api", ""), &[(Advice, deferred)]);
+}
+
+#[test]
+fn a_name_conflict_lasts_while_both_agents_run_and_the_claimant_is_no_member() {
+    let claimed = |status, address: &'static str| {
+        move |it: &mut Cluster| {
+            (it.members[3].status, it.members[3].address) = (status, address.into());
+            it.report("srv-1", Kind::NodeNameConflict, "web-1").evidence =
+                "both 10.0.0.4:8301 and 10.0.0.9:8301 claim this name".into();
+            it.survey.agents.truncate(3);
+        }
+    };
+    let id = "duplicate-identity";
+    check(id, claimed(MemberStatus::Alive, "10.0.0.4"), &[(Warning, "another `node_name`")]);
+    let waits = "10.0.0.9 waits for this name; 10.0.0.4 does not answer => nothing, if the host was replaced";
+    check(id, claimed(MemberStatus::Suspect, "10.0.0.4"), &[(Warning, waits)]);
+    check(id, claimed(MemberStatus::Failed, "10.0.0.4"), &[(Warning, waits)]);
+    check(id, claimed(MemberStatus::Alive, "10.0.0.9"), &[]);
+    let renamed = |it: &mut Cluster| {
+        claimed(MemberStatus::Alive, "10.0.0.4")(it);
+        it.members.push(super::member("web-2", 9));
+    };
+    check(id, renamed, &[]);
 }
 
 #[test]
@@ -313,4 +342,17 @@ fn maintenance_is_a_warning_if_it_leaves_no_instance() {
     };
     check("check-failing", plant, &[(Warning, "DNS omits api")]);
     check("service-down", plant, &[]);
+}
+
+#[test]
+fn each_failing_heartbeat_is_a_finding_and_advice_in_its_first_minute() {
+    let mut cluster = healthy();
+    for (id, age_us) in [("lost", 2 * MINUTE_US), ("stopping", MINUTE_US / 2)] {
+        let condition = cluster.report("web-1", Kind::RequestsFailing, &format!("PUT /v1/agent/check/pass/{id}"));
+        condition.evidence = format!("Unknown check ID {id:?}. Ensure");
+        condition.since = at(-age_us);
+    }
+    let findings = cluster.merged();
+    let found = Vec::from_iter(findings.iter().map(|it| (it.severity, it.evidence.contains("stopping"))));
+    assert_eq!(found, [(Warning, false), (Advice, true)]);
 }

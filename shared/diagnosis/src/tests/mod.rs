@@ -788,13 +788,16 @@ fn the_list_of_a_screen_is_sorted_limited_and_without_repetitions() {
     };
     let mut cluster = healthy();
     cluster.survey = Survey::default();
+    cluster.members.extend((0..2).map(|at| member(&format!("a.{at}"), 100 + at)));
+    assert_eq!(rows(&cluster), ["name a.0 and 1 more: '.' is invalid in DNS names"]);
+    cluster.members.extend((2..300).map(|at| member(&format!("a.{at}"), 100 + at)));
+    assert_eq!(rows(&cluster), ["name a.0, a.1, a.2, a.3, a.4 and 295 more: '.' is invalid in DNS names"]);
     cluster.lose(2, ServerRole::Down, Some(MemberStatus::Failed));
     (cluster.members[2].status, cluster.members[3].name) = (MemberStatus::Failed, "a_b".into());
     cluster.checks.push(failing("_node_maintenance", None, None));
     let expected = [
         "failed srv-3: gossip lists it as failed; 2 of 3 voters are healthy, 2 are needed: the next failure stops all writes",
         "maint web-1: in maintenance: refused, on web-1",
-        "name a_b: '_' is invalid in DNS names",
     ];
     assert_eq!(rows(&cluster), expected);
     cluster

@@ -184,8 +184,8 @@ fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Markup {
             td .rank-2 { (text(&row.address)) }
             td .tight { (marked(server_mark(row), role_word(row))) }
             td .tight .rank-1 { (vote_word(row.vote)) }
-            td .number .tight .rank-1 { (number(row.progress.term)) }
-            td .number .tight .rank-2 { (number(row.progress.last_log)) }
+            td .number .tight .rank-1 { (number(row.current(|it| it.term))) }
+            td .number .tight .rank-2 { (number(row.current(|it| it.last_log))) }
             td .number .tight { (number(row.behind)) }
             td .number .tight .rank-1 { @if is_quiet { "-" } @else { (contact) } }
         }

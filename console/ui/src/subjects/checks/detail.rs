@@ -49,7 +49,7 @@ pub(super) const OUTPUT_AT_AGENT: DetailRequest = DetailRequest {
 };
 
 /// Asks for the output that the catalog lacks, if the agent in use runs the check.
-pub(super) fn output_lookup(model: &Model, check: &Check) -> Option<Lookup> {
+pub(crate) fn output_lookup(model: &Model, check: &Check) -> Option<Lookup> {
     let agent = model.cluster.agent()?;
     let runs_it = model.cluster.agent_node() == check.node && !agent.is_balancer() && !agent.is_remote();
     let lacks_output = check.health != Health::Passing && check.cause().is_empty();

@@ -60,7 +60,9 @@ impl Rows for ElectionRows {
     const COLUMNS: &'static [Column<Election>] = &[
         Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().right().searched(),
         Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::DateTime(row.at)),
-        Column::<Election>::new("CAND.", &["candidate"], (6, 12), |_, row| row.candidate.as_str().into()).searched(),
+        Column::<Election>::new("CAND.", &["candidate"], (6, 16), |_, row| row.candidate.as_str().into())
+            .shrinks()
+            .searched(),
         Column::<Election>::new("CAUSE", &["cause"], (12, 12), |_, row| match row.cause.as_str() {
             "" => Value::Unknown,
             cause => shared_cluster::wording::election_text::cause(cause).into(),
@@ -136,6 +138,7 @@ const fn vote<const AT: usize>() -> Column<Election> {
         Some(voter) => wording::vote_answer_word(row.votes.get(voter).copied()).into(),
         None => Value::Empty,
     })
+    .shrinks()
     .title(voter::<AT>)
     .rank(3)
 }

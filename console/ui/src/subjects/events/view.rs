@@ -67,11 +67,11 @@ fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Ce
         0 if wide => Cell::new(format::clock_millis(entry.at, offset), theme.part(Part::Faint)),
         0 => Cell::new(format::clock(entry.at, offset), theme.part(Part::Faint)),
         1 => {
-            let name = short_names::fit_cell(model, &entry.node, node_width_max(wide), scene.ellipsis());
+            let name = short_names::without_domain(model, &*entry.node, scene.ellipsis());
             Cell::new(name, theme.part(Part::Strong))
         }
         2 => Cell::new(kind_word(entry), theme.mark(entry.mark)),
-        3 => Cell::new(&*entry.text, theme.part(Part::Text)),
+        3 => Cell::new(short_names::without_domain(model, &*entry.text, scene.ellipsis()), theme.part(Part::Text)),
         _ => Cell::new(repetitions(entry), theme.part(Part::Faint)),
     }
 }
@@ -163,20 +163,19 @@ pub(crate) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     visible.reverse();
     let wide = model.layout() == Layout::Wide;
+    let nodes: Vec<_> =
+        visible.iter().map(|it| short_names::without_domain(model, &*it.node, scene.ellipsis())).collect();
     let columns = [
         Column::new("", if wide { 12 } else { 8 }),
-        Column::new("", labels::column_width(visible.iter().map(|entry| &*entry.node), 6, node_width_max(wide))),
+        Column::new("", labels::column_width(nodes.iter().map(AsRef::as_ref), 6, node_width_max(wide))),
         Column::new("", 7).rank(if wide { 1 } else { 9 }),
         Column::new("", 20).grows(),
         Column::new("", repetitions_width(&visible)).right(),
     ];
     let columns = if wide { columns.to_vec() } else { [&columns[..2], &columns[3..]].concat() };
     let table = Table { theme, columns: &columns, marked: true, focused };
-    let fit = table.fit(inner.width);
-    for (line_at, entry) in (0..).zip(&visible) {
-        let lead = crate::widget::table::Lead { mark: Some(entry.mark), selected: false };
-        table.row(&fit, row(inner, line_at), buf, lead, |column| {
-            cell(scene, entry, if wide || column < 2 { column } else { column + 1 }, wide)
-        });
-    }
+    let mark = |at: usize| Some(visible[at].mark);
+    table.rows(inner, buf, (0, visible.len(), None), mark, |at, column| {
+        cell(scene, visible[at], if wide || column < 2 { column } else { column + 1 }, wide)
+    });
 }

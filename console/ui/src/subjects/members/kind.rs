@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::convert::identity;
 
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
+use shared_cluster::member::{is_up, status_word};
 use shared_cluster::registration::is_expected;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
@@ -250,7 +250,8 @@ pub fn rtt<'a>(model: &'a Model, member: &'a Member) -> Value<'a> {
     if member.node() == model.cluster.agent_node() {
         return Value::Inapplicable;
     }
-    Value::known(model.cluster.members.rtt_us(member), Value::Micros)
+    // The coordinate of a member outlasts the member.
+    Value::known(model.cluster.members.rtt_us(member).filter(|_| is_up(member.state.status)), Value::Micros)
 }
 
 /// Details of the member's gossip state.

@@ -15,7 +15,6 @@ use super::state::Network;
 use crate::msg::Source;
 use crate::subjects::compare;
 use crate::subjects::raft::short_names;
-use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, labels, placeholder};
 use crate::widget::panel::Panel;
@@ -49,18 +48,18 @@ struct Matrix<'a> {
 impl<'a> Matrix<'a> {
     fn new(scene: Scene<'a>, width: u16) -> Self {
         let Network { nodes, servers, .. } = &scene.model.cluster.network;
-        let names = labels::column_width(nodes.iter().map(String::as_str), 8, NAME_WIDTH_MAX);
-        let cell = labels::column_width(nodes.iter().map(String::as_str), 7, 9);
+        let short = |node: &'a String| short_names::without_domain(scene.model, node, scene.ellipsis());
+        let short: Vec<_> = nodes.iter().map(short).collect();
+        let names = labels::column_width(short.iter().map(AsRef::as_ref), 8, NAME_WIDTH_MAX);
+        let cell = labels::column_width(short.iter().map(AsRef::as_ref), 7, 9);
         // Reserve room for the pointer, the glyph, the name and the shared column. The rest is for single nodes.
         let room = usize::from(width.saturating_sub(names + 14) / (cell + 1));
         // Clients get columns only if all nodes fit.
         let single = if nodes.len() <= room { nodes.len() } else { (*servers).max(1).min(room) };
         let (single, others) = nodes.split_at(single.min(nodes.len()));
         let mut columns = vec![Column::new("", names)];
-        for node in single {
-            // Keep the end of the name, where names such as `consul-server-0` differ.
-            let head = text_width::tail(node, usize::from(cell), scene.ellipsis()).into_owned();
-            columns.push(Column { header: head.into(), ..Column::new("", cell).right() });
+        for head in &short[..single.len()] {
+            columns.push(Column { header: head.to_string().into(), ..Column::new("", cell).right() });
         }
         if !others.is_empty() {
             columns.push(Column { header: format!("{} others", others.len()).into(), ..Column::new("", 10).right() });
@@ -90,7 +89,7 @@ impl<'a> Matrix<'a> {
         let rows = (list.top, network.nodes.len(), selected);
         table.draw(area, buf, rows, mark, |at, column| match column {
             0 => {
-                let name = short_names::fit_cell(scene.model, &network.nodes[at], NAME_WIDTH_MAX, scene.ellipsis());
+                let name = short_names::without_domain(scene.model, &network.nodes[at], scene.ellipsis());
                 Cell::new(name, scene.theme.part(Part::Strong))
             }
             column if column + 1 == self.columns.len() => Cell::new("", scene.theme.part(Part::Text)),

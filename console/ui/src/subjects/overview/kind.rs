@@ -21,6 +21,7 @@ use crate::model::table_state::TableState;
 use crate::model::{Model, panes};
 use crate::msg::Screen;
 use crate::subjects::checks::kind::CHECKS;
+use crate::subjects::checks::state::Check;
 use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::catalog;
@@ -35,6 +36,7 @@ pub static ATTENTION: ObjectKind = ObjectKind {
     depends_on: |_, listing| matches!(listing, Listing::Members | Listing::Checks),
     list: Some(&AttentionRows),
     detail,
+    lookup: |model| checks::detail::output_lookup(model, only_check(model, model.cluster.attention.selected()?)?),
     actions: &[KeySet::Nodes, KeySet::Maintenance],
     location: |model| Location::of_node(model.cluster.attention.selected()?.member.as_ref()?),
     row: |model| {
@@ -122,9 +124,7 @@ impl Rows for AttentionRows {
 fn detail(model: &Model) -> Option<Detail> {
     let problem = model.cluster.attention.selected()?;
     let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), Vec::new());
-    let has_one_part = problem.parts.len() + usize::from(problem.check.is_some()) == 1;
-    let only_check = if has_one_part { problem.checks().next() } else { None };
-    let only_check = only_check.and_then(|(node, id)| model.cluster.checks.find(node, id));
+    let only_check = only_check(model, problem);
     detail.extend([Field::new(t!("problem"), &problem.what).marked(problem.mark), Field::new("", &problem.text)]);
     if only_check.is_none() {
         let duration = duration_text(model, problem.since, known_since(model, problem));
@@ -143,6 +143,13 @@ fn detail(model: &Model) -> Option<Detail> {
         detail.extend(problem.parts.iter().map(part_field));
     }
     Some(detail)
+}
+
+/// The check of a problem that has no other part.
+fn only_check<'a>(model: &'a Model, problem: &Concern) -> Option<&'a Check> {
+    let has_one_part = problem.parts.len() + usize::from(problem.check.is_some()) == 1;
+    let (node, id) = problem.checks().next().filter(|_| has_one_part)?;
+    model.cluster.checks.find(node, id)
 }
 
 fn part_field(part: &Concern) -> Field {

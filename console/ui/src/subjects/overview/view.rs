@@ -14,6 +14,7 @@ use super::kind::ATTENTION;
 use crate::model::panes::{self, Layout};
 use crate::msg::{Action, Source};
 use crate::subjects::raft::kind::SERVERS;
+use crate::subjects::raft::short_names;
 use crate::subjects::{events, raft};
 use crate::text_width;
 use crate::theme::Part;
@@ -24,6 +25,8 @@ use crate::widget::{line, line_right, piece, row};
 
 /// Width of the impact pane.
 const IMPACT_WIDTH: u16 = 46;
+/// The width of the pointer, the mark and the blanks before a name in the line of servers.
+const SERVER_MARGIN_WIDTH: usize = 4;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let room = scene.model.layout();
@@ -61,19 +64,23 @@ fn servers_and_impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 /// Draws the servers folded into one line, such as `Servers  ★ srv-1 leader  ● srv-2 follower`. The roles are left out
-/// if they do not fit.
+/// if they do not fit, and then the names are shortened.
 fn servers_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
     let focused = scene.focused(&SERVERS);
     let selected = if focused { raft::kind::selected_row(model) } else { None };
+    let title = format!("   {}", t!("Servers"));
+    let share = usize::from(area.width).saturating_sub(text_width::of(&title)) / model.cluster.servers.len().max(1);
     let pieces = |with_roles: bool| {
-        let mut pieces = vec![piece(format!("   {}", t!("Servers")), theme.part(Part::Strong))];
+        let name_width = if with_roles { usize::MAX } else { share.saturating_sub(SERVER_MARGIN_WIDTH) };
+        let mut pieces = vec![piece(title.as_str(), theme.part(Part::Strong))];
         for server in &model.cluster.servers {
             let mark = wording::server_mark(server);
             let pointer = if selected.is_some_and(|it| it.id == server.id) { theme.lines().pointer } else { " " };
             pieces.push(piece(format!(" {pointer}"), theme.part(Part::Text)));
             pieces.push(piece(theme.glyph(mark), theme.mark(mark)));
-            pieces.push(piece(format!(" {}", server.name()), theme.part(Part::Text)));
+            let name = short_names::fit_name(model, server.name(), name_width, scene.ellipsis());
+            pieces.push(piece(format!(" {name}"), theme.part(Part::Text)));
             if with_roles {
                 pieces.push(piece(format!(" {}", wording::role_word(server)), theme.part(Part::Faint)));
             }
@@ -132,8 +139,9 @@ fn unhealthy_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let counts = service.counts.unwrap_or_default();
         let mark = counts.mark();
         let share = format!(" {}", wording::instances(counts));
-        let name = text_width::fit(
+        let name = text_width::fit_among(
             &service.name,
+            services.unhealthy().take(room).map(|other| other.name.as_str()),
             usize::from(width).saturating_sub(text_width::of(&share) + 3),
             scene.ellipsis(),
         );
@@ -158,6 +166,9 @@ fn empty_services_text(scene: Scene<'_>) -> String {
     if model.cluster.sees_no_services() || model.cluster.sees_no_checks() {
         return t!("none that your token may read").to_owned();
     }
+    if model.cluster.is_catalog_frozen() {
+        return t!("unknown without a leader").to_owned();
+    }
     t!("none is down or degraded").to_owned()
 }
 
@@ -174,6 +185,7 @@ fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Column::new("THEN", 19),
     ];
     let table = Table { theme, columns: &columns, marked: false, focused: false };
+    let name_width = usize::from(table.fit(inner.width).width(0));
     let has_hidden_votes = model.cluster.servers.iter().any(|server| server.in_raft && server.vote.is_none());
     let text = theme.part(Part::Text);
     table.draw(
@@ -183,11 +195,13 @@ fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         |_| None,
         |at, column| {
             let impact = &model.cluster.impacts[at];
+            let lost = |reserved: usize| {
+                let columns = name_width.saturating_sub(reserved);
+                short_names::in_text(model, &wording::lost(&impact.lost), columns, scene.ellipsis())
+            };
             match column {
-                0 if impact.leader => {
-                    Cell::new(format!("{} {}", wording::lost(&impact.lost), theme.glyph(Mark::Leader)), text)
-                }
-                0 => Cell::new(wording::lost(&impact.lost), text),
+                0 if impact.leader => Cell::new(format!("{} {}", lost(2), theme.glyph(Mark::Leader)), text),
+                0 => Cell::new(lost(0), text),
                 1 if impact.result == CrashResult::Unknown => Cell::new("?", text),
                 1 => Cell::new(impact.left.to_string(), text),
                 2 if impact.result == CrashResult::Unknown && has_hidden_votes => Cell::new("?", text),

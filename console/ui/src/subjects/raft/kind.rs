@@ -223,7 +223,7 @@ fn any(model: &Model, has: fn(&ServerProgress) -> bool) -> bool {
 }
 
 fn count(row: &ServerRow, of: fn(&ServerProgress) -> Option<u64>) -> Value<'static> {
-    Value::known(of(&row.progress), Value::Count)
+    Value::known(row.current(of), Value::Count)
 }
 
 fn trailing_max(model: &Model) -> u64 {
@@ -270,11 +270,11 @@ fn detail(model: &Model) -> Option<Detail> {
         Field::new(t!("role"), wording::role_word(row)),
         Field::new(t!("reported by"), wording::evidence(row, model.cluster.agent_node(), model.now)),
         Field::new(t!("vote"), wording::vote_word(row.vote)),
-        Field::new(t!("term"), wording::number(progress.term)),
-        Field::new(t!("last log"), wording::number(progress.last_log)),
+        Field::new(t!("term"), wording::number(row.current(|it| it.term))),
+        Field::new(t!("last log"), wording::number(row.current(|it| it.last_log))),
         Field::new(t!("match index"), wording::number(progress.matched)),
-        Field::new(t!("commit"), wording::number(progress.commit)),
-        Field::new(t!("applied"), wording::number(progress.applied)),
+        Field::new(t!("commit"), wording::number(row.current(|it| it.commit))),
+        Field::new(t!("applied"), wording::number(row.current(|it| it.applied))),
         Field::new(t!("behind"), wording::number(row.behind)),
         Field::new(t!("contact"), wording::contact(row)),
         Field::new(t!("stable for"), age_text(model, progress.stable_since)),

@@ -4,7 +4,6 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::timeline::{Interval, Phase, Span, Timeline, phase_at};
-use shared_cluster::wording::short_name::shorten;
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
@@ -78,6 +77,8 @@ fn column_content(stretches: &[Interval], from: WallTime, to: WallTime) -> Colum
 /// Draws as many servers as fit, then the terms, then the times.
 pub(super) struct TimelineView<'a> {
     pub(super) theme: &'a Theme,
+    /// Returns the name of a node without the shared domain.
+    pub(super) short_name: &'a dyn Fn(&str) -> String,
     pub(super) timeline: &'a Timeline,
     pub(super) window: Window,
     /// The current time. Columns after it stay empty.
@@ -96,7 +97,8 @@ impl TimelineView<'_> {
         let label_rows = 1 + u16::from(self.with_leader) + u16::from(self.with_terms);
         let rows = area.height.saturating_sub(label_rows);
         let nodes = self.timeline.recent_nodes(self.now, usize::from(rows));
-        let longest = nodes.iter().map(|(node, _)| text_width::of(node)).max().unwrap_or(0);
+        let names: Vec<String> = nodes.iter().map(|(node, _)| (self.short_name)(node)).collect();
+        let longest = names.iter().map(|name| text_width::of(name)).max().unwrap_or(0);
         let name = u16::try_from(longest.clamp(6, 24)).unwrap_or(24);
         let line = |at: u16| {
             let area = row(area, at);
@@ -109,11 +111,10 @@ impl TimelineView<'_> {
             }
         };
         let mut at = 0;
-        for &(node, stretches) in &nodes {
-            let all = self.timeline.nodes().map(|(node, _)| node);
-            let is_cut = text_width::of(node) > usize::from(name);
-            let short = is_cut.then(|| shorten(node, all, self.theme.lines().ellipsis));
-            label(buf, at, short.as_deref().unwrap_or(node), Part::Text);
+        for (&(node, stretches), short) in nodes.iter().zip(&names) {
+            let others = names.iter().map(String::as_str);
+            let short = text_width::fit_among(short, others, usize::from(name), self.theme.lines().ellipsis);
+            label(buf, at, &short, Part::Text);
             self.draw_phases(line(at), buf, stretches);
             self.draw_wins(line(at), buf, node);
             at += 1;

@@ -189,6 +189,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let room = inner.height.saturating_sub(u16::try_from(servers).unwrap_or(u16::MAX));
     TimelineView {
         theme,
+        short_name: &|node| short_names::without_domain(model, node, scene.ellipsis()).into_owned(),
         timeline,
         window,
         now: model.now,
@@ -253,7 +254,9 @@ fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if election.steps.is_empty() {
         return placeholder::draw(scene, inner, t!("no steps were observed"), buf);
     }
-    let node = labels::column_width(election.steps.iter().map(|step| step.node.as_str()), 5, 24);
+    let short = |text| short_names::without_domain(model, text, scene.ellipsis());
+    let nodes: Vec<_> = election.steps.iter().map(|step| short(&step.node)).collect();
+    let node = labels::column_width(nodes.iter().map(AsRef::as_ref), 5, 24);
     let shown = usize::from(inner.height);
     // If not all steps fit, skip the first ones, since the last steps matter most.
     let skipped = election.steps.len().saturating_sub(shown);
@@ -261,11 +264,11 @@ fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let place = row(inner, line_at);
         let at = format::clock_millis(step.at, model.setup.utc_offset_s);
         put(buf, (place.x + 1, place.y), 12, &at, theme.part(Part::Faint), "");
-        let name = short_names::fit(model, step.node.as_str().into(), node, scene.ellipsis());
+        let name = short_names::fit_name(model, &step.node, usize::from(node), scene.ellipsis());
         put(buf, (place.x + 14, place.y), node, &name, theme.part(Part::Strong), scene.ellipsis());
         let x = place.x + 15 + node;
         let columns = place.right().saturating_sub(x + 1);
-        put(buf, (x, place.y), columns, &step.text, theme.part(Part::Text), scene.ellipsis());
+        put(buf, (x, place.y), columns, &short(&step.text), theme.part(Part::Text), scene.ellipsis());
     }
     if skipped > 0 {
         let hint = [piece(t!(" {skipped} earlier: enter ", skipped), theme.part(Part::Faint))];

@@ -90,6 +90,10 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
         return Vec::new();
     }
     let mut pieces = vec![piece(t!("checks"), theme.part(Part::Faint))];
+    if model.cluster.is_catalog_frozen() {
+        pieces.push(piece(format!("  {}", t!("unknown without a leader")), theme.mark(Mark::Warning)));
+        return pieces;
+    }
     if model.cluster.sees_no_checks() {
         pieces.push(piece("  ?", theme.part(Part::Text)));
         return pieces;
@@ -145,7 +149,7 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let is_hidden = model.cluster.sees_no_checks();
     // An active filter takes the room of the counts.
     let is_filtered = model.cluster.checks.table.settings.filter.is_active();
-    if is_hidden {
+    if is_hidden || model.cluster.is_catalog_frozen() {
         title.push(piece("  ?", text));
     } else if model.cluster.checks.known && !is_filtered {
         for (health, word) in

@@ -10,6 +10,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::state::Plan;
+use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::Scene;
@@ -128,7 +129,7 @@ impl RecoveryView<'_> {
                 (Some(false), _) => wording::role_word(row),
                 (None, _) => "?",
             };
-            let name = text_width::fit(row.name(), name_width, self.scene.ellipsis()).into_owned();
+            let name = short_names::fit_name(model, row.name(), name_width, self.scene.ellipsis()).into_owned();
             let id = if shows_ids { format!("{:37}", row.id) } else { String::new() };
             let address = text_width::fit(&row.address, 21, self.scene.ellipsis()).into_owned();
             let term = wording::number(row.progress.term);
