@@ -14,14 +14,15 @@ use crate::{Answer, Cached, instances};
 
 /// A reader is forgotten when it has not read for three days, as in Consul.
 pub(crate) const IDLE_TIME_MAX: Duration = Duration::from_secs(72 * 3_600);
-/// The approximate memory of a reader without its token and result, and of a subscription with its task and request.
+/// The approximate memory of a reader without its token and result.
 const READER_BYTES: usize = 512;
-const SUBSCRIPTION_BYTES: usize = 4_608;
 
 #[derive(Default)]
 pub(crate) struct Readers {
     pub(crate) by_token: HashMap<Arc<str>, Reader>,
     pub(crate) subscriptions: HashMap<Arc<str>, Subscription>,
+    /// The memory of each subscription.
+    pub(crate) subscription_bytes: usize,
     bytes: usize,
 }
 
@@ -126,7 +127,7 @@ impl Readers {
     }
 
     pub(crate) fn weight(&self) -> usize {
-        self.bytes + SUBSCRIPTION_BYTES * self.subscriptions.len()
+        self.bytes + self.subscription_bytes * self.subscriptions.len()
     }
 
     pub(crate) fn answer_ids(&self) -> impl Iterator<Item = u64> {

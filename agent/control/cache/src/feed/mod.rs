@@ -30,6 +30,9 @@ const IDLE_PERIOD: Duration = Duration::from_secs(60);
 const VIEW_PAUSE: Duration = Duration::from_secs(10);
 /// How often a refresh that `cache.entry_fetch_rate` holds back asks again.
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(100);
+/// The approximate memory of a subscription with its task, and what a blocking query at another agent adds to that.
+const SUBSCRIPTION_BYTES: usize = 4_608;
+const REMOTE_QUERY_BYTES: usize = 5_632;
 
 type Reading<'a> = BoxFuture<'a, Result<Reply<Answer>, Error>>;
 
@@ -96,7 +99,12 @@ impl Query {
         };
         let (sender, states) = watch::channel(State::Starting);
         let new = Subscription { states: sender, wanted_until, _slot };
-        let add = |entry: &mut Entry| entry.readers.subscriptions.insert(Arc::clone(&token), new);
+        let is_local = backend.is_server() && !backend.is_remote();
+        let polls_remotely = !is_local && self.view_query(backend, source).is_none();
+        let add = |entry: &mut Entry| {
+            entry.readers.subscription_bytes = SUBSCRIPTION_BYTES + if polls_remotely { REMOTE_QUERY_BYTES } else { 0 };
+            entry.readers.subscriptions.insert(Arc::clone(&token), new)
+        };
         if let Some(quicker) = self.change(|entry| join(entry).or_else(|| add(entry).and(None))) {
             return Some(quicker);
         }
