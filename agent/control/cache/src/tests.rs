@@ -1,3 +1,5 @@
+//! Tests of the cache on a server in memory, with an allocator that counts.
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
