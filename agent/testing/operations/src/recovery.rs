@@ -295,10 +295,11 @@ impl Run {
         unreachable!("the deadline ends the loop")
     }
 
-    /// Joins the first server of each datacenter to its other members, and to the primary datacenter.
+    /// Joins a server of each datacenter to its other members, and to the primary datacenter. That server has the data,
+    /// since a `join` moves a client also to a wiped server that has founded a cluster of its own.
     fn join_all(&mut self) {
         for host in self.site.with_role(Role::Member) {
-            let first = self.site.servers(datacenter_of(&host)).remove(0);
+            let first = servers_with_data(self, datacenter_of(&host)).remove(0);
             if first != host {
                 let is_behind_firewall = self.site.form.has("firewall") && !is_server(&host);
                 if is_behind_firewall { self.join(&host, &first, "") } else { self.join(&first, &host, "") }
