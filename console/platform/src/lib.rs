@@ -1,8 +1,9 @@
-//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input
-//! and the editor.
+//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input,
+//! the editor and the limit of memory.
 
 pub mod clock;
 pub mod executor;
+pub mod memory;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -13,15 +14,13 @@ pub use unix::*;
 #[cfg(windows)]
 pub use windows::*;
 
-/// The answers of the terminal to a [`Probe`].
-#[derive(Debug, Default)]
-pub struct ProbeResult {
+/// The replies of the terminal to [`TerminalInput::probe`], as far as they have arrived.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Replies {
     /// Whether ★ takes two columns, which misaligns every line that contains it.
     pub is_star_wide: bool,
     /// Whether the background is light; `None` if the terminal does not say.
     pub is_light: Option<bool>,
-    /// The keys that were pressed while the answers were awaited.
-    pub keys: Vec<crossterm::event::KeyEvent>,
 }
 
 pub enum SignalAction {

@@ -1,19 +1,22 @@
 //! Windows: control events, console input and the editor. There is no job control, and files inherit their ACL.
 
-use std::io;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
 use std::os::windows::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::task::Poll;
 use std::time::Duration;
 
 use crossterm::cursor::{self, MoveTo};
-use crossterm::event::{self, DisableMouseCapture, EnableMouseCapture};
+use crossterm::event::{self, DisableMouseCapture, EnableMouseCapture, Event, EventStream};
 use crossterm::execute;
 use crossterm::style::Print;
 use crossterm::terminal::{Clear, ClearType};
+use futures_util::StreamExt;
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 
-use crate::{ProbeResult, SignalAction};
+use crate::{Replies, SignalAction};
 
 pub const EDITOR_DEFAULT: &str = "notepad";
 pub const MOUSE_ON: EnableMouseCapture = EnableMouseCapture;
@@ -56,42 +59,69 @@ impl Signals {
     }
 }
 
-/// The width of ★. The console's API reports the cursor position at once, so no key arrives meanwhile.
-pub struct Probe {
-    columns: u16,
+/// The keys and clicks of the terminal.
+#[derive(Debug, Default)]
+pub struct TerminalInput {
+    /// `None` until the first read, and while another program has the terminal.
+    events: Option<EventStream>,
+    replies: Replies,
 }
 
-impl Probe {
-    /// Measures the width of ★. The background is not asked for, since the report would arrive as keys.
-    pub fn request(_asks_background: bool, asks_star: bool) -> Option<Self> {
+impl TerminalInput {
+    /// Measures the width of ★ through the console's API. The background is not asked for, since the reply would
+    /// arrive as keys.
+    pub fn probe(&mut self, _asks_background: bool, asks_star: bool) -> io::Result<()> {
         if !asks_star {
-            return None;
+            return Ok(());
         }
-        execute!(io::stdout(), MoveTo(0, 0), Print("★")).ok()?;
-        let position = cursor::position();
-        execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0)).ok()?;
-        Some(Self { columns: position.ok()?.0 })
+        execute!(io::stdout(), MoveTo(0, 0), Print("★"))?;
+        self.replies.is_star_wide = cursor::position().is_ok_and(|(column, _)| column > 1);
+        execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0))
     }
 
-    pub async fn receive(&mut self) -> ProbeResult {
-        ProbeResult { is_star_wide: self.columns > 1, ..ProbeResult::default() }
+    pub fn replies(&self) -> Replies {
+        self.replies
+    }
+
+    /// Waits for input, and returns all events that are ready. Fails with `UnexpectedEof` when the terminal is closed.
+    /// Cancel-safe.
+    pub async fn read(&mut self) -> io::Result<Vec<Event>> {
+        let stream = self.events.get_or_insert_with(EventStream::new);
+        let mut events = vec![stream.next().await.ok_or(ErrorKind::UnexpectedEof)??];
+        // Poll with this task's real waker, because the stream keeps the first waker that it gets.
+        while let Poll::Ready(Some(event)) = poll_fn(|context| Poll::Ready(stream.poll_next_unpin(context))).await {
+            events.push(event?);
+        }
+        Ok(events)
+    }
+
+    /// Like [`Self::read`], and blocks the thread.
+    pub fn read_blocking(&mut self) -> io::Result<Vec<Event>> {
+        self.release();
+        Ok(vec![event::read()?])
+    }
+
+    /// Whether the terminal has input that was not read yet. It never has, because a read empties the console's queue.
+    pub fn has_more(&self) -> bool {
+        false
+    }
+
+    /// Drops the keys that were typed and not read.
+    pub fn discard_keys(&mut self) {
+        self.release();
+        while event::poll(Duration::ZERO).is_ok_and(|is_ready| is_ready) && event::read().is_ok() {}
+    }
+
+    /// Leaves the input to another program until the next read. This ends the thread of the stream, which would take
+    /// its keys.
+    pub fn release(&mut self) {
+        self.events = None;
     }
 }
 
 /// Switches escape sequences on, and returns the type of the terminal if `TERM` is not set.
 pub fn implied_terminal_type() -> Option<&'static str> {
     Some(if crossterm::ansi_support::supports_ansi() { "xterm-256color" } else { "dumb" })
-}
-
-/// Whether the terminal has input that `crossterm` has not read. On Windows it never has, because `crossterm` empties
-/// the console's queue.
-pub fn has_unread_input() -> bool {
-    false
-}
-
-/// Drops the keys that were typed and not read.
-pub fn discard_input() {
-    while event::poll(Duration::ZERO).is_ok_and(|is_ready| is_ready) && event::read().is_ok() {}
 }
 
 /// Runs the editor with `cmd`, so that the variable may contain arguments. Returns its exit code.

@@ -3,10 +3,9 @@
 //! One thread reads keys, updates the model and draws. Another does all network I/O, so that neither waits for the
 //! other. One bounded queue connects them.
 
-use std::future::poll_fn;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr};
@@ -15,7 +14,7 @@ use console_client::{Client, Contexts, Periods, QUEUE_CAPACITY};
 use console_config::configuration::Configuration;
 use console_config::options::Options;
 use console_doctor::{Examination, examine};
-use console_platform::{Probe, ProbeResult, SignalAction, Signals, clock};
+use console_platform::{Replies, SignalAction, Signals, TerminalInput, clock};
 use console_ui::alerts::Alerts;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::lookup::Lookup;
@@ -28,8 +27,7 @@ use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::keys::backup::contents::Backup;
 use console_ui::update::user_command::Invocation;
 use console_ui::{keymap, update, view, visit};
-use crossterm::event::{Event as Input, EventStream, KeyEventKind, MouseButton, MouseEventKind};
-use futures_util::StreamExt;
+use crossterm::event::{Event as Input, KeyEventKind, MouseButton, MouseEventKind};
 use shared_client::Settings;
 use shared_i18n::Language;
 use tokio::sync::mpsc;
@@ -52,8 +50,6 @@ const BATCH_MAX: usize = 256;
 /// The number of keys in one read from which they count as pasted text, in a terminal without bracketed paste. Fast
 /// typing over a slow line can deliver fewer.
 const BURST_MIN: usize = 4;
-/// The most keys that are processed before the next frame is drawn.
-const INPUTS_MAX: usize = 4_096;
 
 #[derive(Clone, Debug)]
 pub struct Launch {
@@ -143,6 +139,9 @@ pub trait DemoControl {
     /// Returns what was done, or why it failed, as the rest of a sentence that begins with the node's name.
     fn apply(&mut self, node: &str, action: DemoAction) -> std::result::Result<String, String>;
 
+    /// Makes the health check of the canary instance fail, or pass again.
+    fn set_canary_failing(&mut self, is_failing: bool);
+
     /// The faults that the nodes have now.
     fn faults(&mut self) -> Vec<DemoFault>;
 }
@@ -202,12 +201,7 @@ struct Console<'s> {
     migration: console_migration::Options,
     migrator: Option<Migrator>,
     messages: mpsc::Receiver<Msg>,
-    /// The stream of keys. It is `None` while another program has the terminal, and until the terminal has answered the
-    /// probe.
-    keys: Option<EventStream>,
-    probe: Option<Probe>,
-    /// Whether the prompt for a token is waiting until the terminal has answered the probe.
-    is_token_due: bool,
+    terminal_input: TerminalInput,
     signals: Signals,
     has_drawn_data: bool,
     drawn_at: Instant,
@@ -230,8 +224,9 @@ async fn run_screen(
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let capabilities = launch.capabilities;
+    let mut terminal_input = TerminalInput::default();
     // Only the palette of 256 colours has a light variant, and the ASCII glyphs have no ★.
-    let probe = Probe::request(capabilities.colors == Colors::Indexed, !capabilities.ascii);
+    terminal_input.probe(capabilities.colors == Colors::Indexed, !capabilities.ascii).wrap_err("probe the terminal")?;
     let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
     let mut model = Model::new(Setup {
         is_headless: false,
@@ -273,9 +268,7 @@ async fn run_screen(
         migration: launch.migration,
         migrator: None,
         messages,
-        keys: probe.is_none().then(EventStream::new),
-        probe,
-        is_token_due: false,
+        terminal_input,
         signals,
         has_drawn_data: false,
         drawn_at: now - FRAME_TIME,
@@ -285,6 +278,7 @@ async fn run_screen(
         is_closed: false,
         next: None,
     };
+    console.use_replies()?;
     console.perform(resumed)?;
     run_to_end(console).await
 }
@@ -292,7 +286,7 @@ async fn run_screen(
 /// Runs the main loop, gives the terminal back, and waits for a migration that is still under way.
 async fn run_to_end(mut console: Console<'_>) -> Result<(Closed, Cluster)> {
     let result = console.run().await;
-    drop(console.keys);
+    drop(console.terminal_input);
     drop(console.guard);
     if let Some(migrator) = console.migrator {
         migrator.finish().await;
@@ -322,8 +316,7 @@ impl Console<'_> {
             tokio::select! {
                 // Keys come first: they must not wait for network data.
                 biased;
-                input = poll_fn(|context| poll_input(&mut self.keys, context)) => self.inputs(input).await?,
-                result = probed(&mut self.probe) => self.use_probe(result)?,
+                inputs = self.terminal_input.read() => self.inputs(inputs)?,
                 signal = self.signals.next() => match signal {
                     SignalAction::End => self.is_closed = true,
                     #[cfg(unix)]
@@ -349,25 +342,18 @@ impl Console<'_> {
         Ok(())
     }
 
-    /// Applies the terminal's answers, and opens the key stream, which had to wait for them.
-    fn use_probe(&mut self, ProbeResult { is_star_wide, is_light, keys }: ProbeResult) -> Result<()> {
-        self.probe = None;
-        self.keys = Some(EventStream::new());
+    /// Adapts colours and glyphs to the terminal's replies, which may arrive at any time.
+    fn use_replies(&mut self) -> Result<()> {
+        let Replies { is_star_wide, is_light } = self.terminal_input.replies();
         let guessed = self.model.setup.capabilities;
         let light = is_light.unwrap_or(guessed.light);
-        if is_star_wide || light != guessed.light {
-            let capabilities = TerminalCapabilities { ascii: guessed.ascii || is_star_wide, light, ..guessed };
+        let capabilities = TerminalCapabilities { ascii: guessed.ascii || is_star_wide, light, ..guessed };
+        if capabilities != guessed {
             self.model.setup.capabilities = capabilities;
             self.model.shown_mut().setup.capabilities = capabilities;
             self.resize()?;
         }
-        let is_burst = keys.len() >= BURST_MIN;
-        for key in keys {
-            if self.input(Input::Key(key), is_burst)? {
-                break;
-            }
-        }
-        if std::mem::take(&mut self.is_token_due) { self.ask_token() } else { Ok(()) }
+        Ok(())
     }
 
     fn frame_time(&self) -> Duration {
@@ -390,6 +376,9 @@ impl Console<'_> {
         let mut effects = update::refresh_derived(&mut self.model);
         effects.extend(update::permissions::request(&mut self.model));
         self.perform(effects)?;
+        if let Some(demo) = &mut self.demo {
+            demo.set_canary_failing(self.model.demo.tour.fails_canary());
+        }
         for text in self.alerts.due(&mut self.model) {
             notification::send(&self.model.setup.preferences.alerts.by, &text).wrap_err("notify the terminal")?;
         }
@@ -404,25 +393,15 @@ impl Console<'_> {
         Ok(())
     }
 
-    /// Processes all input that the terminal has ready.
-    async fn inputs(&mut self, first: Option<std::io::Result<Input>>) -> Result<()> {
-        let mut inputs = Vec::new();
-        let mut next = first;
-        loop {
-            match next {
-                None => self.is_closed = true,
-                Some(input) => inputs.push(input.wrap_err("read from the terminal")?),
-            }
-            if self.is_closed || inputs.len() >= INPUTS_MAX {
-                break;
-            }
-            // Poll with this task's real waker, because the stream keeps the first waker that it gets.
-            match poll_fn(|context| Poll::Ready(poll_input(&mut self.keys, context))).await {
-                Poll::Ready(more) => next = more,
-                Poll::Pending => break,
-            }
+    /// Processes the input of one read.
+    fn inputs(&mut self, inputs: io::Result<Vec<Input>>) -> Result<()> {
+        if inputs.as_ref().is_err_and(|error| error.kind() == ErrorKind::UnexpectedEof) {
+            self.is_closed = true;
+            return Ok(());
         }
-        let is_more = console_platform::has_unread_input() || inputs.len() >= INPUTS_MAX;
+        let inputs = inputs.wrap_err("read from the terminal")?;
+        self.use_replies()?;
+        let is_more = self.terminal_input.has_more();
         let is_press = |input: &&Input| matches!(input, Input::Key(key) if key.kind != KeyEventKind::Release);
         let is_burst = self.is_burst || inputs.iter().filter(is_press).count() >= BURST_MIN;
         for input in inputs {
@@ -507,6 +486,7 @@ impl Console<'_> {
                 Some(Effect::OpenDatacenter(name)) => self.switch_to(Next::Datacenter(name)),
                 Some(Effect::Suspend) => self.suspend()?,
                 Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,
+                Some(Effect::LogIn { like, address }) => self.log_in(like, &address)?,
                 Some(Effect::AskToken) => self.ask_token()?,
                 Some(Effect::Demo { node, action }) => self.apply_to_demo(node, action)?,
                 Some(Effect::Copy(text)) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
@@ -569,11 +549,9 @@ impl Console<'_> {
     }
 
     /// Gives the terminal to another program. Meanwhile nothing is drawn, and messages wait in the queue.
-    fn lend_terminal<T>(&mut self, run: impl FnOnce() -> T) -> Result<T> {
-        // Dropping the key stream ends its thread, which would otherwise take keys from the other program.
-        self.keys = None;
-        let result = self.guard.outside(run);
-        self.keys = Some(EventStream::new());
+    fn lend_terminal<T>(&mut self, run: impl FnOnce(&mut TerminalInput) -> T) -> Result<T> {
+        self.terminal_input.release();
+        let result = self.guard.outside(|| run(&mut self.terminal_input));
         // Listen anew, to discard the signals that were meant for the other program and reached this process too.
         self.signals = Signals::new().wrap_err("listen for signals")?;
         self.handle(Msg::Tick { now: clock::now() })?;
@@ -582,32 +560,30 @@ impl Console<'_> {
 
     fn run_command(&mut self, invocation: &Invocation) -> Result<()> {
         let agents = self.client.agents_starting_with(invocation.agent);
-        let result = self.lend_terminal(|| user_command::run(invocation, agents.first()))?;
+        let result = self.lend_terminal(|input| user_command::run(invocation, agents.first(), input))?;
         update::user_command::ended(&mut self.model, &invocation.command.name, result);
         self.resize()
     }
 
+    fn log_in(&mut self, like: AgentId, address: &str) -> Result<()> {
+        let login = self.client.login(like, address);
+        self.lend_terminal(|_| login())?;
+        self.resize()
+    }
+
     fn edit(&mut self, name: &str, text: &str) -> Result<()> {
-        let result = self.lend_terminal(|| editor::edit(name, text))?.map_err(|error| error.to_string());
+        let result = self.lend_terminal(|_| editor::edit(name, text))?.map_err(|error| error.to_string());
         self.handle(Msg::Edited { at: clock::now(), result })?;
         self.resize()
     }
 
     /// Lets the operator type a token. Meanwhile nothing is drawn, and messages wait in the queue.
     fn ask_token(&mut self) -> Result<()> {
-        if self.probe.is_some() {
-            // Postpone the prompt until the terminal has answered the probe, since the answer would become part of
-            // the token.
-            self.is_token_due = true;
-            return Ok(());
-        }
-        // Dropping the key stream ends its thread, which would otherwise take keys from the prompt.
-        self.keys = None;
         let agents = self.client.agents_starting_with(self.model.cluster.active);
         let has_token = agents.first().is_some_and(|agent| agent.token.is_some() || agent.token_file.is_some());
         let reason = token_prompt::reason(&self.model.cluster, has_token);
-        let token = self.guard.outside(|| token_prompt::ask(&reason));
-        self.keys = Some(EventStream::new());
+        let token = self.guard.outside(|| token_prompt::ask(&reason, &mut self.terminal_input));
+        self.use_replies()?;
         self.handle(Msg::Tick { now: clock::now() })?;
         if let Some(Err(error)) = token.map(|token| self.client.authenticate(&token, self.model.cluster.active)) {
             self.handle(Msg::Unbound { text: error.to_string() })?;
@@ -630,18 +606,6 @@ impl Console<'_> {
         self.guard.clear().wrap_err("clear the screen")?;
         let size = self.guard.screen.size().wrap_err("ask the terminal for its size")?;
         self.handle(Msg::Resize { width: size.width, height: size.height })
-    }
-}
-
-fn poll_input(keys: &mut Option<EventStream>, context: &mut Context<'_>) -> Poll<Option<std::io::Result<Input>>> {
-    keys.as_mut().map_or(Poll::Pending, |keys| keys.poll_next_unpin(context))
-}
-
-/// Waits for the terminal's answers. Never completes without a probe.
-async fn probed(probe: &mut Option<Probe>) -> ProbeResult {
-    match probe {
-        Some(probe) => probe.receive().await,
-        None => std::future::pending().await,
     }
 }
 

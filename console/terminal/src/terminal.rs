@@ -163,8 +163,7 @@ impl Guard {
 
     /// Clears the screen, so that the next frame is written completely.
     pub fn clear(&mut self) -> io::Result<()> {
-        // `Terminal::clear` is avoided, because it requests the cursor position, and the key stream would read the
-        // response.
+        // `Terminal::clear` is avoided, because it waits for the cursor position, and reads the terminal itself.
         self.screen.swap_buffers();
         execute!(io::stdout(), Clear(ClearType::All))
     }

@@ -1,13 +1,15 @@
 //! Asks for a token at the terminal, while the console has left its screen. The token is not shown.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 
 use console_client::secret::Secret;
+use console_platform::TerminalInput;
 use console_ui::connection::{ConnectionError, ConnectionState};
 use console_ui::model::cluster::Cluster;
 use console_ui::msg::Source;
 use console_ui::text_width;
+use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_i18n::t;
 use shared_text::format;
@@ -43,61 +45,55 @@ fn lacking_permissions(cluster: &Cluster) -> Vec<&'static str> {
 }
 
 /// Prints the reason, and blocks until a token is entered. `None` if the operator gives none.
-pub(crate) fn ask(reason: &str) -> Option<Secret> {
-    let mut stdin = io::stdin().lock();
+pub(crate) fn ask(reason: &str, input: &mut TerminalInput) -> Option<Secret> {
     let mut out = io::stdout();
-    // Discard earlier keys, which were meant for the screen and are no part of the token.
-    console_platform::discard_input();
     let _ = writeln!(out, "{reason}");
     let text = t!("Token (not shown; enter alone skips this): ");
     // Enter raw mode before the prompt is printed, so that no key of the answer is echoed. This fails without a
     // terminal, where nobody could answer.
     enable_raw_mode().ok()?;
+    // Discard earlier keys, which were meant for the screen and are no part of the token.
+    input.discard_keys();
     let _ = write!(out, "{text}").and_then(|()| out.flush());
     let mut line = Line::default();
-    while !line.is_complete {
-        let Ok(bytes @ [_, ..]) = stdin.fill_buf() else { break };
-        bytes.iter().for_each(|byte| line.press(*byte));
-        // Consume the whole buffer, or its rest would become the start of the next token.
-        let count = bytes.len();
-        stdin.consume(count);
+    while !line.is_complete
+        && let Ok(events) = input.read_blocking()
+    {
+        events.iter().filter_map(Event::as_key_press_event).for_each(|key| line.press(key));
     }
     let _ = disable_raw_mode();
     let _ = writeln!(out);
     line.token()
 }
 
-/// The line that is being typed at the prompt, built from the bytes of a terminal in raw mode.
+/// The line that is being typed at the prompt.
 #[derive(Default)]
 struct Line {
-    bytes: Vec<u8>,
+    text: String,
     is_complete: bool,
     is_cancelled: bool,
 }
 
 impl Line {
-    fn press(&mut self, byte: u8) {
-        const CONTROL_C: u8 = 0x03;
-        const CONTROL_U: u8 = 0x15;
-        const ESCAPE: u8 = 0x1b;
-        match byte {
+    fn press(&mut self, key: KeyEvent) {
+        let has_control = key.modifiers == KeyModifiers::CONTROL;
+        match (key.code, has_control) {
             // Ignore what follows the end of the line, such as further pasted lines.
             _ if self.is_complete => {}
-            b'\r' | b'\n' => self.is_complete = true,
-            CONTROL_C | ESCAPE => (self.is_complete, self.is_cancelled) = (true, true),
-            CONTROL_U => self.bytes.clear(),
-            0x08 | 0x7f => {
-                self.bytes.pop();
+            (KeyCode::Enter, _) | (KeyCode::Char('j'), true) => self.is_complete = true,
+            (KeyCode::Esc, _) | (KeyCode::Char('c'), true) => (self.is_complete, self.is_cancelled) = (true, true),
+            (KeyCode::Char('u'), true) => self.text.clear(),
+            (KeyCode::Backspace, _) | (KeyCode::Char('h'), true) => {
+                self.text.pop();
             }
-            0x20..=0x7e if self.bytes.len() < BYTES_MAX => self.bytes.push(byte),
+            (KeyCode::Char(character @ ' '..='~'), false) if self.text.len() < BYTES_MAX => self.text.push(character),
             _ => {}
         }
     }
 
     fn token(self) -> Option<Secret> {
-        let text = String::from_utf8(self.bytes).unwrap_or_default();
-        let is_given = self.is_complete && !self.is_cancelled && !text.trim().is_empty();
-        is_given.then(|| Secret::new(text.trim()))
+        let is_given = self.is_complete && !self.is_cancelled && !self.text.trim().is_empty();
+        is_given.then(|| Secret::new(self.text.trim()))
     }
 }
 
@@ -107,8 +103,15 @@ mod tests {
 
     #[track_caller]
     fn check(typed: &str, expected: Option<&str>) {
+        let key = |byte: u8| match byte {
+            b'\r' => KeyCode::Enter.into(),
+            0x1b => KeyCode::Esc.into(),
+            0x7f => KeyCode::Backspace.into(),
+            0x01..=0x1a => KeyEvent::new(KeyCode::Char(char::from(byte - 1 + b'a')), KeyModifiers::CONTROL),
+            _ => KeyCode::Char(char::from(byte)).into(),
+        };
         let mut line = Line::default();
-        typed.bytes().for_each(|byte| line.press(byte));
+        typed.bytes().for_each(|byte| line.press(key(byte)));
         assert_eq!(line.token().as_ref().map(Secret::reveal), expected, "{typed:?}");
     }
 

@@ -1,21 +1,25 @@
 //! Runs a user's command in the shell, while the console has left its screen.
 
 use std::ffi::OsString;
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 use std::process::Command;
 
+use console_platform::TerminalInput;
 use console_ui::update::user_command::{Invocation, PREFIX};
+use crossterm::event::Event;
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_client::Settings;
 use shared_i18n::t;
 
 /// Runs a user's command, blocks until it ends, and returns its exit code.
-pub(crate) fn run(invocation: &Invocation, agent: Option<&Settings>) -> io::Result<i32> {
+pub(crate) fn run(invocation: &Invocation, agent: Option<&Settings>, input: &mut TerminalInput) -> io::Result<i32> {
     // Keys that were meant for the screen must not reach the shell of another host.
-    console_platform::discard_input();
+    enable_raw_mode()?;
+    input.discard_keys();
+    disable_raw_mode()?;
     let code = console_platform::run_in_foreground(&mut shell(invocation, agent))?;
     if code != 0 || invocation.command.waits {
-        wait_for_key()?;
+        wait_for_key(input)?;
     }
     Ok(code)
 }
@@ -56,16 +60,17 @@ fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsStr
     ]
 }
 
-fn wait_for_key() -> io::Result<()> {
+fn wait_for_key(input: &mut TerminalInput) -> io::Result<()> {
     let mut out = io::stdout();
-    let mut stdin = io::stdin().lock();
-    console_platform::discard_input();
     enable_raw_mode()?;
+    input.discard_keys();
     let asked = write!(out, "\r\n{}\r\n", t!("Press a key to return to the console.")).and_then(|()| out.flush());
-    let read = asked.and_then(|()| stdin.fill_buf().map(<[u8]>::len));
+    let read = asked.and_then(|()| {
+        while !input.read_blocking()?.iter().any(Event::is_key_press) {}
+        Ok(())
+    });
     disable_raw_mode()?;
-    stdin.consume(read?);
-    Ok(())
+    read
 }
 
 #[cfg(all(test, unix))]

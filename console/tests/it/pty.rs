@@ -302,9 +302,30 @@ fn the_screen_does_not_wait_for_a_terminal_that_reports_nothing() {
     let launch = Launch { arguments: &arguments, environment: &[], star_width: 0, directory: &std::env::temp_dir() };
     let mut console = launch.run();
     console.wait_for_text("Overview");
-    // This key is pressed while the console still waits for the terminal's report.
     console.press("2");
     console.wait_for_text("[2 Members");
+    console.press("q");
+    assert_eq!(console.wait_for_exit(), 0);
+}
+
+#[test]
+fn late_replies_of_the_terminal_are_no_keys() {
+    let fake = FakeAgent::new(|request| match request.token.as_deref() {
+        Some("my-secret") => hashicorp(request),
+        _ => status(403, "Permission denied"),
+    });
+    let arguments = ["--addr", fake.address.as_str()];
+    let launch = Launch { arguments: &arguments, environment: &[], star_width: 0, directory: &std::env::temp_dir() };
+    let mut console = launch.run();
+    console.wait_for_text("Token (not shown");
+    console.press("my-\x1b]11;rgb:1e1e/1e1e/1e1e\x1b\\secret\r");
+    console.wait_for_text("srv-1");
+    console.press("2\x1b]11;rgb:1e1e/");
+    console.wait_for_text("[2 Members");
+    // The position shows that ★ is wide, so the screen changes to ASCII.
+    console.press("1e1e/1e1e\x1b\\\x1b[1;3R");
+    console.wait_until("ASCII", |screen| screen.contents().contains("[2 Members") && screen.contents().is_ascii());
+    assert!(!console.contents().contains("1e1e"), "{}", console.contents());
     console.press("q");
     assert_eq!(console.wait_for_exit(), 0);
 }

@@ -1,6 +1,7 @@
 //! Linux and macOS: signals, job control, terminal input, the editor and file modes.
 
-mod probe;
+mod decoder;
+mod input;
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -8,13 +9,10 @@ use std::path::Path;
 use std::process::Command;
 
 use crossterm::style::Print;
+pub use input::TerminalInput;
 use nix::unistd::{Pid, getpgid, getpgrp, getppid, getsid};
-pub use probe::Probe;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{self, Signal, WaitOptions, kill_process, waitpid};
-use rustix::termios::{
-    OptionalActions, QueueSelector, Winsize, tcflush, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize,
-};
+use rustix::termios::{Winsize, tcgetwinsize, tcsetwinsize};
 use tokio::signal::unix::{self, SignalKind, signal};
 
 use super::SignalAction;
@@ -51,7 +49,6 @@ pub struct Signals {
     hangup: unix::Signal,
     quit: unix::Signal,
     stop: unix::Signal,
-    /// The signal of a resize. `crossterm` reports resizes too, but misses one when a key arrives at the same moment.
     size: unix::Signal,
 }
 
@@ -127,29 +124,6 @@ pub fn set_missing_size() {
         // An error is ignored, since nothing else can be done: the screen then stays empty.
         let _ = tcsetwinsize(&out, Winsize { ws_col: 80, ws_row: 24, ..size });
     }
-}
-
-/// Whether the terminal has input that `crossterm` has not read. `crossterm` reads one buffer and then waits for new
-/// input, so this function wakes it by setting the terminal's modes to their current values.
-pub fn has_unread_input() -> bool {
-    let stdin = io::stdin();
-    let is_ready = has_input(&stdin);
-    if is_ready && let Ok(modes) = tcgetattr(&stdin) {
-        // An error is ignored, because the next key wakes `crossterm` too.
-        let _ = tcsetattr(&stdin, OptionalActions::Now, &modes);
-    }
-    is_ready
-}
-
-fn has_input(input: &io::Stdin) -> bool {
-    let mut polled = [PollFd::new(input, PollFlags::IN)];
-    // macOS cannot poll `/dev/tty`, and reports that as an event.
-    poll(&mut polled, Some(&Timespec::default())).is_ok_and(|count| count > 0) && polled[0].revents() != PollFlags::NVAL
-}
-
-/// Drops the keys that were typed and not read.
-pub fn discard_input() {
-    let _ = tcflush(io::stdin(), QueueSelector::IFlush);
 }
 
 /// A command that runs this script in the shell, shielded from `C-c`. Unless it is attached, it cannot read from the

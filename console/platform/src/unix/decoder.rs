@@ -1,0 +1,364 @@
+//! Decodes the bytes that a terminal sends into keys, clicks, pasted text and replies. Pure.
+//!
+//! `crossterm` cannot do this: it takes the reply to OSC 11 for keys, and withholds the cursor position.
+
+use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
+
+const ESCAPE: u8 = 0x1b;
+const BELL: u8 = 0x07;
+/// The length at which an unfinished escape sequence is dropped. The reply with a colour has 28 bytes.
+const SEQUENCE_BYTES_MAX: usize = 256;
+/// A longer paste is delivered in parts.
+const PASTE_BYTES_MAX: usize = 1 << 20;
+const PASTE_END: &[u8] = b"\x1b[201~";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Input {
+    Event(Event),
+    Background {
+        is_light: bool,
+    },
+    /// The cursor's column, counted from 1.
+    Cursor {
+        column: u16,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Decoder {
+    /// The bytes of an input that is not complete yet.
+    pending: Vec<u8>,
+    /// The bytes that [`Self::flush`] has taken for a key, if they were the last ones.
+    flushed: Vec<u8>,
+    is_pasting: bool,
+}
+
+/// The meaning of the first bytes of the input.
+enum Parsed {
+    Input(Input),
+    PasteStart,
+    Ignored,
+}
+
+impl Decoder {
+    /// Returns the inputs that these bytes complete.
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> Vec<Input> {
+        let flushed = std::mem::take(&mut self.flushed);
+        // The rest of a reply is no text, even if its first bytes came so much earlier that they have become a key.
+        if bytes.len() > 1 && begins_reply(&[&flushed[..], bytes].concat()) {
+            self.pending.extend(flushed);
+        }
+        self.pending.extend_from_slice(bytes);
+        let mut inputs = Vec::new();
+        let mut start = 0;
+        while let Some((parsed, length)) = self.parse_from(start) {
+            start += length;
+            match parsed {
+                Parsed::Input(input) => inputs.push(input),
+                Parsed::PasteStart => self.is_pasting = true,
+                Parsed::Ignored => {}
+            }
+        }
+        self.pending.drain(..start);
+        inputs
+    }
+
+    /// Whether the last bytes are a key if nothing follows, and otherwise the start of an escape sequence.
+    pub(super) fn is_ambiguous(&self) -> bool {
+        self.ambiguous_key().is_some()
+    }
+
+    /// Takes [ambiguous](Self::is_ambiguous) bytes for a key.
+    pub(super) fn flush(&mut self) -> Option<Event> {
+        let key = self.ambiguous_key()?;
+        self.flushed = std::mem::take(&mut self.pending);
+        Some(Event::Key(key))
+    }
+
+    /// Whether the last bytes may begin a reply together with `next`.
+    pub(super) fn may_continue_with(&self, next: u8) -> bool {
+        matches!((&self.pending[..], next), ([ESCAPE], b'[' | b']') | ([ESCAPE, b']'], b'0'..=b'9'))
+    }
+
+    fn ambiguous_key(&self) -> Option<KeyEvent> {
+        match self.pending[..] {
+            _ if self.is_pasting => None,
+            [ESCAPE] => Some(KeyCode::Esc.into()),
+            [ESCAPE, b']'] => Some(KeyEvent::new(KeyCode::Char(']'), KeyModifiers::ALT)),
+            _ => None,
+        }
+    }
+
+    fn parse_from(&mut self, start: usize) -> Option<(Parsed, usize)> {
+        let bytes = &self.pending[start..];
+        if !self.is_pasting {
+            return parse(bytes);
+        }
+        let paste = |text| Parsed::Input(Input::Event(Event::Paste(String::from_utf8_lossy(text).into_owned())));
+        if let Some(end) = bytes.windows(PASTE_END.len()).position(|window| window == PASTE_END) {
+            self.is_pasting = false;
+            return Some((paste(&bytes[..end]), end + PASTE_END.len()));
+        }
+        // A part ends between two characters, and before what may be the start of the end marker.
+        let last = bytes.len().checked_sub(PASTE_END.len()).filter(|last| *last >= PASTE_BYTES_MAX)?;
+        let end = (last - 3..=last).rfind(|at| !is_continuation(bytes[*at])).unwrap_or(last);
+        Some((paste(&bytes[..end]), end))
+    }
+}
+
+fn begins_reply(bytes: &[u8]) -> bool {
+    matches!(bytes, [ESCAPE, b']', b'1', ..] | [ESCAPE, b'[', b'0'..=b'9', ..])
+}
+
+/// The first input of `bytes`, and its length. `None` if it is incomplete.
+fn parse(bytes: &[u8]) -> Option<(Parsed, usize)> {
+    match bytes {
+        [] | [ESCAPE] | [ESCAPE, b']' | b'O'] | [ESCAPE, b'[', b'['] => None,
+        [ESCAPE, ESCAPE, ..] => Some((key(Some(KeyCode::Esc.into())), 1)),
+        [ESCAPE, b']', b'0'..=b'9', ..] => operating_system_command(bytes),
+        [ESCAPE, b'O', last, ..] => Some((key(key_of_letter(*last).map(KeyEvent::from)), 3)),
+        // The Linux console has its own F1 to F5.
+        [ESCAPE, b'[', b'[', last, ..] => {
+            Some((key(matches!(last, b'A'..=b'E').then(|| KeyCode::F(last - b'A' + 1).into())), 4))
+        }
+        // A terminal without SGR mouse reports sends three bytes, each with an offset of 32.
+        [ESCAPE, b'[', b'M', rest @ ..] => {
+            let [button, column, row] = rest.first_chunk::<3>()?.map(|byte| u16::from(byte.saturating_sub(32)));
+            Some((mouse(button, column, row), 6))
+        }
+        [ESCAPE, b'[', ..] => control_sequence(bytes),
+        [ESCAPE, rest @ ..] => {
+            let (plain, length) = character(rest)?;
+            let with_alt = plain.map(|plain| KeyEvent::new(plain.code, plain.modifiers | KeyModifiers::ALT));
+            Some((key(with_alt), length + 1))
+        }
+        _ => character(bytes).map(|(plain, length)| (key(plain), length)),
+    }
+}
+
+fn key(key: Option<KeyEvent>) -> Parsed {
+    key.map_or(Parsed::Ignored, |key| Parsed::Input(Input::Event(Event::Key(key))))
+}
+
+fn is_continuation(byte: u8) -> bool {
+    byte & 0xc0 == 0x80
+}
+
+/// The key of the first character, and its length. Bytes that are not UTF-8 have no key.
+fn character(bytes: &[u8]) -> Option<(Option<KeyEvent>, usize)> {
+    let start = &bytes[..bytes.len().min(4)];
+    match start.utf8_chunks().next()?.valid().chars().next() {
+        Some(character) => Some((Some(key_of_character(character)), character.len_utf8())),
+        None => Some((None, std::str::from_utf8(start).err()?.error_len()?)),
+    }
+}
+
+fn key_of_character(character: char) -> KeyEvent {
+    let control = |byte: u8| KeyEvent::new(KeyCode::Char(char::from(byte)), KeyModifiers::CONTROL);
+    match u8::try_from(character) {
+        Ok(b'\r') => KeyCode::Enter.into(),
+        Ok(b'\t') => KeyCode::Tab.into(),
+        Ok(ESCAPE) => KeyCode::Esc.into(),
+        Ok(0x7f) => KeyCode::Backspace.into(),
+        Ok(0) => control(b' '),
+        Ok(byte @ 0x01..=0x1a) => control(byte - 0x01 + b'a'),
+        Ok(byte @ 0x1c..=0x1f) => control(byte - 0x1c + b'4'),
+        _ if character.is_uppercase() => KeyEvent::new(KeyCode::Char(character), KeyModifiers::SHIFT),
+        _ => KeyCode::Char(character).into(),
+    }
+}
+
+/// Parses `ESC ] text`, which ends with `BEL` or `ESC \`. Any other control character ends it too, and stays a key.
+fn operating_system_command(bytes: &[u8]) -> Option<(Parsed, usize)> {
+    let (text, rest) = split_sequence(bytes, |byte| !byte.is_ascii_control())?;
+    let terminator_length = match rest {
+        [ESCAPE] => return None,
+        [ESCAPE, b'\\', ..] => 2,
+        [BELL, ..] => 1,
+        _ => 0,
+    };
+    let parsed = is_light(text).map_or(Parsed::Ignored, |is_light| Parsed::Input(Input::Background { is_light }));
+    Some((parsed, 2 + text.len() + terminator_length))
+}
+
+/// Splits what follows the two first bytes of a sequence into its parameters and a rest that is not empty.
+fn split_sequence(bytes: &[u8], is_parameter: impl Fn(u8) -> bool) -> Option<(&[u8], &[u8])> {
+    let body = &bytes[2..];
+    let end = (0..body.len()).find(|at| *at == SEQUENCE_BYTES_MAX || !is_parameter(body[*at]))?;
+    Some(body.split_at(end))
+}
+
+/// Whether the colour of `11;rgb:R/G/B` is light. Each channel has one to four hexadecimal digits.
+fn is_light(reply: &[u8]) -> Option<bool> {
+    let (_, channels) = std::str::from_utf8(reply).ok()?.strip_prefix("11;rgb")?.split_once(':')?;
+    let mut channels = channels.split('/').map(|digits| Some(digits.chars().next()?.to_digit(16)? * 17));
+    let [red, green, blue] = [channels.next()??, channels.next()??, channels.next()??];
+    // The luma of ITU-R BT.601, from the first digit of each channel.
+    Some(299 * red + 587 * green + 114 * blue > 127_500)
+}
+
+/// Parses `ESC [ parameters final`.
+fn control_sequence(bytes: &[u8]) -> Option<(Parsed, usize)> {
+    let (parameters, rest) = split_sequence(bytes, |byte| matches!(byte, b' '..=b'?'))?;
+    let length = 2 + parameters.len();
+    let last @ b'@'..=b'~' = rest[0] else { return Some((Parsed::Ignored, length)) };
+    let text = String::from_utf8_lossy(parameters);
+    let is_mouse = text.starts_with('<');
+    let numbers = text.trim_start_matches('<').split_terminator(';').map(|number| number.parse::<u16>().ok());
+    let Some(numbers) = numbers.collect::<Option<Vec<u16>>>() else { return Some((Parsed::Ignored, length + 1)) };
+    let modified = |code: KeyCode| KeyEvent::new(code, modifiers(numbers.get(1).copied().unwrap_or(1)));
+    let parsed = match (&numbers[..], last) {
+        (&[button, column, row], b'M') if is_mouse => mouse(button, column, row),
+        _ if is_mouse => Parsed::Ignored,
+        (&[_, column], b'R') => Parsed::Input(Input::Cursor { column }),
+        (&[200], b'~') => Parsed::PasteStart,
+        (&[number, ..], b'~') => key(key_of_number(number).map(modified)),
+        (&[code, ..], b'u') => key(char::from_u32(code.into()).map(|it| modified(key_of_character(it).code))),
+        (_, b'Z') => key(Some(KeyEvent::new(KeyCode::BackTab, KeyModifiers::SHIFT))),
+        _ => key(key_of_letter(last).map(modified)),
+    };
+    Some((parsed, length + 1))
+}
+
+/// The modifiers of xterm's parameter, which is their bits plus 1.
+fn modifiers(parameter: u16) -> KeyModifiers {
+    let all = [(1, KeyModifiers::SHIFT), (2, KeyModifiers::ALT), (4, KeyModifiers::CONTROL), (8, KeyModifiers::SUPER)];
+    all.into_iter().filter(|(bit, _)| parameter.saturating_sub(1) & bit != 0).map(|(_, modifier)| modifier).collect()
+}
+
+fn key_of_letter(letter: u8) -> Option<KeyCode> {
+    Some(match letter {
+        b'A' => KeyCode::Up,
+        b'B' => KeyCode::Down,
+        b'C' => KeyCode::Right,
+        b'D' => KeyCode::Left,
+        b'F' => KeyCode::End,
+        b'H' => KeyCode::Home,
+        b'P'..=b'S' => KeyCode::F(letter - b'P' + 1),
+        _ => return None,
+    })
+}
+
+fn key_of_number(number: u16) -> Option<KeyCode> {
+    const FUNCTION_KEYS: [u16; 20] = [11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 23, 24, 25, 26, 28, 29, 31, 32, 33, 34];
+    Some(match number {
+        1 | 7 => KeyCode::Home,
+        2 => KeyCode::Insert,
+        3 => KeyCode::Delete,
+        4 | 8 => KeyCode::End,
+        5 => KeyCode::PageUp,
+        6 => KeyCode::PageDown,
+        _ => KeyCode::F((1..).zip(FUNCTION_KEYS).find(|(_, known)| *known == number)?.0),
+    })
+}
+
+/// A press of the left button or a turn of the wheel. The position is counted from 1.
+fn mouse(button: u16, column: u16, row: u16) -> Parsed {
+    const MODIFIER_BITS: u16 = 0b1_1100;
+    let kind = match button & !MODIFIER_BITS {
+        0 => MouseEventKind::Down(MouseButton::Left),
+        64 => MouseEventKind::ScrollUp,
+        65 => MouseEventKind::ScrollDown,
+        _ => return Parsed::Ignored,
+    };
+    let column = column.saturating_sub(1);
+    let row = row.saturating_sub(1);
+    Parsed::Input(Input::Event(Event::Mouse(MouseEvent { kind, column, row, modifiers: KeyModifiers::NONE })))
+}
+
+#[cfg(test)]
+mod tests {
+    use KeyCode::*;
+
+    use super::*;
+
+    const LIGHT: &str = "\x1b]11;rgb:fdfd/f6f6/e3e3\x1b\\";
+
+    fn pressed(code: KeyCode, modifiers: KeyModifiers) -> Input {
+        Input::Event(Event::Key(KeyEvent::new(code, modifiers)))
+    }
+
+    fn plain(code: KeyCode) -> Input {
+        pressed(code, KeyModifiers::NONE)
+    }
+
+    /// Checks the input in pieces of every size.
+    #[track_caller]
+    fn check(bytes: impl AsRef<[u8]>, expected: &[Input]) {
+        let bytes = bytes.as_ref();
+        for size in 1..=bytes.len() {
+            let mut decoder = Decoder::default();
+            let inputs: Vec<Input> = bytes.chunks(size).flat_map(|piece| decoder.feed(piece)).collect();
+            assert_eq!(inputs, expected, "{} in pieces of {size}", bytes.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn keys_are_decoded_in_the_forms_of_xterm_rxvt_and_linux() {
+        check("aé中\r\t\x7f", &[Char('a'), Char('é'), Char('中'), Enter, Tab, Backspace].map(plain));
+        check("\x1b[A\x1bOB\x1b[H\x1b[8~\x1b[3~\x1b[6~", &[Up, Down, Home, End, Delete, PageDown].map(plain));
+        check("\x1bOP\x1b[[B\x1b[15~\x1b[24~", &[F(1), F(2), F(5), F(12)].map(plain));
+        check("K\x1b[Z", &[Char('K'), BackTab].map(|code| pressed(code, KeyModifiers::SHIFT)));
+        check("\x1bb\x1b\x7f\x1b[1;3D", &[Char('b'), Backspace, Left].map(|code| pressed(code, KeyModifiers::ALT)));
+        let with_control = [Char('c'), Right, Delete, Char('u')].map(|code| pressed(code, KeyModifiers::CONTROL));
+        check("\x03\x1b[1;5C\x1b[3;5~\x1b[117;5u", &with_control);
+        check(b"\xff\xe4a", &[plain(Char('a'))]);
+    }
+
+    #[test]
+    fn clicks_and_the_wheel_are_decoded_in_both_forms() {
+        let at =
+            |kind| Input::Event(Event::Mouse(MouseEvent { kind, column: 2, row: 4, modifiers: KeyModifiers::NONE }));
+        let expected = [MouseEventKind::Down(MouseButton::Left), MouseEventKind::ScrollDown].map(at);
+        check("\x1b[<0;3;5M\x1b[<0;3;5m\x1b[<65;3;5M", &expected);
+        check("\x1b[M #%\x1b[M##%\x1b[Ma#%", &expected);
+    }
+
+    #[test]
+    fn replies_between_keys_are_no_keys() {
+        let replies = [Input::Cursor { column: 3 }, Input::Background { is_light: true }];
+        for (text, reply) in ["\x1b[1;3R", LIGHT].into_iter().zip(replies) {
+            check(format!("2\x1b{text}q"), &[plain(Char('2')), plain(Esc), reply, plain(Char('q'))]);
+        }
+        check("\x1b]11;rgb:00/2b/36\x07", &[Input::Background { is_light: false }]);
+        check("\x1b]11;rgba:ffff/ffff/ffff/cccc\x07", &[Input::Background { is_light: true }]);
+        check("\x1b]11;rgb:ff/ff\x07\x1b]10;rgb:0/0/0\x07\x1b[?62;4c\x1b[?2026;2$y\x1b[I", &[]);
+    }
+
+    #[test]
+    fn the_rest_of_a_reply_is_no_text_after_any_pause() {
+        for reply in [LIGHT, "\x1b[1;2R"] {
+            for (start, rest) in (1..reply.len()).map(|at| reply.as_bytes().split_at(at)) {
+                let mut decoder = Decoder::default();
+                assert_eq!(decoder.feed(start), []);
+                decoder.flush();
+                assert_eq!(decoder.feed(rest), Decoder::default().feed(reply.as_bytes()), "{}", start.escape_ascii());
+            }
+        }
+    }
+
+    #[test]
+    fn a_bracket_after_escape_is_a_key() {
+        let mut decoder = Decoder::default();
+        assert_eq!(decoder.feed(b"\x1b"), []);
+        assert_eq!(decoder.flush(), Some(Event::Key(Esc.into())));
+        assert_eq!(decoder.feed(b"]"), [plain(Char(']'))]);
+    }
+
+    #[test]
+    fn a_sequence_without_an_end_does_not_block_the_keys() {
+        check("\x1b]11;rgb\r\x1b[1;\r", &[plain(Enter), plain(Enter)]);
+        check(format!("\x1b]{}q", "1".repeat(SEQUENCE_BYTES_MAX)), &[plain(Char('q'))]);
+    }
+
+    #[test]
+    fn pasted_text_is_delivered_unchanged() {
+        check("\x1b[200~é\r\x1b[A\x1b[201~q", &[Input::Event(Event::Paste("é\r\x1b[A".into())), plain(Char('q'))]);
+        let text = "中".repeat(PASTE_BYTES_MAX / 2);
+        let mut decoder = Decoder::default();
+        let mut inputs = decoder.feed(format!("\x1b[200~{text}").as_bytes());
+        inputs.extend(decoder.feed(PASTE_END));
+        let [Input::Event(Event::Paste(first)), Input::Event(Event::Paste(rest))] = &inputs[..] else { panic!() };
+        assert!(format!("{first}{rest}") == text);
+    }
+}
