@@ -235,7 +235,7 @@ impl Demo {
         arguments.push("-retry-interval=1s".to_owned());
         let others = servers.iter().filter(|other| **other != ports);
         arguments.extend(others.map(|other| format!("-retry-join={}:{}", other.address, other.serf_lan)));
-        if let Some(services) = services::of_node(name, &self.directory, self.health_endpoint) {
+        if let Some(services) = services::of_node(name, self.health_endpoint) {
             let file = self.directory.join(format!("{stem}.json"));
             shared_files::write(&file, Access::Owner, IfExists::Replace, services)
                 .wrap_err_with(|| format!("write {}", file.display()))?;
@@ -357,6 +357,10 @@ impl DemoControl for Demo {
             },
             DemoAction::Isolate if !has_addresses => Err(translate(CANNOT_ISOLATE).to_owned()),
             DemoAction::Isolate => {
+                #[cfg(target_os = "linux")]
+                partition::check().map_err(|error| {
+                    t!("cannot be isolated: this kernel needs CAP_NET_ADMIN for it: {error}", error)
+                })?;
                 node.is_isolated = !node.is_isolated;
                 let done = if node.is_isolated {
                     t!("is isolated from all other nodes: C reconnects it")
@@ -370,6 +374,10 @@ impl DemoControl for Demo {
             DemoAction::Start => Err(t!("is already running").to_owned()),
             DemoAction::Kill | DemoAction::Pause => Err(t!("is not running: B starts it").to_owned()),
         }
+    }
+
+    fn set_canary_failing(&mut self, is_failing: bool) {
+        services::set_canary_failing(is_failing);
     }
 
     fn faults(&mut self) -> Vec<DemoFault> {

@@ -2,6 +2,7 @@
 //! leadership transfer, services, and recovery without a quorum.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
@@ -96,9 +97,10 @@ fn guided_node(console: &Console, words: &str) -> String {
 #[test]
 fn guide_leads_through_three_failures_and_a_drain_by_its_own_keys() {
     let console = console(&["demo"]);
+    console.wait_for_text("[3 Raft]");
     for (words, key, effect) in [
         ("; K kills the leader ", "K", "was killed"),
-        ("shows the votes; B starts ", "B", "was started again"),
+        ("shows the gap; B starts ", "B", "was started again"),
         ("; C cuts the leader ", "C", "is isolated from all"),
         ("both sides; C reconnects ", "C", "is reconnected"),
         ("a lost quorum; K kills ", "K", "was killed"),
@@ -113,11 +115,11 @@ fn guide_leads_through_three_failures_and_a_drain_by_its_own_keys() {
         console.press(key);
         console.wait_for_text(&format!("{node} {effect}"));
     }
-    console.wait_for_text("a drain; 2 lists the members");
+    console.wait_for_text("the demo broke payments-api on web-2; 2 lists the members");
     console.press("2");
-    console.wait_for_text("a drain; M shows what breaks without web-1");
+    console.wait_for_text("payments-api fails on web-2; M shows what breaks without web-1");
     console.press("M");
-    console.wait_for_text("web-1's own agent answers");
+    console.wait_for_text("its own agent answers");
     console.wait_for_text("payments-api has no other healthy instance");
     console.press("\x1b");
     console.wait_for_text("Done: all three servers are back");
@@ -212,26 +214,26 @@ fn leadership_is_transferred_and_a_peer_removed() {
 }
 
 #[test]
-fn demo_services_change_status_and_maintenance_is_toggled() {
+fn demo_services_are_healthy_and_maintenance_is_toggled() {
     let mut console = console(&["demo"]);
     console.wait_for_text("3 of 3 voters up");
     let directory = directory(&console);
     console.press("4");
-    for row in ["● web", "▲ files", "✖ redis", "✖ batch"] {
+    for row in ["● web", "● files", "● redis", "● batch", "● payments-api", "● search-api"] {
         console.wait_for_text(row);
     }
     console.press("/files\r");
     console.wait_for_text("Services 1 of ");
     console.wait_for_text("script, every 5s, timeout 3s");
     console.press("\tM");
-    console.wait_for_text("web-1's own agent answers");
+    console.wait_for_text("its own agent answers");
     // A typed name is required, because this is the last instance of its service.
     confirm(&console, "type  web-1  to confirm", "\x1b[200~web-1\x1b[201~");
     confirm(&console, "[ Enable  enter ]", "\r");
     close_after(&console, "files on web-1 is in maintenance: DNS no longer returns it");
     console.wait_for_text("maint");
     console.press("M");
-    console.wait_for_text("web-1's own agent answers");
+    console.wait_for_text("its own agent answers");
     console.wait_until_readable();
     console.press("\r");
     console.wait_for_text("files on web-1 is out of maintenance");
@@ -245,8 +247,8 @@ fn demo_services_change_status_and_maintenance_is_toggled() {
 #[test]
 fn recovery_saves_peers_json_without_a_quorum() {
     let directory = tempfile::tempdir().expect("a directory");
-    let mut console =
-        Launch { arguments: &["demo"], environment: &[], star_width: 1, directory: directory.path() }.run();
+    let launch = Launch { arguments: &["demo"], environment: &[], star_width: 1, directory: directory.path() };
+    let mut console = launch.run_in_shell(r#"umask 022; exec "$@""#);
     console.wait_for_text("3 of 3 voters up");
     // The agent in use belongs to srv-1, so the others are killed.
     for node in ["srv-2", "srv-3"] {
@@ -264,6 +266,8 @@ fn recovery_saves_peers_json_without_a_quorum() {
     console.wait_for_text("saved as ");
     let text = std::fs::read_to_string(directory.path().join("peers.json")).expect("the file");
     assert_eq!((text.matches("\"id\"").count(), text.contains(":8300")), (1, true), "{text}");
+    let mode = directory.path().join("peers.json").metadata().expect("the file").permissions().mode();
+    assert_eq!(mode & 0o777, 0o644, "a server that runs as another user reads it");
     console.press("\x03");
     assert_eq!(console.wait_for_exit(), 0);
 }

@@ -1,8 +1,9 @@
-//! The guided demo: the operator causes three failures and previews a drain, and is told what to look at.
+//! The guided demo: the operator causes three failures, sees a check fail, previews a drain, and is told what to look at.
 //!
 //! A step names one key and one node. It is complete when that node has the fault and the cluster has reacted to it.
 //! After any other fault the guide waits until the operator has removed it.
 
+use shared_cluster::health::Health;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Verdict;
 use shared_i18n::t;
@@ -14,6 +15,8 @@ use crate::msg::{DemoFault, FaultKind, Screen};
 /// The node of the demo that has the only healthy instance of [`DRAINED_SERVICE`].
 pub const DRAINED_NODE: &str = "web-1";
 pub const DRAINED_SERVICE: &str = "payments-api";
+/// The node with the other instance, whose check the guide makes fail before the drain.
+pub const CANARY_NODE: &str = "web-2";
 
 /// How long the last line of the guided demo stays on screen.
 const FAREWELL_US: u64 = 60_000_000;
@@ -34,6 +37,8 @@ pub enum Tour {
     AwaitReconnection,
     LoseQuorum,
     RestoreQuorum,
+    /// The canary answers with an error, and its check has not failed yet.
+    AwaitFailure,
     Drain,
     /// The dialog of the maintenance is open.
     ReadEffect,
@@ -70,13 +75,19 @@ impl Tour {
             Self::Reconnect(node) if !has(node, FaultKind::Isolated) => Self::AwaitReconnection,
             Self::AwaitReconnection if leader.is_some() => Self::LoseQuorum,
             Self::LoseQuorum if killed_servers(model).count() >= 2 && has_lost_quorum(model) => Self::RestoreQuorum,
-            Self::RestoreQuorum if leader.is_some() && can_drain(model) => Self::Drain,
+            Self::RestoreQuorum if leader.is_some() && can_drain(model) => Self::AwaitFailure,
             Self::RestoreQuorum if leader.is_some() => Self::Finished(model.now),
+            Self::AwaitFailure if has_canary_failed(model) => Self::Drain,
             Self::Drain if shows_drain(model) => Self::ReadEffect,
             Self::ReadEffect if model.cluster.private.dialog.is_none() => Self::Finished(model.now),
             _ => return None,
         };
         (next != *self).then_some(next)
+    }
+
+    /// Whether the canary must fail its check. It does so only in the steps that explain it.
+    pub fn fails_canary(&self) -> bool {
+        matches!(self, Self::AwaitFailure | Self::Drain | Self::ReadEffect)
     }
 
     /// The node that the key of this step must refer to.
@@ -91,7 +102,7 @@ impl Tour {
             Self::AwaitCluster | Self::KillLeader(_) | Self::AwaitElection(_) | Self::StartServer(_) => 1,
             Self::AwaitRestart | Self::CutLeaderOff(_) | Self::AwaitSuccessor(_) | Self::Reconnect(_) => 2,
             Self::AwaitReconnection | Self::LoseQuorum | Self::RestoreQuorum => 3,
-            Self::Drain | Self::ReadEffect => 4,
+            Self::AwaitFailure | Self::Drain | Self::ReadEffect => 4,
             Self::Finished(at) => {
                 let text = t!("Done: all three servers are back. : finds every command, q ends the demo");
                 return (model.now.micros_since(*at) < FAREWELL_US).then(|| text.to_owned());
@@ -126,18 +137,29 @@ impl Tour {
             }
             Self::StartServer(node) => {
                 let name = successor(model, node).unwrap_or("?");
-                (t!("{name} leads now, 3 shows the votes", name), undo(node, FaultKind::Killed))
+                let remark = if model.place.screen == Screen::Raft {
+                    t!("{name} leads now, the timeline shows the gap", name)
+                } else {
+                    t!("{name} leads now, 3 shows the votes", name)
+                };
+                (remark, undo(node, FaultKind::Killed))
             }
             Self::Reconnect(node) => {
                 let name = successor(model, node).unwrap_or("?");
                 (t!("{name} leads the others, 6 compares both sides", name), undo(node, FaultKind::Isolated))
             }
+            Self::AwaitFailure => (
+                t!("the demo makes {service} on {node} answer 503", service = DRAINED_SERVICE, node = CANARY_NODE),
+                None,
+            ),
             Self::Drain if model.place.screen != Screen::Members => {
-                (t!("a drain; 2 lists the members").to_owned(), None)
+                let service = DRAINED_SERVICE;
+                (t!("the demo broke {service} on {node}; 2 lists the members", service, node = CANARY_NODE), None)
             }
             Self::Drain => {
+                let remark = t!("{service} fails on {node}", service = DRAINED_SERVICE, node = CANARY_NODE);
                 let order = t!("M shows what breaks without {node}", node = DRAINED_NODE);
-                (t!("a drain").to_owned(), Some((DRAINED_NODE.to_owned(), order)))
+                (remark, Some((DRAINED_NODE.to_owned(), order)))
             }
             Self::ReadEffect => {
                 (t!("{service} has no other healthy instance; esc cancels", service = DRAINED_SERVICE), None)
@@ -178,6 +200,11 @@ impl Tour {
 
 fn can_drain(model: &Model) -> bool {
     !model.setup.read_only && model.cluster.services.find(DRAINED_SERVICE).is_some()
+}
+
+fn has_canary_failed(model: &Model) -> bool {
+    let check = model.cluster.checks.find(CANARY_NODE, &format!("service:{DRAINED_SERVICE}"));
+    check.is_some_and(|check| check.health == Health::Critical)
 }
 
 fn shows_drain(model: &Model) -> bool {

@@ -213,7 +213,7 @@ fn exported(keys: &str, place: usize) -> (String, String) {
     assert_shows(&mut scenario, &["Export", "JSON"]);
     let effects = scenario.press(["enter", "j enter", "j j enter"][place]);
     match effects.as_slice() {
-        [Effect::Save { name, text }] => (name.clone(), text.clone()),
+        [Effect::Save { name, text, is_public: false }] => (name.clone(), text.clone()),
         other => panic!("{other:?}"),
     }
 }

@@ -102,6 +102,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.elect(1);
     demo.shows("srv-2 leads now, 3 shows the votes; B starts srv-3");
     demo.scenario.press("3");
+    demo.shows("srv-2 leads now, the timeline shows the gap; B starts srv-3");
     demo.press("B", "srv-3");
     demo.shows("Try 2 of 4: waiting for three servers");
     demo.report(2, MemberStatus::Alive);

@@ -13,7 +13,8 @@ use crate::subjects::events::state::{Kind, NewEntry};
 
 pub(crate) fn save(model: &mut Model) -> Vec<Effect> {
     match Plan::of(model).file() {
-        Some(text) => vec![Effect::Save { name: FILE.to_owned(), text }],
+        // The file has no secret, and the server that must read it may run as another user.
+        Some(text) => vec![Effect::Save { name: FILE.to_owned(), text, is_public: true }],
         None => {
             let text = t!("there is no peers.json to save: no live voter with a known ID").to_owned();
             model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
