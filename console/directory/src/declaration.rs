@@ -121,10 +121,12 @@ impl Declaration {
         let scope = Scope { exclude: selection.exclude, ..Scope::new(BTreeSet::new(), &selection.folders) };
         let keys = console_client::plan::export_file::read(path).map_err(|cause| Error::ExportFile(cause.into()))?;
         let is_selected = |name: &Name| (scope.folders.is_empty() || scope.claims(name)) && !scope.excludes(name);
-        let (selected, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(name, _)| is_selected(name));
-        let objects = selected.into_iter().filter_map(|(name, content)| Some((name, content?))).collect();
-        let note = format!("keys of the file outside of --folder, or excluded: {}", others.len());
-        let notes = Vec::from_iter((!others.is_empty()).then_some((Mark::Quiet, note)));
+        let count = keys.len();
+        let selected = keys.into_iter().filter(|(name, _)| is_selected(name));
+        let objects: BTreeMap<_, _> = selected.filter_map(|(name, content)| Some((name, content?))).collect();
+        let others = count - objects.len();
+        let note = format!("keys of the file outside of --folder, or excluded: {others}");
+        let notes = Vec::from_iter((others > 0).then_some((Mark::Quiet, note)));
         Ok(Self { scope, objects, notes, root: path.to_owned(), ..Self::default() })
     }
 

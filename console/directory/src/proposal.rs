@@ -72,7 +72,7 @@ impl Proposal {
             notes.extend(loss);
             // Order the steps so that the token in use gains its permissions before the writes that may need them, and
             // loses them at the very end. A value that the agent may refuse comes first, so that nothing else is written.
-            plan.steps.sort_by_key(|step| {
+            plan.steps.sort_by_cached_key(|step| {
                 let needs_grants = matches!(step.name.kind, Kind::Key | Kind::PreparedQuery);
                 (
                     value_size(step) <= VALUE_LIMIT_DEFAULT,

@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use console_client::plan::export_file::require_memory;
 use console_plan::object::Kind;
 use shared_files::{Access, IfExists};
 
@@ -70,6 +71,7 @@ impl Tree {
                 if size >> 20 >= TREE_MIB_MAX {
                     return Err(FileError::TooLarge(TREE_MIB_MAX).at(&root));
                 }
+                require_memory(self.files.len(), size as u64).at(&root)?;
                 let logical = self.logical_path(&relative, &long_names).at(&path)?;
                 if let Some(other) = self.paths.insert(logical.clone(), relative) {
                     return Err(FileError::Duplicate(root.join(other)).at(&path));

@@ -51,10 +51,10 @@ pub enum Action {
 impl Plan {
     /// The steps that lead from `current` to `wanted`. Objects are written before those that refer to them, and
     /// deleted after them.
-    pub fn between(current: &State, wanted: Wanted) -> Self {
-        let (writes, mut deletions): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|(_, after)| after.is_some());
+    pub fn between(current: &State, mut wanted: Wanted) -> Self {
+        let mut deletions: Vec<_> = wanted.extract_if(.., |_, after| after.is_none()).collect();
         deletions.sort_by_key(|(name, _)| Reverse(name.kind));
-        Self::of_groups(current, writes.into_iter().chain(deletions).map(|change| [change]))
+        Self::of_groups(current, wanted.into_iter().chain(deletions).map(|change| [change]))
     }
 
     /// Makes a plan from groups of wanted changes. Unlike [`Self::between`], it keeps the given order, and each group
@@ -63,8 +63,10 @@ impl Plan {
     where
         G: IntoIterator<Item = (Name, Option<Content>)>,
     {
-        let mut steps = Vec::new();
-        for (group, changes) in groups.into_iter().enumerate() {
+        let groups = groups.into_iter();
+        // A list that grows would take three times the memory of a large plan for a moment.
+        let mut steps = Vec::with_capacity(groups.size_hint().0);
+        for (group, changes) in groups.enumerate() {
             let mut conditions = Vec::new();
             for (name, after) in changes {
                 let before = current.get(&name);

@@ -272,3 +272,14 @@ fn a_rate_limit_only_slows_an_export() {
     }
     check(&agent, &root(&agent), "export", 0, &["policies 60"]);
 }
+
+#[test]
+fn an_export_that_cannot_fit_into_memory_is_refused() {
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::write(directory.path().join("keys.json"), format!("[{}{{}}]", "{},".repeat(3_000_000))).expect("written");
+    let arguments = ["plan", "keys.json", "--addr", "127.0.0.1:1"];
+    let launch = Launch { arguments: &arguments, environment: &[], star_width: 1, directory: directory.path() };
+    let mut console = launch.run_in_shell(r#"ulimit -v 2000000; exec "$@""#);
+    console.wait_for_text("MiB of memory, and this process may use");
+    assert_eq!(console.wait_for_exit(), 1);
+}

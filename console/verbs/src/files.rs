@@ -197,7 +197,11 @@ fn set_status_line(text: &str) {
 /// Prints the plan. With `--strict`, fails if it has a warning.
 fn review(proposal: &Proposal, options: &Options) -> Result<()> {
     let reveals = options.reveal;
-    print(&if options.json { format!("{:#}\n", plan_json(proposal, reveals)) } else { plan_text(proposal, reveals) });
+    if options.json {
+        print_plan_json(proposal, reveals);
+    } else {
+        print_plan(proposal, reveals);
+    }
     let count = if options.strict { proposal.warning_count() } else { 0 };
     if count > 0 {
         bail!("the plan has {}; correct that, or leave out --strict", counted(count, "warning"));
@@ -205,32 +209,31 @@ fn review(proposal: &Proposal, options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn plan_text(proposal: &Proposal, reveals: bool) -> String {
+/// Prints one step at a time, since the whole text can be larger than the plan.
+fn print_plan(proposal: &Proposal, reveals: bool) {
     let summary = proposal.plan.summary();
-    let mut text = String::new();
     for step in &summary.rows {
-        let _ = writeln!(text, "{} {}", step.action().sign(), label(&step.name));
+        let mut text = format!("{} {}\n", step.action().sign(), label(&step.name));
         for line in Proposal::difference(step, reveals) {
             let _ = writeln!(text, "    {line}");
         }
-        text.push_str(&marked_lines("    ", &proposal.effects(step, reveals)));
+        print(&(text + &marked_lines("    ", &proposal.effects(step, reveals))));
     }
-    if !text.is_empty() {
-        text.push('\n');
-    }
-    text.push_str(&marked_lines("", &proposal.notes));
+    let gap = if summary.rows.is_empty() { "" } else { "\n" };
+    let text = format!("{gap}{}", marked_lines("", &proposal.notes));
     let datacenter = clean(&proposal.datacenter);
     if proposal.plan.is_empty() {
-        return format!("{text}{} nothing to change in {datacenter}\n", Mark::Good.glyph());
+        return print(&format!("{text}{} nothing to change in {datacenter}\n", Mark::Good.glyph()));
     }
     let [created, changed, deleted] = [summary.created, summary.changed, summary.deleted].map(|it| count(it as u64));
-    format!(
+    print(&format!(
         "{text}plan {} for {datacenter}: {created} to create, {changed} to change, {deleted} to delete\n",
         proposal.id(reveals)
-    )
+    ));
 }
 
-fn plan_json(proposal: &Proposal, reveals: bool) -> Value {
+/// Prints one step at a time, since a tree of all steps would take several times the memory of the plan.
+fn print_plan_json(proposal: &Proposal, reveals: bool) {
     let row = |step: &Step| {
         let action = match step.action() {
             Action::Create => "create",
@@ -245,12 +248,14 @@ fn plan_json(proposal: &Proposal, reveals: bool) -> Value {
             "effects": marked_json(&proposal.effects(step, reveals)),
         })
     };
-    json!({
-        "id": proposal.id(reveals),
-        "datacenter": proposal.datacenter,
-        "steps": proposal.plan.steps.iter().map(row).collect::<Vec<_>>(),
-        "notes": marked_json(&proposal.notes),
-    })
+    let indented = |value: Value, indent: &str| format!("{value:#}").replace('\n', &format!("\n{indent}"));
+    let id = json!(proposal.id(reveals));
+    print(&format!("{{\n  \"id\": {id},\n  \"datacenter\": {},\n  \"steps\": [", json!(proposal.datacenter)));
+    for (at, step) in proposal.plan.steps.iter().enumerate() {
+        print(&format!("{}\n    {}", if at == 0 { "" } else { "," }, indented(row(step), "    ")));
+    }
+    let end = if proposal.plan.is_empty() { "]" } else { "\n  ]" };
+    print(&format!("{end},\n  \"notes\": {}\n}}\n", indented(json!(marked_json(&proposal.notes)), "  ")));
 }
 
 fn export_text(exported: &Exported) -> String {

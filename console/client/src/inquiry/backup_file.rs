@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use agent_state_file::{Record, StateError, StateReader};
 use color_eyre::eyre::{Result, WrapErr, eyre};
+use console_platform::memory;
 use console_ui::subjects::keys::backup::contents::{Backup, Entry};
 use shared_api::acl::Link;
 use shared_snapshot::{Error, Metadata};
@@ -14,6 +15,8 @@ use shared_text::format;
 
 /// The size limit of a backup's state, which is the largest that Quorate servers restore. Its keys are held in memory.
 const STATE_BYTES_MAX: u64 = 4 << 30;
+/// The memory that the screen takes for a record, apart from the value of a key. About 550 were measured.
+const RECORD_MEMORY_BYTES: usize = 800;
 
 pub fn read(path: &Path) -> Result<Backup> {
     verify_and_read(path).wrap_err_with(|| format!("open the backup {}", path.display()))
@@ -38,7 +41,7 @@ fn verify_and_read(path: &Path) -> Result<Backup> {
         file_name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
         index: metadata.index,
         time: metadata.time(),
-        ..backup
+        ..backup?
     })
 }
 
@@ -52,12 +55,20 @@ fn explain(error: Error) -> color_eyre::Report {
     eyre!("{verdict} ({})", format::clean(&error.to_string()))
 }
 
-fn read_state(input: &mut dyn Read) -> Result<Backup, StateError> {
+/// The inner error is a lack of memory.
+fn read_state(input: &mut dyn Read) -> Result<io::Result<Backup>, StateError> {
     let mut reader = StateReader::new(input)?;
     let mut backup = Backup::default();
     let mut tokens = Vec::new();
     let mut names = HashMap::new();
+    let mut memory_bytes = 0;
     while let Some(record) = reader.next_record()? {
+        let value_bytes = if let Record::Key(pair) = &record { pair.value.len() } else { 0 };
+        memory_bytes += (RECORD_MEMORY_BYTES + value_bytes) as u64;
+        if memory_bytes > memory::limit_bytes() {
+            // The rest is only counted, for the error.
+            continue;
+        }
         match record {
             Record::Key(pair) => match pair.into_text() {
                 Some(pair) => backup.keys.extend([Entry::of_key(pair)]),
@@ -75,6 +86,9 @@ fn read_state(input: &mut dyn Read) -> Result<Backup, StateError> {
             _ => {}
         }
     }
+    if let Err(error) = memory::require(memory_bytes) {
+        return Ok(Err(error));
+    }
     // Consul: a token's stored link to a policy or role keeps the old name after a renaming, and remains after a
     // deletion. The API corrects such links when it reads the token, so the same is done here.
     let resolve = |link: &Link| Some(Link { id: link.id.clone(), name: names.get(&link.id)?.clone() });
@@ -83,5 +97,5 @@ fn read_state(input: &mut dyn Read) -> Result<Backup, StateError> {
         token.roles = token.roles.iter().filter_map(resolve).collect();
         backup.tokens.extend([Entry::of_token(&token)]);
     }
-    Ok(backup)
+    Ok(Ok(backup))
 }

@@ -68,15 +68,19 @@ pub fn visibility(client: &Client, resource: Resource) -> BoxFuture<'_, Result<V
 }
 
 /// Asks the agent whether the token may read each of these resources.
-pub fn may_read<'a>(client: &'a Client, resources: &[(Resource, &str)]) -> BoxFuture<'a, Result<Vec<bool>, Error>> {
-    let question =
-        |(resource, name): &(Resource, &str)| json!({ "Resource": resource.name(), "Segment": name, "Access": "read" });
-    let requests = resources.chunks(QUESTIONS_MAX).map(|chunk| {
+pub fn may_read<'a>(
+    client: &'a Client,
+    resources: &'a [(Resource, &'a str)],
+) -> BoxFuture<'a, Result<Vec<bool>, Error>> {
+    let ask = move |chunk: &'a [(Resource, &'a str)]| async move {
+        let question = |(resource, name): &(Resource, &str)| json!({ "Resource": resource.name(), "Segment": name, "Access": "read" });
         let questions: Vec<Value> = chunk.iter().map(question).collect();
-        client.post("/v1/internal/acl/authorize").json_body(&questions).json::<Vec<Value>>()
-    });
-    let is_allowed = |decision: &Value| decision["Allow"] == true;
-    read_all(requests.collect()).map_ok(move |decisions| decisions.iter().flatten().map(is_allowed).collect()).boxed()
+        let decisions: Vec<Value> = client.post("/v1/internal/acl/authorize").json_body(&questions).json().await?;
+        Ok(decisions.iter().map(|decision| decision["Allow"] == true).collect::<Vec<bool>>())
+    };
+    // Each request is built when it is sent, and only its decisions are kept: a plan may ask about a million keys.
+    let requests = resources.chunks(QUESTIONS_MAX).map(|chunk| ask(chunk).boxed());
+    read_all(requests.collect()).map_ok(|decisions| decisions.concat()).boxed()
 }
 
 /// The permissions that the token has with the grants `before`, and lacks with those `after`. Needs `acl:read`.

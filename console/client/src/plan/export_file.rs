@@ -1,36 +1,29 @@
 //! Reads the file that `kv export` writes.
 
+use std::io;
 use std::path::Path;
 
 use console_plan::Wanted;
 use console_plan::object::{Content, Name};
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use console_platform::memory;
 use shared_files::input;
 use shared_i18n::t;
+use shared_kv_export::{BYTES_MAX, Entry, Error, Export};
 use shared_text::encoding;
 
 use crate::jobs::JobError;
 
-/// The size limit of the file, which is the same as that of `kv import`.
-const BYTES_MAX: u64 = 1 << 30;
+/// The memory that a plan takes for each key, and for each byte of the keys' files. Both were measured.
+const KEY_MEMORY_BYTES: u64 = 1_000;
+const MEMORY_PER_BYTE: u64 = 4;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Entry {
-    key: String,
-    flags: Option<u64>,
-    /// The value in Base64. It is optional because responses of the HTTP API have `null` for an empty value.
-    value: Option<String>,
-    namespace: Option<String>,
-    partition: Option<String>,
-}
-
-/// Why the file is no valid export. No message quotes the file, which may contain secrets. Entries are counted from 1.
+/// Why the file is refused. No message quotes the file, which may contain secrets. Entries are counted from 1.
 #[derive(Debug, thiserror::Error)]
 enum FormatError {
     #[error(transparent)]
-    Encoding(#[from] encoding::Error),
+    Memory(#[from] io::Error),
+    #[error(transparent)]
+    Encoding(encoding::Error),
     #[error("{}", t!("invalid UTF-16 text"))]
     Utf16,
     #[error("{}", t!("not a JSON list of keys, as `kv export` writes it: see line {line}", line = .0))]
@@ -41,47 +34,49 @@ enum FormatError {
     Enterprise(String),
 }
 
+impl From<Error> for FormatError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Utf16 => Self::Utf16,
+            Error::Encoding(error) => Self::Encoding(error),
+            Error::NoList(error) => Self::NoList(error.line()),
+            Error::Entry { number, .. } => Self::Entry(number),
+            Error::Enterprise { key, .. } => Self::Enterprise(key),
+        }
+    }
+}
+
 /// Reads the keys of an export file, blocking the thread. Of several entries with the same key the last one counts, as
 /// in `kv import`.
 pub fn read(path: &Path) -> Result<Wanted, JobError> {
     let shown = path.display().to_string();
-    let data = input::read_file(path, BYTES_MAX).map_err(|cause| JobError::File { path: shown.clone(), cause })?;
+    let read = || {
+        require_memory(0, path.metadata()?.len().min(BYTES_MAX))?;
+        input::read_file(path, BYTES_MAX)
+    };
+    let data = read().map_err(|cause| JobError::File { path: shown.clone(), cause })?;
     parse(data).map_err(|error| JobError::Refused(format!("{shown}: {error}")))
 }
 
-fn parse(data: Vec<u8>) -> Result<Wanted, FormatError> {
-    let objects: Vec<Map<String, Value>> =
-        serde_json::from_str(&text(data)?).map_err(|error| FormatError::NoList(error.line()))?;
-    (1..).zip(objects).map(|(number, object)| entry(number, object)).collect()
+/// Fails if this process lacks the memory for a plan of this many keys, whose files have this many bytes.
+pub fn require_memory(keys: usize, bytes: u64) -> io::Result<()> {
+    memory::require(keys as u64 * KEY_MEMORY_BYTES + bytes * MEMORY_PER_BYTE)
 }
 
-fn entry(number: usize, object: Map<String, Value>) -> Result<(Name, Option<Content>), FormatError> {
-    // Consul: the names of JSON fields match regardless of case.
-    let object = object.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
-    let entry: Entry = serde_json::from_value(object).map_err(|_| FormatError::Entry(number))?;
-    let mut scopes = entry.namespace.iter().chain(&entry.partition);
-    if scopes.any(|name| !matches!(name.as_str(), "" | "default")) {
-        return Err(FormatError::Enterprise(entry.key));
-    }
+fn parse(data: Vec<u8>) -> Result<Wanted, FormatError> {
+    let bytes = data.len() as u64;
+    let export = Export::parse(data)?;
+    require_memory(export.count(), bytes)?;
+    (1..).zip(export.entries()).map(|(number, entry)| wanted(number, entry?)).collect()
+}
+
+fn wanted(number: usize, entry: Entry) -> Result<(Name, Option<Content>), FormatError> {
     if entry.key.is_empty() {
         return Err(FormatError::Entry(number));
     }
     let encoded = entry.value.unwrap_or_default();
     let bytes = shared_go::base64::decode(encoded.as_bytes()).map_err(|_| FormatError::Entry(number))?.into();
     Ok((Name::key(entry.key), Some(Content::Value { bytes, flags: entry.flags.unwrap_or(0) })))
-}
-
-/// Decodes the file as UTF-8, or as UTF-16 with a byte order mark, which PowerShell writes when it redirects output.
-fn text(data: Vec<u8>) -> Result<String, FormatError> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).map_err(|_| FormatError::Utf16)
-    };
-    match data.as_slice() {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => Ok(encoding::decode(data)?),
-    }
 }
 
 #[cfg(test)]

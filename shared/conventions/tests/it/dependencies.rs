@@ -27,6 +27,7 @@ const PURE: &[&str] = &[
     "shared-go",
     "shared-hcl",
     "shared-i18n",
+    "shared-kv-export",
     "shared-snapshot",
     "shared-text",
     "shared-time",
