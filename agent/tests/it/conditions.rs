@@ -155,6 +155,8 @@ fn an_agent_reports_its_own_faults_as_conditions() {
         (Kind::MeshRequested, "a sidecar for api", "no service mesh"),
         (Kind::Recursor, "127.0.0.1:1", "does not answer"),
         (Kind::RequestsFailing, "PUT /v1/session/create", "decode failed"),
+        (Kind::RequestsFailing, "PUT /v1/agent/check/pass/billing", "Unknown check"),
+        (Kind::RequestsFailing, "PUT /v1/agent/check/pass/mailer", "Unknown check"),
         (Kind::DnsEmpty, "wbe", "NXDOMAIN"),
         (Kind::DnsEmpty, "job", "NXDOMAIN"),
         (Kind::DnsEmpty, "new", "for v2.new.service.consul"),
@@ -169,6 +171,9 @@ fn an_agent_reports_its_own_faults_as_conditions() {
         }
         agent.get("/v1/health/service/none");
         agent.put("/v1/session/create", "{");
+        for check in ["billing", "mailer"] {
+            agent.put(&format!("/v1/agent/check/pass/{check}"), "");
+        }
     });
     assert_eq!(found.len(), curable.len() + others.len(), "{found:?}");
 

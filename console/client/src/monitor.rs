@@ -40,6 +40,7 @@ const POLLED_PATHS: &[&str] = &[
     "/v1/catalog/services",
     "/v1/changes",
     "/v1/changes/checks",
+    "/v1/changes/health",
     "/v1/coordinate/nodes",
     "/v1/health/state/any",
     "/v1/internal/ui/nodes",
@@ -158,7 +159,7 @@ fn is_about_cluster(line: &str) -> bool {
 
 /// Whether a line is about a request that this console makes. The same request of another client is hidden too: the
 /// lines look alike.
-pub(crate) fn is_own_request(line: &str) -> bool {
+pub fn is_own_request(line: &str) -> bool {
     // Consul: `agent.http: Request finished: method=GET url=/v1/… from=… latency=…`, or before 1.7
     // `http: Request GET /v1/… (1ms) from=…`. Failed requests are logged as `Request error: …`; the pane that needs
     // the data shows the error.

@@ -7,8 +7,9 @@ use console_ui::connection::{ConnectionError, ConnectionState, Listing};
 use console_ui::polled::Polled;
 use serde_json::json;
 
-use crate::dev_agent::DevAgent;
+use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fake_agent::{FakeAgent, Reply, Request, TestClient, hashicorp, status};
+use crate::pseudo_terminal::console;
 use crate::pty::run_without_terminal;
 use crate::tables::cluster;
 
@@ -103,4 +104,18 @@ fn roles_are_listed_on_screen_and_for_scripts() {
     console.wait_for_text("deployer");
     console.press("\r");
     console.wait_for_text("grants        service:web");
+}
+
+#[test]
+fn events_have_the_earlier_errors_of_programs_but_not_those_of_the_consoles_start() {
+    let agent = DevAgent::start("");
+    let console = console(&["--addr", &agent.address]);
+    console.wait_for_text("Token (not shown");
+    assert_eq!(agent.request("session/create", Some("{")), None);
+    console.press(&format!("{TOKEN}\r"));
+    console.wait_for_text("QUORUM OK");
+    console.press("5/Request error\r");
+    console.wait_for_text("/ Request error");
+    console.wait_for_text("url=/v1/session/create");
+    assert!(!console.contents().contains("url=/v1/agent/"), "{}", console.contents());
 }

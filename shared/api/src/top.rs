@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 pub const PATH: &str = "/v1/operator/top";
+/// The end of the [operation](Caller::operation) of blocking queries.
+pub const BLOCKING: &str = "?index";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shared_api::top::{Caller, Rate, Top};
+use shared_api::top::{BLOCKING, Caller, Rate, Top};
 use shared_i18n::t;
 use shared_text::format;
 
@@ -20,7 +20,8 @@ const MB: f64 = 1e6;
 /// The write rates of one caller on one subject from which the doctor gives advice, and from which it warns.
 const WRITES: [Rate; 2] = [rate(4.0, 0.1 * MB), rate(200.0, MB)];
 const READS: [Rate; 2] = [rate(15.0, MB), rate(500.0, 20.0 * MB)];
-/// The factor by which the rate limits of the rules are raised for a caller that works on many keys or services.
+/// The factor by which the limits are raised for a caller that works on many keys or services. It does not apply to
+/// written bytes, which cost every server the same wherever they go.
 const SPREAD_FACTOR: f64 = 10.0;
 /// The changes of one instance per second from which the doctor gives advice, and from which it warns. Each change
 /// wakes every watcher of the service.
@@ -67,6 +68,16 @@ impl Record {
             Self::Policy => t!("policies"),
             Self::Role => t!("roles"),
             Self::Query => t!("prepared queries"),
+        }
+    }
+
+    /// The means by which records of this kind can end by themselves.
+    fn expiry(self) -> Option<&'static str> {
+        match self {
+            Self::Session => Some("TTL"),
+            Self::Token => Some("ExpirationTTL"),
+            Self::Instance | Self::CriticalInstance => Some("DeregisterCriticalServiceAfter"),
+            _ => None,
         }
     }
 }
@@ -135,6 +146,11 @@ impl Census {
         let is_growing = group.growth >= GROWTH_MIN;
         let dominates = group.count * 2 >= self.total(group.record);
         let may_be_meant = group.record == Record::Key && group.growth < KEYS_PER_SECOND_MAX * self.seconds.max(1);
+        let [_, warning] = WRITES;
+        let added_bytes = group.bytes as f64 / group.count.max(1) as f64 * group.growth as f64;
+        if is_growing && added_bytes >= warning.bytes_per_second * self.seconds.max(1) as f64 {
+            return Some(Warning);
+        }
         if group.count > room {
             return Some(if may_be_meant { Advice } else { Warning });
         }
@@ -176,8 +192,10 @@ fn of_group(census: &Census, severity: Severity, group: &RecordGroup) -> Finding
     let size = (megabytes >= 1.0).then(|| t!("about {size} MB", size = format::rate(megabytes)));
     let growth = (group.growth > 0)
         .then(|| t!("{count} more within {seconds} s", count = group.growth, seconds = census.seconds));
-    let fix =
-        t!("find the program that creates them (`console top`), let it remove them or set a TTL, and delete the rest");
+    let fix = joined([
+        Some(t!("find the program that creates them (`console top`), let it remove them, and delete the rest").into()),
+        group.record.expiry().map(|field| t!("with `{field}` they end by themselves", field)),
+    ]);
     Finding::new(severity, if label.is_empty() { records } else { label }, joined([Some(share), size, growth]), fix)
 }
 
@@ -194,12 +212,14 @@ pub fn rate_text(rate: Rate) -> String {
 /// The severity of one caller's load. For a warning, the caller must also cause half of `total`, so that one of many
 /// equal callers in a large cluster gets none. The limits are higher if `is_spread`, but a caller with half of `total`
 /// gets advice from the ordinary limit on.
-fn load_severity(is_spread: bool, own: Rate, total: Rate, [advice, warning]: [Rate; 2]) -> Option<Severity> {
+fn load_severity(is_write: bool, is_spread: bool, own: Rate, total: Rate) -> Option<Severity> {
+    let [advice, warning] = if is_write { WRITES } else { READS };
     // A single large request, such as a snapshot, is no load that lasts.
     let bytes = if own.requests_per_second >= 1.0 { own.bytes_per_second } else { 0.0 };
     let reaches = |limit: Rate| own.requests_per_second >= limit.requests_per_second || bytes >= limit.bytes_per_second;
     let factor = if is_spread { SPREAD_FACTOR } else { 1.0 };
-    let widened = |limit: Rate| rate(limit.requests_per_second * factor, limit.bytes_per_second * factor);
+    let bytes_factor = if is_write { 1.0 } else { factor };
+    let widened = |limit: Rate| rate(limit.requests_per_second * factor, limit.bytes_per_second * bytes_factor);
     let dominant = |limit: Rate| {
         let requests = limit.requests_per_second.max(total.requests_per_second / 2.0);
         rate(requests, limit.bytes_per_second.max(total.bytes_per_second / 2.0))
@@ -233,12 +253,8 @@ fn of_open_requests(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
 
 fn of_caller(top: &Top, caller: &Caller) -> Option<Finding> {
     let Caller { operation, subject, agent, address, accessor_id, token_description, .. } = caller;
-    let (total, limits, fix) = if caller.is_write {
-        (top.writes, WRITES, write_less())
-    } else {
-        (top.reads, READS, t!("let that program use blocking queries or a cache; `console top` shows whether it helps"))
-    };
-    let severity = load_severity(subject.is_empty() || subject.ends_with('*'), caller.rate, total, limits)?;
+    let (total, fix) = if caller.is_write { (top.writes, write_less()) } else { (top.reads, read_less(operation)) };
+    let severity = load_severity(caller.is_write, subject.is_empty() || subject.ends_with('*'), caller.rate, total)?;
     // A row without an address is the sum of all callers. A high rate may be normal for that sum, so it is only advice.
     let severity = if address.is_empty() { Advice } else { severity };
     let token = format!("{token_description} {accessor_id}");
@@ -253,13 +269,22 @@ fn of_caller(top: &Top, caller: &Caller) -> Option<Finding> {
 fn of_churn((record, Caller { subject: name, rate, .. }): &(Record, Caller)) -> Option<Finding> {
     let [advice, warning] = INSTANCE_CHANGES;
     let severity = match record {
-        Record::Key => load_severity(name.ends_with('*'), *rate, Rate::default(), WRITES)?,
+        Record::Key => load_severity(true, name.ends_with('*'), *rate, Rate::default())?,
         _ if rate.requests_per_second >= warning => Warning,
         _ if rate.requests_per_second >= advice => Advice,
         _ => return None,
     };
     let evidence = t!("it changes again and again: at least {rate}", rate = rate_text(*rate));
     Some(Finding::new(severity, name, evidence, write_less()))
+}
+
+/// The fix for a heavy reader. A sum of metrics, and the calls of a client, do not show whether the reads block.
+fn read_less(operation: &str) -> &'static str {
+    if operation.ends_with(BLOCKING) {
+        t!("each change wakes these blocking queries: slow the writer down (`console top`), or watch less")
+    } else {
+        t!("if that program polls, let it use blocking queries or a cache; if it blocks, slow the writer down")
+    }
 }
 
 fn write_less() -> &'static str {

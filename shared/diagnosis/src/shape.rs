@@ -4,6 +4,8 @@
 const SHAPE_MAX: usize = 240;
 /// The fields of a log line that tell one problem from another. The others name peers, IDs and times.
 const TELLING_FIELDS: [&str; 3] = ["error", "err", "method"];
+const HEARTBEATS: [&str; 4] =
+    ["/v1/agent/check/pass/", "/v1/agent/check/warn/", "/v1/agent/check/fail/", "/v1/agent/check/update/"];
 /// A word of this length with only the letters a to f is probably a part of an ID.
 const HEX_WORD_MIN: usize = 4;
 
@@ -66,7 +68,14 @@ pub(super) fn line_shape(line: &str) -> String {
             words.push(word);
         }
     }
-    name_shape(&words.join(" "))
+    name_shape(&words.join(" ")) + heartbeat_id(&line)
+}
+
+/// The check that a heartbeat is meant for. It tells programs apart, so that the last heartbeats of many stopped
+/// instances are no repetition.
+fn heartbeat_id(line: &str) -> &str {
+    let id = HEARTBEATS.iter().find_map(|endpoint| line.split_once(endpoint)?.1.split([' ', '?', '"']).next());
+    id.map_or("", |id| &id[..id.floor_char_boundary(SHAPE_MAX)])
 }
 
 /// Hides the parts of a URL that may be secrets: its user, its UUIDs, and the query of a URL of another program.

@@ -85,7 +85,11 @@ async fn hidden_rows(here @ Contact { api, .. }: &Contact<'_>) {
         return;
     }
     let reads_all = |token: &Token| token.policies.iter().any(|it| READ_ALL.contains(&it.name.as_str()));
-    match json::token(api.get("/v1/acl/token/self")).await {
+    let token = json::token(api.get("/v1/acl/token/self")).await;
+    if let Ok(token) = &token {
+        api.run.own.borrow_mut().accessor_id.clone_from(&token.accessor_id);
+    }
+    match token {
         Ok(token) if reads_all(&token) => {}
         Err(error) if error.status() == Some(401) => {}
         Err(error) if error.status().is_none() => api.or_omit("tokens", "", Err(error)).unwrap_or_default(),

@@ -2,13 +2,13 @@
 //! or slow requests themselves.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use shared_api::self_test::{Miss, Outcome, SELECTORS, SLOW};
-use shared_api::top::{Caller, Rate};
+use shared_api::top::{BLOCKING, Caller, Rate};
 use shared_i18n::t;
 use tokio::time::Instant;
 
@@ -36,7 +36,12 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
     let seconds = began.elapsed().as_secs_f64();
     let log: Vec<u8> = api.or_omit(WHAT, "agent:read", chunks).into_iter().flatten().flat_map(|(_, it)| it).collect();
     let mut counted: BTreeMap<_, Miss> = BTreeMap::new();
-    for new in String::from_utf8_lossy(&log).lines().filter_map(parse) {
+    let mut watched = BTreeSet::new();
+    for line in String::from_utf8_lossy(&log).lines() {
+        let Some(new) = parse(line) else { continue };
+        if is_blocking(line) {
+            watched.insert((new.method.clone(), new.target.clone(), new.address.clone()));
+        }
         let key = (new.method.clone(), new.target.clone(), new.query.clone(), new.address.clone(), new.outcome);
         let milliseconds = new.milliseconds;
         let known = counted.entry(key).or_insert(new);
@@ -54,7 +59,11 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
     }
     let caller = |request: &Miss| Caller {
         is_write: ["PUT", "POST", "DELETE"].contains(&request.method.as_str()),
-        operation: request.method.clone(),
+        operation: if watched.contains(&(request.method.clone(), request.target.clone(), request.address.clone())) {
+            format!("{} {BLOCKING}", request.method)
+        } else {
+            request.method.clone()
+        },
         subject: subject(request),
         agent: api.node.clone(),
         address: request.address.clone(),
@@ -63,6 +72,10 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
     };
     let callers = requests.iter().filter(|request| request.count > 1).map(caller).collect();
     (requests, callers)
+}
+
+fn is_blocking(line: &str) -> bool {
+    line.contains("method=GET") && ["?index=", "&index="].iter().any(|parameter| line.contains(parameter))
 }
 
 /// Parses the log line of a DNS or HTTP request. Only writes can count as slow: a read may be a blocking query, and the

@@ -1,8 +1,9 @@
 //! Reads an agent's log. Quorate agents have a buffer of it; Consul agents are followed until the survey ends.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use console_client::past_events;
+use console_client::{monitor, past_events};
 use console_platform::clock;
 use shared_api::self_test::LogLine;
 use shared_client::Error;
@@ -13,7 +14,7 @@ use shared_time::WallTime;
 use tokio::time::{Instant, timeout_at};
 
 use super::agent::Contact;
-use super::{AgentApi, BUFFER_LIMIT, Surveyed};
+use super::{AgentApi, BUFFER_LIMIT, DENIED, OwnRequests, Surveyed};
 
 const LISTEN_MIN: Duration = Duration::from_secs(2);
 const BYTES_MAX: usize = 4 << 20;
@@ -23,10 +24,16 @@ impl Surveyed {
     /// caused are known.
     pub(crate) fn group_lines(&mut self) {
         for agent in &mut self.survey.agents {
-            for line in self.lines.remove(&agent.node).unwrap_or_default() {
+            let lines = self.lines.remove(&agent.node).unwrap_or_default();
+            let own_refusals: BTreeSet<&str> =
+                lines.iter().filter(|line| self.own.is_refusal(&line.text)).map(|line| error_of(&line.text)).collect();
+            for line in &lines {
                 let text = line.text.replace("\\\"", "\"");
-                let is_own = self.own.errors.iter().any(|error| text.contains(error));
-                agent.log.read(&line, line.level >= Level::Info && !is_own);
+                // A client also logs the call behind a refused request. That of a program keeps its own line.
+                let is_call = text.contains("RPC failed to server") && own_refusals.contains(error_of(&line.text));
+                let has_own_error = self.own.errors.iter().any(|error| text.contains(error));
+                let is_own = is_call || has_own_error || self.own.is_refusal(&text);
+                agent.log.read(line, line.level >= Level::Info && !is_own);
             }
             if agent.log.dropped > 0 {
                 self.omissions.add(
@@ -38,6 +45,27 @@ impl Surveyed {
             }
         }
     }
+}
+
+impl OwnRequests {
+    /// Whether a line is the refusal of a request of the survey, or of the polls that observe the cluster meanwhile.
+    fn is_refusal(&self, line: &str) -> bool {
+        let Some((_, url)) = line.split_once("Request error: method=GET url=") else { return false };
+        let path = url.trim_start_matches('"').split([' ', '?', '"']).next().unwrap_or_default();
+        let is_polled = monitor::is_own_request(line);
+        let was_requested = is_polled || self.targets.contains(path);
+        match line.split_once("AccessorID '") {
+            Some((_, accessor_id)) => was_requested && accessor_id.split('\'').next() == Some(&self.accessor_id),
+            // Consul: later versions also log that ACLs are off, or that a request has no token.
+            None if path.starts_with("/v1/acl/") => was_requested,
+            // The other targets include the repeated lookups of programs, which may have no token.
+            None => is_polled && line.contains(DENIED),
+        }
+    }
+}
+
+fn error_of(line: &str) -> &str {
+    line.split_once(" error=").map_or(line, |(_, error)| error)
 }
 
 /// Prepends the log lines of a source that reaches further back in time.
@@ -167,6 +195,41 @@ mod tests {
         surveyed.group_lines();
         let log = format!("{:?}", surveyed.survey.agents[0].log);
         assert!(log.contains("'b2'") && !log.contains("'a1'"), "{log}");
+    }
+
+    #[test]
+    fn refusals_of_the_polls_are_no_findings_in_any_version_of_consul() {
+        let named = |accessor| format!("{DENIED}: token with AccessorID '{accessor}' lacks permission 'operator:read'");
+        let anonymous = format!("{DENIED}: anonymous token lacks permission 'operator:read'");
+        let health = "/v1/operator/autopilot/health";
+        for (path, error, is_reported) in [
+            (health, named("a1"), false),
+            (health, anonymous.clone(), false),
+            (health, DENIED.to_owned(), false),
+            ("/v1/kv/read?raw", named("a1"), false),
+            ("/v1/acl/token/self", "ACL support disabled".to_owned(), false),
+            (health, named("b2"), true),
+            ("/v1/kv/other", named("a1"), true),
+            ("/v1/kv/read", anonymous, true),
+            (health, "unexpected".to_owned(), true),
+        ] {
+            let error = format!("error=\"rpc error making call: {error}\"");
+            let lines = [
+                format!(
+                    "agent.client: RPC failed to server: method=Operator.ServerHealth server=10.0.0.1:8300 {error}"
+                ),
+                format!("agent.http: Request error: method=GET url={path} from=127.0.0.1:1 {error}"),
+            ];
+            let entry = |text| LogEntry { at: WallTime::default(), level: Level::Error, text, times: 1 };
+            let mut surveyed = Surveyed::default();
+            surveyed.survey.agents.push(AgentFacts::default());
+            surveyed.own.accessor_id = "a1".to_owned();
+            surveyed.own.targets.insert("/v1/kv/read".to_owned());
+            surveyed.lines.insert(String::new(), lines.map(entry).into());
+            surveyed.group_lines();
+            let log = format!("{:?}", surveyed.survey.agents[0].log);
+            assert_eq!(log.contains("rpc error"), is_reported, "{path} {error}");
+        }
     }
 
     #[test]

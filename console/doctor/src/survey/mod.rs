@@ -102,6 +102,8 @@ struct OwnRequests {
     /// The HTTP paths and DNS names that the doctor has requested.
     targets: BTreeSet<String>,
     errors: BTreeSet<String>,
+    /// The accessor of the token in use, if it could be read.
+    accessor_id: String,
 }
 
 /// The state that all requests of a survey share.

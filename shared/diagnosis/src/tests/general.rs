@@ -129,8 +129,54 @@ fn a_heavy_writer_is_a_warning_if_it_dominates_on_one_subject() {
     };
     check("heavy-load", writer("app/state", 10.0, 0.9), &[(Warning, "10.0/s, 3.0 MB/s")]);
     check("heavy-load", writer("app/state", 10.0, 0.1), &[(Advice, "app/state")]);
-    check("heavy-load", writer("vault/*", 10.0, 0.9), &[(Advice, "vault/*")]);
+    check("heavy-load", writer("blobs/*", 10.0, 0.9), &[(Warning, "blobs/*")]);
     check("heavy-load", writer("app/state", 0.1, 0.9), &[]);
+}
+
+#[test]
+fn a_watcher_is_not_told_to_use_blocking_queries() {
+    for (operation, fix) in [("GET /v1/kv", "if that program polls"), ("GET /v1/kv?index", "each change wakes")] {
+        let rate = Rate { requests_per_second: 40.0, bytes_per_second: 0.0 };
+        let row = Caller { operation: operation.into(), subject: "app/state".into(), rate, ..Caller::default() };
+        check("heavy-load", |it| it.survey.top.rows = vec![row], &[(Advice, fix)]);
+    }
+}
+
+#[test]
+fn a_folder_that_gains_a_megabyte_a_second_is_a_warning_and_has_no_ttl() {
+    let group = |record, bytes| {
+        let groups = vec![RecordGroup {
+            record,
+            by: GroupedBy::Name,
+            label: "a/".into(),
+            count: 400,
+            nodes: 1,
+            growth: 30,
+            bytes,
+        }];
+        let mut cluster = healthy();
+        cluster.survey.census = Census { groups, seconds: 3, ..Census::default() };
+        let finding = cluster.merged().remove(0);
+        (finding.severity, finding.fix.contains("TTL"))
+    };
+    assert_eq!(group(Record::Key, 160_000_000), (Warning, false));
+    assert_eq!(group(Record::Key, 30_000_000), (Advice, false));
+    assert_eq!(group(Record::Session, 0), (Warning, true));
+}
+
+#[test]
+fn logged_heartbeats_repeat_only_for_the_same_check() {
+    let heartbeats = |ids: &'static [(&str, i64)]| {
+        move |it: &mut Cluster| {
+            for (id, ago) in ids {
+                let request = format!("method=PUT url=/v1/agent/check/pass/{id} from=127.0.0.1:1");
+                let line = format!(r#"agent.http: Request error: {request} error="Unknown check ID \"{id}\".""#);
+                it.log_at(at(-ago * 1_000_000), Level::Error, &line);
+            }
+        }
+    };
+    check("log-error", heartbeats(&[("web-1", 8), ("web-2", 3)]), &[(Advice, "web-1"), (Advice, "web-2")]);
+    check("log-error", heartbeats(&[("a", 8), ("b", 8), ("a", 3), ("b", 3)]), &[(Warning, "/a "), (Warning, "/b ")]);
 }
 
 #[test]

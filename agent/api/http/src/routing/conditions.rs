@@ -17,6 +17,8 @@ const URL_BYTES_MAX: usize = 120;
 /// How long a request for the service mesh keeps its condition set. The time is long because a job that asks for the
 /// mesh stays pending, and is seldom tried again.
 const MESH_TIME: Duration = Duration::from_secs(300);
+/// Only the start of a session's ID is shown, since the whole is a secret.
+const SESSION_ID_BYTES_MAX: usize = 8;
 const SERVICE_LOOKUPS: [&str; 2] = ["/v1/catalog/service/", "/v1/health/service/"];
 
 pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &Error) {
@@ -32,11 +34,19 @@ pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &
     } else if error.status() == StatusCode::FORBIDDEN {
         conditions::recur(Kind::CallerRefused, &refused_caller(request, &error.to_string()), evidence);
     } else {
-        conditions::recur(
-            Kind::RequestsFailing,
-            &format!("{:.16} {}", request.method.as_str(), endpoint.path),
-            evidence,
-        );
+        let subject = format!("{:.16} {}{}", request.method.as_str(), endpoint.path, heartbeat_id(request, error));
+        conditions::recur(Kind::RequestsFailing, &subject, evidence);
+    }
+}
+
+/// The unknown check or session that a heartbeat is meant for. It tells programs apart, so that the last heartbeats of
+/// many stopped instances are no repetition. Empty for any other request.
+fn heartbeat_id<'a>(request: &RequestLog<'_>, error: &'a Error) -> &'a str {
+    match error {
+        _ if request.path.contains("/deregister/") => "",
+        Error::UnknownCheckId(id) | Error::UnknownTtlCheck { id } => id,
+        Error::UnknownSession(id) => cut(id, SESSION_ID_BYTES_MAX),
+        _ => "",
     }
 }
 

@@ -199,8 +199,10 @@ impl Drop for Tally<'_> {
         let Some(sample) = sample else { return };
         let request_bytes = self.request_bytes.or(change.as_ref().map(|change| change.bytes)).unwrap_or(0);
         let method = self.method.map_or("OTHER", Method::as_str);
+        let is_blocking = self.caller_gone.is_some() && matches!(self.kind, Kind::Read(_));
+        let end = if is_blocking { shared_api::top::BLOCKING } else { "" };
         let counted = Counted {
-            operation: &format!("{method} {}", self.endpoint.path.trim_end_matches('/')),
+            operation: &format!("{method} {}{end}", self.endpoint.path.trim_end_matches('/')),
             subject: subject_in_path(self.endpoint, self.log.path).or_else(|| change?.subject),
             source: Source::Program(self.log.peer.ip()),
             bytes: request_bytes + self.response_bytes,
