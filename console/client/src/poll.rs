@@ -390,7 +390,7 @@ pub(crate) async fn registrations(session: &AgentSession) -> ConnectionError {
 async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
     let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
     let mut query = BlockingQuery::new(session, Source::Checks);
-    let mut lacks_ages = kind == AgentKind::Quorate;
+    let mut lacks_past = true;
     loop {
         let request = session.get("/v1/health/state/any");
         let outcome = if is_recorded {
@@ -401,13 +401,25 @@ async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
         if let Err(reason) = outcome {
             return reason;
         }
-        if lacks_ages && !query.has_no_index() {
-            lacks_ages = false;
-            if let Err(reason) = check_ages(session).await {
+        if lacks_past && !query.has_no_index() {
+            lacks_past = false;
+            if kind == AgentKind::Quorate
+                && let Err(reason) = check_ages(session).await
+            {
+                return reason;
+            }
+            if !is_recorded && let Err(reason) = past_health(session).await {
                 return reason;
             }
         }
     }
+}
+
+/// Reads the changes of health in the last hour. Any agent is asked, because one of Quorate cannot be told from Consul
+/// by a token without `agent:read`.
+async fn past_health(session: &AgentSession) -> Result<(), ConnectionError> {
+    let history = session.fetch(session.get("/v1/changes/health").query("stale", "")).await;
+    session.report_polled(Polled::PastHealth(history.ok())).await
 }
 
 /// Reads how long each check has had its status. A failure is ignored, because HashiCorp's servers and earlier Quorate

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, Reply, TestClient, hashicorp, json, status};
 use crate::pseudo_terminal::eventually;
+use crate::tasks::confirm;
 
 #[tokio::test]
 async fn the_changes_of_hashicorps_servers_are_derived_from_their_lists() {
@@ -42,6 +43,54 @@ async fn the_changes_of_hashicorps_servers_are_derived_from_their_lists() {
     }
     assert_eq!(found, ["Deleted gone", "Written updated"]);
     assert_eq!(fake.request_count("/v1/acl/tokens"), 1, "a refused list is not read in each round");
+}
+
+#[test]
+fn events_begin_with_the_last_hour_and_denied_names_the_token_and_the_key() {
+    let agent = DevAgent::start("");
+    assert_eq!(agent.run(&["denied"]).0, Some(0));
+    for status in ["passing", "critical"] {
+        let check = format!(r#"{{"CheckID": "up", "ServiceID": "shop", "Status": "{status}", "Output": "503"}}"#);
+        let service = r#""Node": "far", "Address": "192.0.2.1", "Service": {"Service": "shop"}"#;
+        agent.put("catalog/register", &format!(r#"{{{service}, "Check": {check}}}"#));
+    }
+    agent.put("catalog/deregister", r#"{"Node": "far"}"#);
+    let (_, text) = agent.run(&["events"]);
+    let rows = ["service registered: shop, by ", "shop: passing to critical: 503", "node deregistered: far"];
+    let positions = rows.map(|row| text.find(row).unwrap_or_else(|| panic!("{row}: {text}")));
+    assert!(positions.is_sorted(), "{text}");
+
+    let token = agent.put("acl/token", r#"{"Description": "intern"}"#);
+    let secret = token["SecretID"].as_str().expect("a secret");
+    assert_eq!(agent.get(&format!("kv/app/db?token={secret}")), None);
+    let (code, text) = agent.run(&["denied"]);
+    let is_row = |row: &str| row.contains("intern") && row.contains(r#"key:read "app/db""#);
+    assert!(code == Some(2) && text.lines().any(is_row) && !text.contains(secret), "{text}");
+    let console = agent.console();
+    console.press(":denied");
+    console.wait_for_text("list the requests that ACLs have refused");
+    console.press("\r");
+    console.wait_for_text(r#"key:read "app/db""#);
+}
+
+#[test]
+fn a_deletion_says_whether_the_history_is_on() {
+    let agent = DevAgent::start("");
+    for key in ["a/x", "b/x"] {
+        agent.put(&format!("kv/{key}"), "v");
+    }
+    agent.put("kv-history/b/", "");
+    let console = agent.console();
+    console.press("8");
+    console.wait_for_text("b/");
+    console.press("X");
+    console.wait_for_text("The history is off: `agent kv history -enable a/`");
+    confirm(&console, "Delete  y", "y");
+    console.wait_for_text("deleted: 1");
+    console.wait_for_text("The history is off: `agent kv history -enable a/`");
+    eventually("the folder is gone", || console.contents().matches("a/").count() == 1);
+    console.press("jX");
+    console.wait_for_text("The history is on");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::agent::AgentMember;
+use shared_api::changes::HealthChanges;
 use shared_api::conditions::Conditions;
 use shared_api::coordinate::CoordinateEntry;
 use shared_api::health::HealthCheck;
@@ -96,6 +97,9 @@ pub enum Polled {
     Unregistered(Vec<EntryNode>),
     /// `/v1/agent/events?past=…`, once for each connection to a Quorate agent; `None` if it does not provide them
     PastEvents(Option<Vec<Event>>),
+    /// `/v1/changes/health`, once for each connection, after the checks; `None` if the agent or its servers lack it
+    #[serde(skip)]
+    PastHealth(Option<HealthChanges>),
     /// Recent changes: from `/v1/changes`, or from comparing successive lists if the servers lack that endpoint
     #[serde(skip)]
     Changes(changes::state::Report),
@@ -126,10 +130,10 @@ impl Polled {
     }
 
     /// Whether this response is neither kept in the history nor recorded. That includes past events, because they name
-    /// keys.
+    /// keys, and past changes of health, which are no step of the history.
     pub fn is_confidential(&self) -> bool {
         let is_confidential = |source| ObjectKind::all().any(|kind| kind.is_confidential && kind.reads(source));
-        matches!(self, Self::PastEvents(_)) || Source::of(self).is_some_and(is_confidential)
+        matches!(self, Self::PastEvents(_) | Self::PastHealth(_)) || Source::of(self).is_some_and(is_confidential)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The verbs that ask a question: `who-may`, `dns`, `search` and `diff`.
+//! The verbs that ask a question: `who-may`, `dns`, `search`, `diff` and `denied`.
 
 use std::fmt::Write;
 
@@ -40,6 +40,11 @@ pub(crate) fn help(question: Question) -> &'static str {
             "compare a folder with a datacenter, context or backup\n\
              OTHER is its name or path; if that is ambiguous, dc:NAME, context:NAME or file:PATH.\n\
              Exit code: 0 if all keys are the same, 2 if some differ or are hidden or none exist, 1 on an error."
+        }
+        Question::Denied => {
+            "list the requests that ACLs have refused\n\
+             Quorate keeps them for 15 minutes; the log of a Consul agent is followed for 5 seconds.\n\
+             Exit code: 0 if there are none, 2 if there are some or an agent cannot tell, 1 on an error."
         }
     }
 }

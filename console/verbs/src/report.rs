@@ -75,11 +75,11 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
     let title = format!("Cluster report: {}", model.cluster.datacenter.as_deref().unwrap_or("?"));
     let elections: Vec<&Election> =
         model.cluster.raft.elections.newest().filter(|election| election.until >= start).collect();
-    // Leave out the events of locks, because they name keys, which must stay out of a ticket.
+    // Leave out locks and changes, because they name keys, which must stay out of a ticket.
     let is_shown = |entry: &&Entry| {
         entry.at >= start
             && entry.level >= Level::Info
-            && !matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session)
+            && !matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session | Kind::Change(_))
     };
     let events: Vec<&Entry> = model.cluster.event_log.newest().filter(is_shown).collect();
     let text = |text: &str| clean(&redactor.clean(text)).into_owned();

@@ -19,6 +19,7 @@ use console_ui::model::export::{self, Format};
 use console_ui::model::filter::Filter;
 use console_ui::model::list::SelectionMode;
 use console_ui::msg::{Screen, Source};
+use console_ui::subjects::changes::kind::CHANGES;
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use shared_text::format;
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
@@ -122,12 +123,12 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
     let mut observer = Observer::connect(target, Screen::Events)?;
     let is_ours = |model: &Model| model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     let deadline = clock::after(REQUEST_TIMEOUT);
-    while is_ours(&observer.model)
-        && observer.model.cluster.past_events == PastEvents::Awaited
-        && clock::now() < deadline
-    {
-        observer.follow();
-    }
+    observer.follow_until(deadline, |observer| {
+        let cluster = &observer.model.cluster;
+        let has_health = cluster.has_past_health || cluster.poll_errors.contains_key(&Source::Checks);
+        let has_own_past = cluster.past_events != PastEvents::Awaited || !is_ours(&observer.model);
+        cluster.is_refused() || (has_health && has_own_past && observer.has_seen(Source::List(&CHANGES)))
+    });
     let model = &mut observer.model;
     let recorded = recorded_model(model, recordings);
     recorded.iter().for_each(|recorded| model.cluster.event_log.merge(&recorded.cluster.event_log));

@@ -11,10 +11,11 @@ pub enum Question {
     Dns,
     Search,
     CompareFolder,
+    Denied,
 }
 
 impl Question {
-    pub const ALL: [Self; 4] = [Self::WhoMay, Self::Dns, Self::Search, Self::CompareFolder];
+    pub const ALL: [Self; 5] = [Self::WhoMay, Self::Dns, Self::Search, Self::CompareFolder, Self::Denied];
 
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|question| question.name() == name)
@@ -27,6 +28,7 @@ impl Question {
             Self::Dns => "dns",
             Self::Search => "search",
             Self::CompareFolder => "diff",
+            Self::Denied => "denied",
         }
     }
 
@@ -36,16 +38,18 @@ impl Question {
             Self::Dns => t!("ask DNS, and explain each instance"),
             Self::Search => t!("find a text in the values of keys"),
             Self::CompareFolder => t!("compare a folder with a datacenter, context or backup"),
+            Self::Denied => t!("list the requests that ACLs have refused"),
         }
     }
 
-    /// The placeholders of the arguments.
+    /// The placeholders of the arguments; empty if it takes none.
     pub const fn usage(self) -> &'static str {
         match self {
             Self::WhoMay => "PERMISSION",
             Self::Dns => "NAME [TYPE]",
             Self::Search => "[FOLDER/] TEXT",
             Self::CompareFolder => "FOLDER OTHER",
+            Self::Denied => "",
         }
     }
 
@@ -56,6 +60,7 @@ impl Question {
             Self::Dns => "web.service.consul SRV",
             Self::Search => "config/ db.internal",
             Self::CompareFolder => "config/ dc2",
+            Self::Denied => "",
         }
     }
 }
@@ -63,7 +68,8 @@ impl Question {
 /// The answer to a question. It can contain parts of values, so it must not be recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The first line is the verdict. It has [`Mark::Good`] if something was found, or if nothing differs.
+    /// The first line is the verdict. It has [`Mark::Good`] if something was found, or if nothing differs or
+    /// was refused.
     pub summary: Vec<(Mark, String)>,
     pub titles: [String; 3],
     pub rows: Vec<AnswerRow>,

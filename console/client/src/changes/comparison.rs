@@ -141,12 +141,22 @@ impl List {
         }
     }
 
-    /// Stores the current state of the list, and returns its differences to the previous one. The first state has none.
+    /// Stores the current state of the list, and returns its differences to the previous one. Of the first state, these
+    /// are the objects that it dates within the last hour.
     fn replace(&mut self, current: Inventory) -> Vec<Change> {
-        let differences = self.known.as_ref().map(|known| known.differences(&current)).unwrap_or_default();
-        self.known = Some(current);
         let now = clock::now();
-        differences.into_iter().map(|(object, action)| Change::new(object, action, self.index, now)).collect()
+        let change = |object, action, time| Change::new(object, action, self.index, time);
+        let changes = match &self.known {
+            Some(known) => {
+                known.differences(&current).into_iter().map(|(it, action)| change(it, action, now)).collect()
+            }
+            None => {
+                let created = current.created_after(WallTime::from_micros(now.micros() - WINDOW_US));
+                created.into_iter().map(|(object, time)| change(object, Action::Created, time)).collect()
+            }
+        };
+        self.known = Some(current);
+        changes
     }
 
     /// Returns the list if it is due and has a higher index.

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use shared_api::changes::{Action, Kind, Object};
 use shared_cluster::health::SERF_HEALTH;
+use shared_time::WallTime;
 
 /// The most bytes that are read of one list. A longer list fails to decode.
 const BODY_BYTES_MAX: u64 = 64 << 20;
@@ -25,13 +26,15 @@ struct State {
     /// A number that changes with each update of the object. For a key, it is the index up to which its writes have
     /// been reported.
     version: u64,
+    /// The time of the object's creation. Consul tells it only of tokens.
+    created: Option<WallTime>,
 }
 
 impl FromIterator<(Object, u64)> for Inventory {
     fn from_iter<I: IntoIterator<Item = (Object, u64)>>(objects: I) -> Self {
         let split = |(mut object, version): (Object, u64)| {
             let name = std::mem::take(&mut object.name);
-            (object, State { name, version })
+            (object, State { name, version, created: None })
         };
         Self(objects.into_iter().map(split).collect())
     }
@@ -40,6 +43,17 @@ impl FromIterator<(Object, u64)> for Inventory {
 impl Inventory {
     pub(super) fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// The objects that are known to have been created after `start`, oldest first.
+    pub(super) fn created_after(&self, start: WallTime) -> Vec<(Object, WallTime)> {
+        let dated = |(object, state): (&Object, &State)| {
+            let time = state.created.filter(|time| *time > start)?;
+            Some((Object { name: state.name.clone(), ..object.clone() }, time))
+        };
+        let mut created: Vec<_> = self.0.iter().filter_map(dated).collect();
+        created.sort_by_key(|(_, time)| *time);
+        created
     }
 
     pub(super) fn differences(&self, later: &Self) -> Vec<(Object, Action)> {
@@ -106,6 +120,7 @@ struct Row {
     name: String,
     description: String,
     modify_index: u64,
+    create_time: Option<String>,
 }
 
 fn rows<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<std::vec::IntoIter<T>> {
@@ -129,11 +144,14 @@ pub(super) fn nodes(body: &mut dyn Read) -> serde_json::Result<Inventory> {
 }
 
 pub(super) fn acl(kind: Kind, body: &mut dyn Read) -> serde_json::Result<Inventory> {
-    let object = |row: Row| {
+    let entry = |row: Row| {
         let name = if kind == Kind::Token { row.description } else { row.name };
-        (Object::of_acl(kind, row.id, &name), row.modify_index)
+        let mut object = Object::of_acl(kind, row.id, &name);
+        let created = row.create_time.and_then(|text| serde_json::from_value(text.into()).ok());
+        let state = State { name: std::mem::take(&mut object.name), version: row.modify_index, created };
+        (object, state)
     };
-    Ok(rows(body)?.map(object).collect())
+    Ok(Inventory(rows(body)?.map(entry).collect()))
 }
 
 pub(super) fn key_names(body: &mut dyn Read) -> serde_json::Result<Inventory> {
@@ -180,6 +198,18 @@ mod tests {
     fn a_renamed_token_is_updated() {
         let token = |description: &str| json!([{"AccessorID": "t", "SecretID": "s", "Description": description}]);
         check(|body| acl(Kind::Token, body), &token("old"), &token("new"), &["Updated t:new"]);
+    }
+
+    #[test]
+    fn tokens_are_dated_by_their_creation() {
+        let tokens = json!([
+            {"AccessorID": "new", "CreateTime": "1970-01-01T01:00:09.123456789+01:00"},
+            {"AccessorID": "old", "CreateTime": "1970-01-01T00:00:01Z"},
+            {"AccessorID": "legacy", "CreateTime": "0001-01-01T00:00:00Z"},
+            {"AccessorID": "undated"},
+        ]);
+        let created = decoded(|body| acl(Kind::Token, body), &tokens).created_after(WallTime::from_micros(5_000_000));
+        assert_eq!(created, [(Object::of_acl(Kind::Token, "new".to_owned(), ""), WallTime::from_micros(9_123_456))]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Follows the changes of the last hour, on the connections that all polls share.
 //!
-//! Quorate's servers keep them, so they are read only while their screen is open. For other servers, `comparison`
+//! Quorate's servers keep them, so they are read only while Events is open. For other servers, `comparison`
 //! derives them for as long as the console is connected.
 
 mod comparison;

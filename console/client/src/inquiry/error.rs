@@ -16,6 +16,8 @@ pub enum InquiryError {
     TimedOut(Duration),
     #[error("{}", t!("the cluster has no leader"))]
     NoLeader,
+    #[error("{}", t!("only the agents of a datacenter know its refused requests: connect to one of them"))]
+    RemoteDatacenter,
     #[error("{}", t!("type a permission such as key:write app/db, or paste the error"))]
     InvalidPermission,
     #[error("{}", t!("the console does not evaluate permissions for {kind}", kind = .0))]

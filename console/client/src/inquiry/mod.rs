@@ -1,6 +1,7 @@
 //! An operator's questions that take several reads and change nothing.
 
 pub mod backup_file;
+mod denied;
 pub mod dependents;
 pub mod dns;
 mod error;
@@ -46,6 +47,7 @@ pub fn ask<'a>(
         Question::Dns => dns::ask(client, argument).boxed(),
         Question::Search => search::ask(client, argument).boxed(),
         Question::CompareFolder => folder_diff::ask(client, argument, contexts).boxed(),
+        Question::Denied => denied::ask(client).boxed(),
     };
     reader::within(TIME_LIMIT, answer).map_ok(for_display).boxed()
 }

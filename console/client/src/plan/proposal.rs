@@ -51,7 +51,13 @@ pub(crate) async fn make(client: &Client, request: &PlanRequest) -> Result<Propo
             plan
         }
     };
-    Ok(Proposal::new(earlier.continued(Arc::new(plan)), notes))
+    let history_note = match &request.intent {
+        Intent::Delete(names) => key_history::note_on_deletion(client, names, &plan).await,
+        _ => None,
+    };
+    let mut proposal = Proposal::new(earlier.continued(Arc::new(plan)), notes);
+    proposal.history_note = history_note;
+    Ok(proposal)
 }
 
 /// Finds out whether the transaction that got no response was applied, and notes that in the journal. If it was not

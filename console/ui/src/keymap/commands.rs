@@ -170,9 +170,9 @@ impl Command {
             }
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
             Run::Ask(question) => {
-                let words: Vec<_> =
-                    self.argument.as_deref().unwrap_or(question.example()).split(' ').map(quoted).collect();
-                return Some(format!("console {} {}", question.name(), words.join(" ")));
+                let arguments = self.argument.as_deref().unwrap_or(question.example()).split_whitespace();
+                let words: Vec<_> = std::iter::once(question.name()).chain(arguments).map(quoted).collect();
+                return Some(format!("console {}", words.join(" ")));
             }
             Run::List(kind) => return Some(format!("console get {}", kind.verb?.name)),
             _ => return None,
@@ -272,7 +272,7 @@ fn ask(question: Question) -> Command {
     Command {
         name: question.name().to_owned(),
         run: Run::Ask(question),
-        takes: Argument::Text(question.usage()),
+        takes: if question.usage().is_empty() { Argument::None } else { Argument::Text(question.usage()) },
         argument: None,
         help: question.help().to_owned(),
         key: String::new(),

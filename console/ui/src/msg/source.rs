@@ -85,6 +85,7 @@ impl Source {
             | Polled::AgentChecks { .. }
             | Polled::FilteredByAcls { .. }
             | Polled::PastEvents(_)
+            | Polled::PastHealth(_)
             | Polled::CheckAges(_) => {
                 return None;
             }

@@ -268,6 +268,7 @@ fn show(model: &mut Model, playhead: Playhead) -> Vec<Effect> {
         advance(&mut past, msg.clone(), &mut refreshed);
     }
     past.now = playhead.at;
+    past.cluster.event_log.add_changes(model.cluster.private.changes.until(playhead.at));
     copy_view(&mut past, model.shown());
     model.past = Some(Box::new(past));
     Vec::new()

@@ -13,7 +13,7 @@ use crate::connection::{AgentId, AgentKind, Identity};
 use crate::model::Model;
 use crate::msg::{PollError, Source};
 use crate::polled::{CheckRow, Polled, SessionEntry};
-use crate::subjects::events::{log_entries, monitor_log, past_events};
+use crate::subjects::events::{log_entries, monitor_log, past_events, past_health};
 use crate::subjects::keys::state::Holder;
 use crate::subjects::members::member::serf_status;
 use crate::subjects::metrics::state::{INTERVAL_S, Sample};
@@ -79,6 +79,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             }
         }
         Polled::FilteredByAcls { list, is_filtered } => model.cluster.set_filtered(agent, list, is_filtered),
+        Polled::PastHealth(history) => past_health::received(model, at, history.as_ref()),
         Polled::PastEvents(events) => past_events::received(model, events),
         Polled::LogSyncTimes { mean_ms, max_ms } => {
             model.cluster.raft.sync_times = Some(LogSyncTimes::new(at, mean_ms, max_ms))
@@ -88,7 +89,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             model.cluster.raft.sync_times = times.or(model.cluster.raft.sync_times);
             metrics(model, agent, at, sample);
         }
-        Polled::Changes(report) => model.cluster.private.changes.apply(report, at),
+        Polled::Changes(report) => model.cluster.event_log.add_changes(model.cluster.private.changes.apply(report, at)),
         Polled::List(response) => model.cluster.resources.set(response),
         Polled::View(view) => return compare::update::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),

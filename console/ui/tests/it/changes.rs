@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use console_fixture::{self as fixture, Scenario, t};
-use console_ui::connection::{AgentId, ConnectionError};
+use console_ui::connection::AgentId;
 use console_ui::msg::{Msg, Screen};
 use console_ui::polled::Polled;
 use console_ui::subjects::changes::state::{Origin, Report, Subject};
-use console_ui::subjects::events::node_log::{Consent, Link, LogReport, LogWatch};
+use console_ui::subjects::events::node_log::{LogReport, LogWatch};
 use console_ui::update::{navigation, update};
-use shared_api::changes::{Action, Change, Kind, Object, RecentChanges};
+use shared_api::changes::{Action, Change, HealthChange, HealthChanges, Kind, Object, RecentChanges};
 use shared_api::kv_history::Author;
 use shared_events::Level;
 
@@ -57,10 +57,10 @@ fn check(scenario: &mut Scenario, shown: &[&str], hidden: &[&str]) {
 #[test]
 fn changes_are_filtered_by_object() {
     let mut scenario = with_changes();
-    check(&mut scenario, &["key app/busy written 1,200 deploy bot", "token intern deleted"], &[]);
+    check(&mut scenario, &["deploy bot key written: app/busy 1200x", "token deleted: intern"], &["election"]);
     scenario.press("/");
     scenario.type_text("name=web");
-    check(&mut scenario, &["service web-1 on srv-2 registered"], &["app/busy", "intern"]);
+    check(&mut scenario, &["service registered: web (web-1)"], &["app/busy", "intern"]);
 }
 
 #[test]
@@ -73,27 +73,112 @@ fn a_change_links_to_its_object_unless_that_is_deleted() {
     let [key, author] = links(&mut scenario).try_into().expect("two links");
     assert_eq!([key.kind.name, &key.scope, author.kind.name], ["keys", "app/", "tokens"]);
     navigation::follow(&mut scenario.model, &key);
-    scenario.press("esc j");
-    assert_eq!(scenario.model.place.screen, Screen::Changes);
+    scenario.press("esc k");
+    assert_eq!(scenario.model.place.screen, Screen::Events);
     assert_eq!(links(&mut scenario), []);
 }
 
 #[test]
-fn compared_changes_are_counted_and_expire() {
+fn compared_changes_are_counted() {
     let mut scenario = fixture::three();
     scenario.press("5 H");
     let origin = || Origin::Comparison { unobserved: vec![Subject::Tokens] };
     for ms in [61_000, 63_000] {
         receive(&mut scenario, ms, report(origin(), vec![written("app/busy", ms)]));
     }
-    check(&mut scenario, &["app/busy written 2", "keep no change history", "too large): tokens."], &["AUTHOR"]);
-    receive(&mut scenario, 3_700_000, report(origin(), Vec::new()));
-    check(&mut scenario, &["Changes 0 since"], &["app/busy"]);
+    check(&mut scenario, &["app/busy 2x", "keep no change history", "too large): tokens."], &[]);
+    assert_eq!(rows_with(&scenario, "app/busy"), 1);
+}
+
+/// The texts of the event log, oldest first.
+fn timeline(scenario: &Scenario) -> Vec<String> {
+    let mut texts: Vec<String> = scenario.model.cluster.event_log.newest().map(|it| it.text.to_string()).collect();
+    texts.reverse();
+    texts
+}
+
+fn rows_with(scenario: &Scenario, text: &str) -> usize {
+    timeline(scenario).iter().filter(|row| row.contains(text)).count()
+}
+
+fn health(node: &str, ms: i64, from: &str, status: &str) -> Arc<HealthChange> {
+    let [node, check_id, service_name, from, status] = [node, "up", "shop", from, status].map(str::to_owned);
+    Arc::new(HealthChange { time: t(ms), node, check_id, service_name, from, status, output: String::new() })
+}
+
+#[test]
+fn the_timeline_begins_with_the_past_in_order_of_time() {
+    let mut scenario = fixture::three();
+    scenario.press("5");
+    let changes = vec![health("srv-2", -35_000, "passing", "critical"), health("srv-2", -5_000, "critical", "passing")];
+    let history = || Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes: changes.clone() }));
+    // A reconnection sends both lists again.
+    for ms in [61_000, 62_000] {
+        receive(&mut scenario, ms, history());
+        let keys = vec![written("cause", -40_000), written("cure", -10_000)];
+        receive(&mut scenario, ms, report(Origin::Servers { is_first: true }, keys));
+    }
+    let expected =
+        ["key written: cause", "shop: passing to critical", "key written: cure", "shop: critical to passing"];
+    let mut rows = timeline(&scenario);
+    rows.retain(|row| row.starts_with("shop: ") || row.starts_with("key "));
+    assert_eq!(rows, expected);
+    for (keys, shows_health) in [("H", false), ("esc", true), ("H 5", true)] {
+        scenario.press(keys);
+        assert_eq!(scenario.screen(120, 60).contains(expected[1]), shows_health, "{keys}");
+    }
+}
+
+#[test]
+fn a_live_change_of_health_is_not_repeated_by_the_history_and_hides_none_of_another_node() {
+    let mut scenario = fixture::three();
+    for (ms, status) in [(61_000, "passing"), (62_000, "critical")] {
+        scenario.polled(ms, Polled::Checks(vec![fixture::check("srv-2", "up", "shop", status, "")]));
+    }
+    let changes = ["srv-2", "srv-3"].map(|node| health(node, 61_900, "passing", "critical")).to_vec();
+    receive(&mut scenario, 62_100, Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes })));
+    assert_eq!(rows_with(&scenario, "shop: "), 2);
+}
+
+#[test]
+fn without_a_history_the_timeline_begins_with_the_present_failures() {
+    let mut scenario = Scenario::new(&["127.0.0.1:8500"]);
+    let checks = [("a", "critical"), ("b", "passing")].map(|(id, status)| fixture::check("n", id, id, status, "503"));
+    scenario.polled(1_000, Polled::Checks(checks.to_vec()));
+    receive(&mut scenario, 1_100, Polled::PastHealth(None));
+    assert_eq!(timeline(&scenario), ["a: critical before the console connected: 503"]);
+}
+
+#[test]
+fn a_burst_of_changes_is_folded_until_only_changes_are_shown() {
+    let mut scenario = fixture::three();
+    scenario.press("5");
+    let keys = (10..30).map(|number| written(&format!("app/{number}"), 61_000)).collect();
+    receive(&mut scenario, 62_000, report(Origin::Servers { is_first: true }, keys));
+    check(&mut scenario, &["app/10", "app/14 +15"], &["app/15"]);
+    scenario.press("H");
+    check(&mut scenario, &["app/29"], &["+15"]);
+}
+
+#[test]
+fn a_busy_key_moves_no_row_of_a_frozen_timeline() {
+    let mut scenario = with_changes();
+    scenario.screen(80, 24);
+    scenario.press("k");
+    for count in 1_201..1_205 {
+        let again = Change { count, first_time: t(3_000), ..written("app/busy", 61_000 + count as i64) };
+        receive(&mut scenario, 63_000, report(Origin::Servers { is_first: false }, vec![again]));
+        scenario.screen(80, 24);
+    }
+    let log = &scenario.model.cluster.event_log;
+    assert_eq!(log.selected().map(|entry| &*entry.text), Some("token deleted: intern"));
+    assert_eq!((log.newer(), rows_with(&scenario, "app/busy")), (1, 2));
 }
 
 #[test]
 fn changes_are_not_recorded() {
     assert!(report(Origin::Servers { is_first: true }, Vec::new()).is_confidential());
+    assert!(Polled::PastHealth(None).is_confidential());
 }
 
 fn watched_log(scenario: &mut Scenario) -> Option<LogWatch> {
@@ -107,7 +192,10 @@ fn the_log_of_a_member_is_read_until_escape_returns() {
     scenario.press("2 j");
     let node = scenario.model.selected_node().expect("a member");
     scenario.press("f l");
-    assert_eq!(watched_log(&mut scenario).map(|watch| (watch.node, watch.level)), Some((node.clone(), Level::Debug)));
+    assert_eq!(
+        watched_log(&mut scenario).map(|watch| (watch.agent.node, watch.level)),
+        Some((node.clone(), Level::Debug))
+    );
     assert_eq!(scenario.model.cluster.event_log.level, Level::Info);
     for (node, text) in [(node.as_str(), "its line"), ("other", "late line")] {
         let report = LogReport::Lines(vec![format!("2026-11-21T02:00:00.000Z [WARN]  agent: {text}")]);
@@ -117,18 +205,4 @@ fn the_log_of_a_member_is_read_until_escape_returns() {
     scenario.press("esc");
     assert_eq!(watched_log(&mut scenario), None);
     assert_eq!(scenario.model.selected_node(), Some(node));
-}
-
-#[test]
-fn consent_for_a_log_counts_for_one_node() {
-    let mut scenario = fixture::three();
-    scenario.press("2 j f");
-    let node = watched_log(&mut scenario).expect("a watch").node;
-    let report = LogReport::Link(Link::Failed(vec![("10.0.0.4:8500".into(), ConnectionError::Refused)]));
-    update(&mut scenario.model, Msg::NodeLog { at: t(61_000), node, report });
-    check(&mut scenario, &["10.0.0.4:8500", "with your token, and then by ssh"], &[]);
-    for (keys, consent) in [("D", Consent::TokenAndSsh), ("esc k f", Consent::None)] {
-        scenario.press(keys);
-        assert_eq!(watched_log(&mut scenario).expect("a watch").consent, consent);
-    }
 }

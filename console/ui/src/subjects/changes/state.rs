@@ -1,5 +1,7 @@
 //! The known changes, and how complete they are.
 
+use std::collections::HashSet;
+
 use shared_api::changes::{Change, ChangeKey, ChangeLog, RecentChanges, WINDOW_US};
 use shared_time::WallTime;
 
@@ -43,7 +45,9 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub(crate) fn apply(&mut self, mut report: Report, now: WallTime) {
+    /// Returns the changes that the report has added or repeated.
+    pub(crate) fn apply(&mut self, mut report: Report, now: WallTime) -> impl Iterator<Item = &Change> {
+        let reported: HashSet<ChangeKey> = report.recent.changes.iter().map(Change::key).collect();
         let is_whole = report.origin == Origin::Servers { is_first: true };
         if is_whole {
             self.log = ChangeLog::default();
@@ -73,6 +77,18 @@ impl Changes {
         recent.since = recent.since.max(start);
         recent.dropped_until = recent.dropped_until.max(self.log.dropped_until()).filter(|until| *until > start);
         self.coverage = Some(report);
+        let count = reported.len();
+        self.rows.iter().filter(move |change| reported.contains(&change.key())).take(count)
+    }
+
+    /// The changes whose last repetition was at or before a time.
+    pub(crate) fn until(&self, time: WallTime) -> impl Iterator<Item = &Change> {
+        self.rows.iter().filter(move |change| change.time <= time)
+    }
+
+    /// The time from which the changes are known.
+    pub(crate) fn since(&self) -> Option<WallTime> {
+        Some(self.coverage.as_ref()?.recent.since)
     }
 
     pub(super) fn is_compared(&self) -> bool {

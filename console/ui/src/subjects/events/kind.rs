@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
+use shared_api::changes::Change;
 use shared_cluster::election::{Election, Outcome};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::state::{Entry, EventLog, Kind, level_word};
+use super::state::{Entry, EventLog, Kind, Kinds, level_word};
 use super::view;
 use crate::keymap::KeySet;
 use crate::kind::column::{Column, Heading, SortKey, Value};
@@ -22,6 +23,9 @@ use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::table_state::TableSettings;
 use crate::msg::{Effect, Motion, Screen};
+use crate::subjects::changes::entry as change_entry;
+use crate::subjects::changes::kind::CHANGES;
+use crate::subjects::changes::notes::notes;
 use crate::subjects::elections::kind::election_detail;
 use crate::update::navigation;
 
@@ -32,7 +36,9 @@ const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
 pub static EVENTS: ObjectKind = ObjectKind {
+    watch: |_, watch| watch.lists.push(&CHANGES),
     list: Some(&EVENT_ROWS),
+    up: |model| model.cluster.event_log.leave_changes(),
     detail,
     actions: &[KeySet::EventLog],
     open: Open::With(|model| {
@@ -44,7 +50,7 @@ pub static EVENTS: ObjectKind = ObjectKind {
     }),
     row: |model| {
         let row = shown_log(model).selected()?;
-        Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), row.text.to_string()])
+        Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), text(row).into_owned()])
     },
     verb: Some(ListVerb {
         missing_permission: |model| {
@@ -55,14 +61,25 @@ pub static EVENTS: ObjectKind = ObjectKind {
     }),
     pane: PaneSpec {
         draw: view::draw,
-        // The lines that hold no rows: the filter line, two borders and the header.
-        overhead: |_, _| 4,
+        // The lines that hold no rows: the filter line, two borders, the header and the notes.
+        overhead: |model, _| 4 + notes(model).len() as u16,
+        opened: |model| {
+            model.cluster.event_log.leave_changes();
+        },
         has_filter_line: true,
         is_refreshed_while_hidden: true,
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("events", Screen::Events, || t!("events"))
 };
+
+/// Opens Events with only the changes.
+pub(crate) fn show_changes(model: &mut Model) {
+    navigation::show_screen(model, Screen::Events);
+    let log = &mut model.cluster.event_log;
+    log.kinds = Kinds::Changes;
+    log.invalidate();
+}
 
 /// The rows of a list that shows a log: either the event log, or the live log of one node.
 pub struct LogRows {
@@ -92,9 +109,11 @@ pub(super) const TIME: Column<Entry> =
 pub(super) const LEVEL: Column<Entry> =
     Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into());
 pub(super) const TEXT: Column<Entry> =
-    Column::<Entry>::new("WHAT", &["text", "what", "event"], (48, 48), |_, row| (&*row.text).into()).searched().grows();
+    Column::<Entry>::new("WHAT", &["text", "what", "event"], (48, 48), |_, row| Value::Text(text(row)))
+        .searched()
+        .grows();
 pub(super) const REPETITIONS: Column<Entry> =
-    Column::<Entry>::new("", &["times"], (0, 6), |model, row| match row.times {
+    Column::<Entry>::new("", &["times", "count"], (0, 6), |model, row| match row.times {
         _ if row.followers > 0 && !model.cluster.event_log.shows_folded() => format!("+{}", row.followers).into(),
         0 | 1 => Value::Empty,
         times => format!("{times}x").into(),
@@ -115,7 +134,28 @@ const COLUMNS: &[Column<Entry>] = &[
     LEVEL.optional().rank(2),
     TEXT,
     REPETITIONS,
+    Column::<Entry>::new("AUTHOR", &["author"], (6, 28), |_, row| of_change(row, change_entry::authors)).optional(),
+    Column::<Entry>::new("ACTION", &["action"], (7, 12), |_, row| {
+        of_change(row, |change| Some(change_entry::action_word(change).to_owned()))
+    })
+    .optional(),
+    Column::<Entry>::new("NAME", &["name", "object", "id"], (8, 36), |_, row| {
+        of_change(row, |change| Some(change_entry::label(&change.object)))
+    })
+    .optional(),
 ];
+
+/// The text of an entry, with the author of its change unless the entry is from that author.
+fn text(entry: &Entry) -> Cow<'_, str> {
+    match change_entry::unnamed_author(entry) {
+        Some(author) => t!("{text}, by {author}", text = entry.text, author).into(),
+        None => Cow::Borrowed(&entry.text),
+    }
+}
+
+fn of_change(entry: &Entry, value: fn(&Change) -> Option<String>) -> Value<'_> {
+    entry.change.as_deref().and_then(value).map_or(Value::Empty, Value::from)
+}
 
 /// Log lines with errors and warnings show their level instead of `log`.
 pub fn kind_word(entry: &Entry) -> &'static str {
@@ -264,6 +304,15 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
 
 fn detail(model: &Model) -> Option<Detail> {
     let entry = shown_log(model).selected()?;
+    let followers = shown_log(model).followers(entry).map(|follower| Field::new("", &*follower.text));
+    if let Some(change) = &entry.change {
+        let mut detail = change_entry::detail(model, change);
+        if entry.followers > 0 {
+            detail.begin_section();
+            detail.extend(followers);
+        }
+        return Some(detail);
+    }
     let is_row_of = |election: &&Election| {
         let mark = if election.outcome == Outcome::Won { Mark::Leader } else { Mark::Candidate };
         let distance_us = election.at.micros_since(entry.at).max(entry.at.micros_since(election.until));
@@ -285,7 +334,7 @@ fn detail(model: &Model) -> Option<Detail> {
     }
     detail.begin_section();
     detail.push(Field::new(t!("text"), &*entry.text));
-    detail.extend(shown_log(model).followers(entry).map(|follower| Field::new("", &*follower.text)));
+    detail.extend(followers);
     Some(detail)
 }
 

@@ -1,11 +1,12 @@
 //! Log entries and model changes that event stream, polling and log lines have in common.
 
 use shared_cluster::election::{Election, Outcome, Vote};
+use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
 use shared_cluster::wording::member_text::{self, MemberChangeText};
-use shared_cluster::wording::{election_text, event_text};
+use shared_cluster::wording::{self, check_output, election_text, event_text};
 use shared_events::{
     Body, ElectionRecord, ElectionResult, Level, MemberEvent, MemberState, Pool, ServiceEvent, UserEvent,
 };
@@ -187,6 +188,25 @@ pub(super) fn is_internal(event: &UserEvent) -> bool {
 pub(crate) fn service_event(model: &mut Model, at: WallTime, from: &str, event: &ServiceEvent) {
     let Some((mark, text)) = event_text::service(event) else { return };
     model.cluster.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
+}
+
+/// A change of a check's status. `subject` is its service, or the ID of a node's check.
+pub(crate) struct StatusChange<'a> {
+    pub(crate) subject: &'a str,
+    pub(crate) before: &'a str,
+    pub(crate) status: &'a str,
+    pub(crate) output: &'a str,
+}
+
+/// The entry of a status change. It is the same for all sources, so that the log has each change once.
+pub(crate) fn status_change(at: WallTime, node: &str, change: &StatusChange<'_>) -> NewEntry {
+    let StatusChange { subject, before, status, output } = *change;
+    let health = Health::parse(status);
+    let level = if health <= Health::Warning { Level::Warn } else { Level::Info };
+    let output = output.lines().next().unwrap_or_default();
+    let output = if output.is_empty() { String::new() } else { format!(": {}", check_output::reason(output)) };
+    let text = t!("{subject}: {before} to {status}{output}", subject, before, status, output);
+    NewEntry { at, node: node.to_owned(), kind: Kind::Check, level, mark: wording::health_mark(health), text }
 }
 
 /// Logs an event of a session or a lock.

@@ -2,9 +2,9 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::event_text;
-use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
+use shared_events::{Body, CheckEvent, CheckStatus, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
 
-use super::log_entries;
+use super::log_entries::{self, StatusChange};
 use super::state::{EventLog, Kind, NewEntry};
 use crate::model::Model;
 use crate::model::cluster::PastEvents;
@@ -61,6 +61,11 @@ pub(crate) fn add_to_log(model: &mut Model) {
 }
 
 fn entry(event: Event) -> Option<NewEntry> {
+    if let Body::Check(CheckEvent::StatusChanged { state, from }) = &event.body {
+        let subject = if state.service.is_empty() { &state.check_id } else { &state.service };
+        let change = StatusChange { subject, before: word(*from), status: word(state.status), output: &state.output };
+        return Some(log_entries::status_change(event.time, &event.node, &change));
+    }
     let (mark, text) = event_text::line(&event.body)?;
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
     let (kind, level) = match &event.body {
@@ -81,4 +86,12 @@ fn entry(event: Event) -> Option<NewEntry> {
         }
     };
     Some(NewEntry { at: event.time, node: event.node, kind, level, mark, text })
+}
+
+fn word(status: CheckStatus) -> &'static str {
+    match status {
+        CheckStatus::Passing => "passing",
+        CheckStatus::Warning => "warning",
+        CheckStatus::Critical => "critical",
+    }
 }

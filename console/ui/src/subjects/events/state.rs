@@ -5,6 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shared_api::changes::{self, Action, Change, ChangeKey};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_text::format;
@@ -13,6 +14,7 @@ use shared_time::WallTime;
 use crate::model::list::ListState;
 use crate::model::table_state::TableSettings;
 use crate::msg::Motion;
+use crate::subjects::changes::entry as change_entry;
 
 /// The most entries that the log keeps. The oldest are dropped first.
 pub const ENTRIES_MAX: usize = 50_000;
@@ -23,6 +25,10 @@ const DUPLICATES_WITHIN: usize = 12;
 const REWRITTEN_WITHIN: usize = 1_000;
 /// Good news of one node's services and checks within this time is a burst, and has one row.
 const BURST_US: u64 = 2_000_000;
+/// The changes of one burst that have rows of their own.
+const BURST_CHANGES_SHOWN: u32 = 5;
+/// The most changes of keys that the log keeps, so that a flood of them does not push out other entries.
+const KEY_CHANGES_MAX: usize = 10_000;
 /// Two sources report the same event if the texts are equal and the times this close: one may date an election by its
 /// start, and the other by its end.
 const SAME_EVENT_US: u64 = 60_000_000;
@@ -40,6 +46,8 @@ pub enum Kind {
     Action,
     /// Messages of the console itself, such as connection changes
     Console,
+    /// Changes of the catalog, of keys and of ACLs
+    Change(changes::Kind),
 }
 
 impl Kind {
@@ -54,16 +62,18 @@ impl Kind {
             Self::Log => "log",
             Self::Action => "action",
             Self::Console => "link",
+            Self::Change(kind) => change_entry::kind_word(kind),
         }
     }
 }
 
-/// The kinds of entries that the event log shows: all, or a single one.
+/// The kinds of entries that the event log shows: all, a single one, or the changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kinds {
     #[default]
     All,
     Only(Kind),
+    Changes,
 }
 
 impl Kinds {
@@ -77,7 +87,8 @@ impl Kinds {
             Self::Only(Kind::Lock) => Self::Only(Kind::Agent),
             Self::Only(Kind::Agent) => Self::Only(Kind::Log),
             Self::Only(Kind::Log) => Self::Only(Kind::Action),
-            Self::Only(Kind::Action | Kind::Console) => Self::All,
+            Self::Only(Kind::Action) => Self::Changes,
+            Self::Only(Kind::Console | Kind::Change(_)) | Self::Changes => Self::All,
         }
     }
 
@@ -85,6 +96,7 @@ impl Kinds {
         match self {
             Self::All => "all",
             Self::Only(kind) => kind.word(),
+            Self::Changes => "changes",
         }
     }
 }
@@ -109,6 +121,25 @@ pub struct Entry {
     /// The number of folded entries in the burst that this entry begins.
     pub followers: u32,
     pub times: u32,
+    /// The change that an entry of [`Kind::Change`] stands for.
+    pub change: Option<Arc<Change>>,
+}
+
+/// What the entries of a burst have in common.
+#[derive(PartialEq, Eq, Hash)]
+struct BurstKey {
+    kind: Kind,
+    mark: Mark,
+    /// The node, or the author of a change outside the catalog.
+    node: Arc<str>,
+    action: Option<Action>,
+}
+
+struct Burst {
+    start: WallTime,
+    shown: u32,
+    /// The index of the last entry that is shown. It counts the folded ones.
+    last_shown: usize,
 }
 
 impl Entry {
@@ -117,10 +148,28 @@ impl Entry {
         self.is_folded = true;
     }
 
-    fn is_in_burst_with(&self, other: &Self) -> bool {
+    /// `None` for bad news and other entries that always have a row of their own.
+    fn burst_key(&self) -> Option<BurstKey> {
         let is_good_news = self.kind == Kind::Check && self.level == Level::Info;
-        let is_alike = (self.kind, self.mark, &self.node) == (other.kind, other.mark, &other.node);
-        is_good_news && is_alike && self.at.micros().abs_diff(other.at.micros()) < BURST_US
+        let action = self.change.as_ref().map(|change| change.action);
+        (is_good_news || action.is_some()).then(|| BurstKey {
+            kind: self.kind,
+            mark: self.mark,
+            node: Arc::clone(&self.node),
+            action,
+        })
+    }
+
+    fn is_in_burst_with(&self, other: &Self) -> bool {
+        let is_near = self.at.micros().abs_diff(other.at.micros()) < BURST_US;
+        is_near && self.burst_key().is_some_and(|key| Some(key) == other.burst_key())
+    }
+
+    /// Whether two entries with the same text are reports of one event. Any server may report an election, but the text
+    /// about a check or service does not name its node.
+    fn is_same_event(&self, other: &Self) -> bool {
+        let is_near = self.at.micros().abs_diff(other.at.micros()) < SAME_EVENT_US;
+        is_near && (self.node == other.node || !matches!(self.kind, Kind::Check | Kind::Change(_)))
     }
 }
 
@@ -140,6 +189,7 @@ impl From<NewEntry> for Entry {
             is_folded: false,
             followers: 0,
             times: 1,
+            change: None,
         }
     }
 }
@@ -298,9 +348,10 @@ impl EventLog {
         }
     }
 
-    /// The folded entries of the burst that `first` begins.
+    /// The folded entries of the burst that `first` counts.
     pub fn followers<'a>(&'a self, first: &'a Entry) -> impl Iterator<Item = &'a Entry> {
-        let burst = self.entries.iter().filter(|entry| entry.is_folded && entry.is_in_burst_with(first));
+        let later = self.entries.iter().skip_while(|entry| entry.seq <= first.seq);
+        let burst = later.filter(|entry| entry.is_folded && entry.is_in_burst_with(first));
         burst.take(first.followers as usize)
     }
 
@@ -353,42 +404,114 @@ impl EventLog {
         if self.entries.back().is_none_or(|newest| newest.at <= new.at) {
             return self.push(new);
         }
-        self.place(new.into());
+        self.splice(|_| false, vec![new.into()]);
     }
 
     /// Inserts the entries of another log at their times, except debug lines and those that this log has already.
     pub fn merge(&mut self, other: &Self) {
-        let mut known: HashMap<Arc<str>, Vec<WallTime>> = HashMap::new();
-        for entry in self.entries.iter().filter(|entry| entry.level >= Level::Info) {
-            known.entry(entry.text.clone()).or_default().push(entry.at);
-        }
-        for entry in other.entries.iter().filter(|entry| entry.level >= Level::Info) {
-            let is_near = |at: &WallTime| at.micros().abs_diff(entry.at.micros()) < SAME_EVENT_US;
-            if !known.get(&entry.text).is_some_and(|times| times.iter().any(is_near)) {
-                self.place(entry.clone());
-            }
-        }
+        let known = by_text(self.entries.iter().filter(|entry| entry.level >= Level::Info));
+        let is_new = |entry: &&Entry| entry.level >= Level::Info && !has_same_event(&known, entry);
+        let new = other.entries.iter().filter(is_new).cloned().collect();
+        self.splice(|_| false, new);
     }
 
-    /// Inserts an entry at the position that its time gives it, and renumbers the later entries.
-    fn place(&mut self, mut entry: Entry) {
-        let at = self.entries.len() - self.entries.iter().rev().take_while(|other| other.at > entry.at).count();
-        let seq = self.entries.get(at).map_or(self.next_seq, |later| later.seq);
-        entry.seq = seq;
-        let index = self.shown.partition_point(|shown| *shown < seq);
-        let is_shown = self.admits(&entry);
-        self.entries.range_mut(at..).for_each(|entry| entry.seq += 1);
-        self.shown.range_mut(index..).for_each(|seq| *seq += 1);
-        let sorted = self.sorted.iter_mut().flatten();
-        for known in [&mut self.frozen_at, &mut self.list.selected].into_iter().flatten().chain(sorted) {
-            *known += u64::from(*known >= seq);
+    /// Inserts changes at their times. Each replaces the entries of its earlier repetitions, and an agent's own report
+    /// of the same registration, which lacks the author.
+    pub fn add_changes<'a>(&mut self, changes: impl IntoIterator<Item = &'a Change>) {
+        let mut new: HashMap<ChangeKey, &Change> = changes.into_iter().map(|change| (change.key(), change)).collect();
+        if new.is_empty() {
+            return;
         }
-        self.next_seq += 1;
-        self.entries.insert(at, entry);
-        if is_shown {
-            self.shown.insert(index, seq);
+        for known in self.entries.iter().filter_map(|entry| entry.change.as_ref()) {
+            let key = known.key();
+            if new.get(&key).is_some_and(|change| (change.time, change.count) == (known.time, known.count)) {
+                new.remove(&key);
+            }
         }
-        self.evict();
+        let mut entries: Vec<Entry> = new.values().map(|change| change_entry::of(change)).collect();
+        entries.sort_by(|a, b| change_entry::order(a).cmp(&change_entry::order(b)));
+        let reports = by_text(self.entries.iter().filter(|entry| entry.kind == Kind::Check));
+        for entry in &mut entries {
+            // The Overview keeps the row that it had from the agent's report.
+            entry.is_detail = !has_same_event(&reports, entry);
+        }
+        let added = entries.clone();
+        let added = by_text(added.iter());
+        let of_keys = self.entries.iter().chain(&entries).filter(|it| it.kind == Kind::Change(changes::Kind::Key));
+        let mut excess_keys = of_keys.count().saturating_sub(KEY_CHANGES_MAX);
+        let frozen_at = self.frozen_at;
+        let is_removed = |entry: &Entry| {
+            if frozen_at.is_some_and(|frozen| entry.seq <= frozen) {
+                return false;
+            }
+            let Some(change) = &entry.change else { return entry.kind == Kind::Check && has_same_event(&added, entry) };
+            let is_repeated = new.get(&change.key()).is_some_and(|later| later.first_time <= change.time);
+            let is_excess = excess_keys > 0 && change.object.kind == changes::Kind::Key;
+            excess_keys -= usize::from(is_excess);
+            is_repeated || is_excess
+        };
+        self.splice(is_removed, entries);
+    }
+
+    /// Removes entries, inserts others at the positions that their times give them, and renumbers all. `is_removed`
+    /// sees the oldest entry first.
+    fn splice(&mut self, mut is_removed: impl FnMut(&Entry) -> bool, mut new: Vec<Entry>) {
+        let first = self.entries.front().map_or(self.next_seq, |oldest| oldest.seq);
+        // A verb has printed the entries up to the frozen one, and would never print one that is inserted among them.
+        let printed = self.frozen_at.filter(|_| self.is_unfolded);
+        new.sort_by_key(|entry| entry.at);
+        let mut old = Vec::from(std::mem::take(&mut self.entries));
+        old.retain(|entry| !is_removed(entry));
+        let mut old_seqs = VecDeque::new();
+        loop {
+            let is_later = |entry: &mut Entry| old.last().is_none_or(|it| it.at <= entry.at || Some(it.seq) <= printed);
+            let (entry, old_seq) = match new.pop_if(is_later) {
+                Some(entry) => (entry, None),
+                None if let Some(entry) = old.pop() => {
+                    let seq = entry.seq;
+                    (entry, Some(seq))
+                }
+                None => break,
+            };
+            self.entries.push_front(entry);
+            old_seqs.push_front(old_seq);
+        }
+        (first..).zip(&mut self.entries).for_each(|(seq, entry)| entry.seq = seq);
+        self.next_seq = first + self.entries.len() as u64;
+        let moves: Vec<(u64, u64)> = (first..).zip(old_seqs).filter_map(|(seq, old)| Some((old?, seq))).collect();
+        let moved = |seq: u64| moves.binary_search_by_key(&seq, |(old, _)| *old).ok().map(|at| moves[at].1);
+        for known in [&mut self.frozen_at, &mut self.list.selected].into_iter().flatten() {
+            *known = moved(*known).unwrap_or(*known);
+        }
+        if let Some(sorted) = &mut self.sorted {
+            *sorted = sorted.iter().filter_map(|seq| moved(*seq)).collect();
+        }
+        self.entries.drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
+        self.fold_bursts();
+        self.shown = self.admitted_seqs();
+    }
+
+    /// Finds all bursts anew.
+    fn fold_bursts(&mut self) {
+        let mut bursts: HashMap<BurstKey, Burst> = HashMap::new();
+        for at in 0..self.entries.len() {
+            let entry = &mut self.entries[at];
+            let Some(key) = entry.burst_key() else { continue };
+            (entry.is_folded, entry.followers) = (false, 0);
+            let begun = || Burst { start: entry.at, shown: 0, last_shown: at };
+            let burst = bursts.entry(key).or_insert_with(begun);
+            if entry.at.micros().abs_diff(burst.start.micros()) >= BURST_US {
+                *burst = begun();
+            }
+            let shown_max = if entry.change.is_some() { BURST_CHANGES_SHOWN } else { 1 };
+            if burst.shown < shown_max {
+                burst.shown += 1;
+                burst.last_shown = at;
+            } else {
+                entry.fold();
+                self.entries[burst.last_shown].followers += 1;
+            }
+        }
     }
 
     fn evict(&mut self) {
@@ -407,12 +530,14 @@ impl EventLog {
         let kind = match self.kinds {
             Kinds::All => true,
             Kinds::Only(kind) => kind == entry.kind,
+            Kinds::Changes => entry.change.is_some(),
         };
         kind && (!entry.is_folded || self.shows_folded()) && entry.level >= self.level && self.is_admitted(entry)
     }
 
     pub fn shows_folded(&self) -> bool {
-        self.is_unfolded || self.level < Level::Info || self.settings.filter.is_active()
+        let is_narrowed = self.kinds == Kinds::Changes || self.settings.filter.is_active();
+        self.is_unfolded || self.level < Level::Info || is_narrowed
     }
 
     /// Whether the text filter admits an entry. Entries are filtered when they arrive, so the fields are not taken from
@@ -422,15 +547,20 @@ impl EventLog {
     }
 
     pub fn is_match(&self, entry: &Entry) -> bool {
+        let of_change = |field: &str, test: &dyn Fn(&str) -> bool| {
+            entry.change.as_ref().is_some_and(|change| change_entry::has(change, field, test))
+        };
         self.settings.filter.matches(|field, test| match field {
-            None => test(&entry.text) || test(&entry.node) || test(entry.kind.word()),
-            Some("text") => test(&entry.text),
-            Some("from") => test(&entry.node),
+            None => test(&entry.text) || test(&entry.node) || test(entry.kind.word()) || of_change("author", test),
+            Some("text" | "event") => test(&entry.text),
+            Some("what") => test(&entry.text) || of_change("action", test),
+            Some("from" | "node") => test(&entry.node),
             Some("kind") => test(entry.kind.word()),
             Some("level") => test(level_word(entry.level)),
             Some("time") => test(&format::clock_millis(entry.at, self.utc_offset_s)),
             Some("times") => entry.times > 1 && test(&entry.times.to_string()),
-            Some(_) => false,
+            Some("count") => test(&entry.times.to_string()),
+            Some(field) => of_change(field, test),
         })
     }
 
@@ -439,11 +569,24 @@ impl EventLog {
         self.apply_filters();
     }
 
+    /// Shows all kinds again if only changes are shown. Returns whether they were.
+    pub(crate) fn leave_changes(&mut self) -> bool {
+        let shows_changes = self.kinds == Kinds::Changes;
+        if shows_changes {
+            self.kinds = Kinds::All;
+            self.invalidate();
+        }
+        shows_changes
+    }
+
     /// Applies changed level, kind or text filters.
     pub fn apply_filters(&mut self) {
-        let shown = self.entries.iter().filter(|entry| self.admits(entry)).map(|entry| entry.seq).collect();
-        self.shown = shown;
+        self.shown = self.admitted_seqs();
         self.is_outdated = false;
+    }
+
+    fn admitted_seqs(&self) -> VecDeque<u64> {
+        self.entries.iter().filter(|entry| self.admits(entry)).map(|entry| entry.seq).collect()
     }
 
     /// Follows the newest entry, in order of time.
@@ -506,6 +649,18 @@ impl EventLog {
         }
         list.reconcile(shown.len(), page, |seq| shown.binary_search(seq).ok(), |at| shown.get(at).copied());
     }
+}
+
+type ByText<'a> = HashMap<&'a str, Vec<&'a Entry>>;
+
+fn by_text<'a>(entries: impl Iterator<Item = &'a Entry>) -> ByText<'a> {
+    let mut index = ByText::new();
+    entries.for_each(|entry| index.entry(&entry.text).or_default().push(entry));
+    index
+}
+
+fn has_same_event(index: &ByText<'_>, entry: &Entry) -> bool {
+    index.get(&*entry.text).is_some_and(|alike| alike.iter().any(|other| entry.is_same_event(other)))
 }
 
 /// Level name in filters and titles.

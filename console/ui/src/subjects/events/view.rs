@@ -11,6 +11,7 @@ use super::kind::{EVENTS, kind_word};
 use super::state::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};
 use crate::connection::AgentKind;
 use crate::model::panes::Layout;
+use crate::subjects::changes::notes::notes;
 use crate::subjects::overview::kind::RECENT_EVENTS;
 use crate::subjects::raft::short_names;
 use crate::theme::Part;
@@ -24,7 +25,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let event_log = &model.cluster.event_log;
     filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene, event_log));
-    let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    let area = draw_notes(scene, notes(model), area, buf);
     let focused = scene.focused(&EVENTS);
     let text = theme.part(Part::Text);
     let counts = t!("{count} kept, limit {most}", count = count(event_log.len()), most = count(ENTRIES_MAX));
@@ -34,6 +35,10 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         piece(format!("   {}", t!("level {level}+", level = level_word(event_log.level))), text),
         piece(kinds_words(event_log.kinds), text),
     ];
+    if let Some(since) = model.cluster.private.changes.since().filter(|_| event_log.kinds == Kinds::Changes) {
+        let time = format::clock(since, model.setup.utc_offset_s);
+        title.push(piece(format!(" {}", t!("since {time}", time)), text));
+    }
     title.extend(list::order(scene, &EVENTS));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if event_log.shown() == 0 {
@@ -112,7 +117,7 @@ fn repetitions_width(visible: &[&Entry]) -> u16 {
 pub(super) fn kinds_words(kinds: Kinds) -> String {
     match kinds {
         Kinds::All => String::new(),
-        Kinds::Only(_) => format!("   {}", t!("{kind} only", kind = kinds.word())),
+        Kinds::Only(_) | Kinds::Changes => format!("   {}", t!("{kind} only", kind = kinds.word())),
     }
 }
 

@@ -28,9 +28,17 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// Draws the filter line, and returns the remaining area.
+/// Draws the filter line, and returns the remaining area. Without a filter, the line tells whether the history can undo
+/// the last deletion.
 fn filter(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
-    filter_line::draw(scene, row(area, 0), buf, &KEYS, &[]);
+    let keys = &scene.model.cluster.private.keys;
+    let filter = &keys.table.settings.filter;
+    match keys.undo.as_ref().and_then(|record| record.history_note.as_ref()) {
+        Some((mark, text)) if !filter.open && filter.text.is_empty() => {
+            line(buf, row(area, 0), &[piece(format!(" {text}"), scene.theme.mark(*mark))], scene.ellipsis());
+        }
+        _ => filter_line::draw(scene, row(area, 0), buf, &KEYS, &[]),
+    }
     Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area }
 }
 

@@ -7,9 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use shared_api::health::HealthCheck;
 use shared_cluster::health::Health;
-use shared_cluster::mark::Mark;
-use shared_events::{CheckEvent, CheckState, Level};
-use shared_i18n::t;
+use shared_events::{CheckEvent, CheckState};
 use shared_time::WallTime;
 
 use crate::connection::AgentKind;
@@ -18,7 +16,7 @@ use crate::model::Model;
 use crate::msg::{CatalogWatch, Effect, PollError, Screen, ServerKind, Source};
 use crate::polled::{CheckAges, InstanceEntry};
 use crate::subjects::checks::state::{Check, CheckDefinition, CheckKey};
-use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::events::log_entries::{self, StatusChange};
 use crate::subjects::instances::state::{Instance, InstanceCheck, arrange};
 
 pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
@@ -118,17 +116,9 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
     // Sort the instances again, because they can be ordered by the time of their last change.
     model.cluster.instances.table.invalidate();
     for (check, before) in changed {
-        let (mark, level) = match check.health {
-            Health::Critical => (Mark::Failed, Level::Warn),
-            Health::Warning => (Mark::Warning, Level::Warn),
-            Health::Passing => (Mark::Good, Level::Info),
-            Health::Other => (Mark::Unknown, Level::Info),
-        };
-        let subject = check.subject();
-        let status = &check.status;
-        let output = check.words();
-        let text = t!("{subject}: {before} to {status}{output}", subject, before, status, output);
-        model.cluster.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
+        let change =
+            StatusChange { subject: check.subject(), before: &before, status: &check.status, output: check.cause() };
+        model.cluster.event_log.push(log_entries::status_change(at, &check.node, &change));
     }
 }
 

@@ -83,6 +83,8 @@ pub struct Proposal {
     is_grave: bool,
     pub notes: Vec<(Mark, String)>,
     pub restore: Option<HistoryRestore>,
+    /// For a deletion: whether the history of keys can undo it.
+    pub history_note: Option<(Mark, String)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -125,6 +127,7 @@ impl Proposal {
             is_grave: summary.is_grave(),
             notes,
             restore: None,
+            history_note: None,
             journal,
         }
     }
@@ -163,6 +166,8 @@ pub struct Record {
     pub journal: Journal,
     /// The intent of a plan that has steps left.
     pub interrupted: Option<Intent>,
+    /// See [`Proposal::history_note`].
+    pub history_note: Option<(Mark, String)>,
 }
 
 impl Record {
@@ -180,7 +185,7 @@ impl Record {
         };
         let mut journal = Journal::new(Arc::new(Plan { steps: vec![step] }));
         journal.doubt(1);
-        Self { subject: draft.key.clone(), journal, interrupted: None }
+        Self { subject: draft.key.clone(), journal, ..Self::default() }
     }
 }
 

@@ -46,7 +46,8 @@ fn record(application: &Application, journal: Journal) -> Option<Record> {
         return None;
     }
     let interrupted = (!is_finished).then(|| application.intent.clone());
-    Some(Record { subject: application.subject.clone(), journal, interrupted })
+    let history_note = application.proposal.history_note.clone();
+    Some(Record { subject: application.subject.clone(), journal, interrupted, history_note })
 }
 
 /// Holds back an effect that quits or opens another cluster while a plan is running, and asks the operator first. If

@@ -31,7 +31,7 @@ impl Proposal {
             let keys = names(self.locked.iter().map(String::as_str));
             lines.push((Mark::Failed, t!("Sessions have locked {keys}; undo cannot restore a lock.", keys)));
         }
-        lines.extend(self.notes.iter().cloned());
+        lines.extend(self.notes.iter().chain(&self.history_note).cloned());
         lines
     }
 
