@@ -40,7 +40,7 @@ pub(super) struct StartContext {
     /// The tokens that this agent uses.
     pub tokens: AgentTokens,
     pub session_timers: SessionTimers,
-    /// The cache of rendered replies. HTTP and RPC use the same one, so that they share its limits.
+    /// HTTP, DNS and RPC use the same cache, so that they share its budget.
     pub cache: AgentCache,
     pub audit: Option<Audit>,
     pub logs: Logs,

@@ -1,7 +1,8 @@
 //! Reads with `?cached` or `use_cache`.
 //!
-//! A result that a subscription keeps current is served at once. Otherwise the request is repeated, and its last result stands
-//! in for one that is late or fails. A result counts while its token has the permissions with which it was read.
+//! A result that a subscription keeps current is served at once. Otherwise the request is repeated, and its last
+//! result stands in for one that is late or fails. A result counts while its token has the permissions with which it
+//! was read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +50,7 @@ struct Visit {
     token: Arc<str>,
     /// None if only the remote datacenter of the request knows the token.
     authorizer: Option<Arc<Authorizer>>,
+    /// Whether the token may read everything, such as by `acl.down_policy = "allow"`.
     is_unrestricted: bool,
 }
 
@@ -66,15 +68,19 @@ impl Visit {
 
     /// Whether the token is a reader of the entry, with these permissions.
     fn is_known_to(&self, entry: &Entry) -> bool {
-        let reader = entry.readers.by_token.get(&self.token);
-        reader.is_some_and(|reader| reader.has_permissions(self.authorizer.as_ref(), self.is_unrestricted))
+        entry.readers.by_token.get(&self.token).is_some_and(|reader| reader.has_permissions(self.authorizer.as_ref()))
+    }
+
+    /// Whether the token may see what it has read before. An unrestricted visit may, but must not add to that.
+    fn may_see_last(&self, entry: &Entry) -> bool {
+        if self.is_unrestricted { entry.readers.by_token.contains_key(&self.token) } else { self.is_known_to(entry) }
     }
 
     fn standing(&self, query: &Query, backend: &Backend) -> Standing {
         let visit = |entry: &mut Entry| entry.readers.visit(&self.token, token_ttl(backend));
-        query.inspect(|entry| self.is_known_to(entry).then(|| visit(entry))).flatten().unwrap_or_else(|| {
+        query.inspect(|entry| self.may_see_last(entry).then(|| visit(entry))).flatten().unwrap_or_else(|| {
             query.change(|entry| {
-                if !self.is_known_to(entry) {
+                if !self.may_see_last(entry) {
                     entry.readers.admit(&self.token, self.authorizer.as_ref());
                 }
                 visit(entry)
@@ -216,7 +222,9 @@ impl Query {
         // A lower index counts as a change too, because the index goes back when servers with an older state take over.
         let unchanged = index..=options.min_index;
         let has_changed = |state: &State| state.current().is_some_and(|it| !unchanged.contains(&it.reply.index));
-        if let Some(mut states) = self.subscribe(backend, source, wait)
+        // Without its reader, which may have been evicted, a subscription would not follow the answer.
+        if self.has_reader(&backend.secret())
+            && let Some(mut states) = self.subscribe(backend, source, wait)
             && timeout(wait, states.wait_for(has_changed)).await.map_or(true, |state| state.is_ok())
         {
             return Ok(());

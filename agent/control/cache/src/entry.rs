@@ -40,6 +40,11 @@ impl Entry {
         Weight { all, spare: if self.readers.is_empty() { all } else { rendered } }
     }
 
+    /// Whether the entry has readers, but no result in which anything was found.
+    pub(crate) fn is_miss(&self) -> bool {
+        !self.readers.is_empty() && !self.rows.have_content() && !self.readers.have_content()
+    }
+
     /// Keeps an answer with its index and its server's tag, and returns it with this entry's copies of its rows.
     pub(crate) fn add(&mut self, key: RowKey, index: u64, etag: Option<ETag>, answer: &Answer) -> Answer {
         let answer = self.rows.intern(key, answer);

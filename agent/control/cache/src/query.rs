@@ -93,6 +93,10 @@ impl Query {
         self.entry.as_ref().map(|entry| inspect(&mut entry.lock()))
     }
 
+    pub(crate) fn has_reader(&self, token: &str) -> bool {
+        self.inspect(|entry| entry.readers.by_token.contains_key(token)) == Some(true)
+    }
+
     /// Changes the entry, which is added if need be.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Entry) -> T) -> T {
         let entry = self.cache.table.lock().open(&self.key);

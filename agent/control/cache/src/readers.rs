@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::{Error, ExecutedQuery};
+use agent_backend::{Error, ExecutedQuery, Reply};
 use agent_runtime::clock;
 use shared_acl::Authorizer;
 use shared_time::Moment;
@@ -101,9 +101,8 @@ impl Value {
 }
 
 impl Reader {
-    /// `is_unrestricted`: the token may read everything, such as by `acl.down_policy = "allow"`.
-    pub(crate) fn has_permissions(&self, authorizer: Option<&Arc<Authorizer>>, is_unrestricted: bool) -> bool {
-        is_unrestricted || self.authorizer.as_ref().map(Arc::as_ptr) == authorizer.map(Arc::as_ptr)
+    pub(crate) fn has_permissions(&self, authorizer: Option<&Arc<Authorizer>>) -> bool {
+        self.authorizer.as_ref().map(Arc::as_ptr) == authorizer.map(Arc::as_ptr)
     }
 
     fn rows(&self) -> Option<&Cached<Answer>> {
@@ -128,6 +127,15 @@ impl Readers {
 
     pub(crate) fn weight(&self) -> usize {
         self.bytes + self.subscription_bytes * self.subscriptions.len()
+    }
+
+    /// Whether a result names instances or datacenters. The entry knows that of rows.
+    pub(crate) fn have_content(&self) -> bool {
+        self.by_token.values().filter_map(|reader| reader.last.as_ref()).any(|last| match &last.value {
+            Value::Rows(_) => false,
+            Value::Execution(execution, _) => matches!(&**execution, Execution::Done(it) if !it.instances.is_empty()),
+            Value::Datacenters(_) => true,
+        })
     }
 
     pub(crate) fn answer_ids(&self) -> impl Iterator<Item = u64> {
@@ -166,7 +174,10 @@ impl Readers {
             && last.current_at >= *since
             && token_ttl.is_none_or(|ttl| now.since(last.current_at) < ttl)
         {
-            return Standing::Current(cached.clone());
+            // The result is as current as the server of that subscription.
+            let Reply { known_leader, last_contact_ms, .. } = seen.reply;
+            let reply = Reply { known_leader, last_contact_ms, ..cached.reply.clone() };
+            return Standing::Current(Cached { reply, ..*cached });
         }
         Standing::Unknown(reader.last.clone())
     }

@@ -62,6 +62,11 @@ impl Rows {
         self.rows_bytes + self.answers_bytes
     }
 
+    /// Whether an answer is more than an empty list, which has no row, or an empty map, which is a row of one byte.
+    pub(crate) fn have_content(&self) -> bool {
+        self.known.rows.iter().any(|row| row.bytes.len() > 1)
+    }
+
     /// Keeps an answer, and returns it with this entry's copies of its rows.
     pub(crate) fn intern(&mut self, key: RowKey, answer: &Answer) -> Answer {
         if let Some(same) = self.answers.get(&answer.id) {

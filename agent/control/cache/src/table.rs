@@ -1,7 +1,8 @@
 //! The entries of the cache, and their one budget.
 //!
 //! Beyond the budget, the least recently used entries are *trimmed* to what their readers need in an outage. Only when
-//! all are trimmed is an entry with readers evicted. The table is locked before an entry, never after it.
+//! all are trimmed is an entry with readers evicted: first the *misses*, since a caller needs no permission to make up
+//! names. The table is locked before an entry, never after it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,12 +30,14 @@ pub(crate) struct Table {
     slots: LruCache<Bytes, Slot>,
     /// The entries that have changed since they were last trimmed.
     untrimmed: LruCache<Bytes, ()>,
+    misses: LruCache<Bytes, ()>,
     pub(crate) weight: Weight,
     budget: usize,
     row_key: RowKey,
 }
 
 struct Slot {
+    key: Bytes,
     entry: SharedEntry,
     weight: Weight,
     read_at: Moment,
@@ -45,6 +48,7 @@ impl Table {
         Self {
             slots: LruCache::unbounded(),
             untrimmed: LruCache::unbounded(),
+            misses: LruCache::unbounded(),
             weight: Weight::default(),
             budget,
             row_key,
@@ -56,6 +60,7 @@ impl Table {
         let slot = self.slots.get_mut(key)?;
         slot.read_at = now;
         self.untrimmed.promote(key);
+        self.misses.promote(key);
         Some(Arc::clone(&slot.entry))
     }
 
@@ -65,19 +70,21 @@ impl Table {
             return Arc::clone(&slot.entry);
         }
         let entry = SharedEntry::default();
-        let slot = Slot { entry: Arc::clone(&entry), weight: Weight::default(), read_at: clock::now() };
-        self.slots.put(Bytes::copy_from_slice(key), slot);
+        let key = Bytes::copy_from_slice(key);
+        let slot =
+            Slot { key: key.clone(), entry: Arc::clone(&entry), weight: Weight::default(), read_at: clock::now() };
+        self.slots.put(key, slot);
         entry
     }
 
     /// Counts an entry after a change, and makes room for it.
     pub(crate) fn settle(&mut self, key: &[u8], entry: &SharedEntry) {
-        if !self.slots.peek(key).is_some_and(|slot| Arc::ptr_eq(&slot.entry, entry)) {
+        let Some(slot) = self.slots.peek(key).filter(|slot| Arc::ptr_eq(&slot.entry, entry)) else {
             *entry.lock() = Entry::default();
             return;
-        }
+        };
         if !self.untrimmed.contains(key) {
-            self.untrimmed.put(Bytes::copy_from_slice(key), ());
+            self.untrimmed.put(slot.key.clone(), ());
         }
         // An entry that cannot fit displaces no other.
         let weight = self.weigh(key);
@@ -112,12 +119,21 @@ impl Table {
         while self.exceeds(self.weight) {
             if let Some((key, ())) = self.untrimmed.pop_lru() {
                 metrics::counter!("quorate.cache.replies.evicted").increment(1);
+                if self.slots.peek(&key).is_some_and(|slot| slot.entry.lock().instances.is_some()) {
+                    metrics::counter!("quorate.cache.dns.evicted").increment(1);
+                }
                 self.trim(&key);
-            } else if let Some(key) = self.slots.peek_lru().map(|(key, _)| key.clone()) {
+            } else if let Some(key) = self.next_to_evict() {
                 self.evict(&key);
             }
         }
         metrics::gauge!("quorate.cache.bytes").set(self.weight.all as f64);
+    }
+
+    /// The newest miss is spared, because it may be a query that waits for its first result.
+    fn next_to_evict(&self) -> Option<Bytes> {
+        let miss = self.misses.peek_lru().filter(|_| self.misses.len() > 1).map(|(key, ())| key);
+        miss.or_else(|| self.slots.peek_lru().map(|(key, _)| key)).cloned()
     }
 
     /// Trims an entry, or removes it if it has no reader. Returns the weight that is left.
@@ -141,6 +157,7 @@ impl Table {
 
     fn remove(&mut self, key: &[u8]) {
         self.untrimmed.pop(key);
+        self.misses.pop(key);
         let Some(slot) = self.slots.pop(key) else { return };
         self.weight.all -= slot.weight.all;
         self.weight.spare -= slot.weight.spare;
@@ -150,7 +167,13 @@ impl Table {
 
     fn weigh(&mut self, key: &[u8]) -> Weight {
         let Some(slot) = self.slots.peek_mut(key) else { return Weight::default() };
-        let before = std::mem::replace(&mut slot.weight, slot.entry.lock().weight(key));
+        let entry = slot.entry.lock();
+        if !entry.is_miss() {
+            self.misses.pop(key);
+        } else if !self.misses.contains(key) {
+            self.misses.put(slot.key.clone(), ());
+        }
+        let before = std::mem::replace(&mut slot.weight, entry.weight(key));
         self.weight.all = self.weight.all - before.all + slot.weight.all;
         self.weight.spare = self.weight.spare - before.spare + slot.weight.spare;
         slot.weight

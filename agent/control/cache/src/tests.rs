@@ -17,9 +17,9 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use shared_acl::Authorizer;
 
-use crate::readers::{IDLE_TIME_MAX, Readers, Standing, Value};
+use crate::readers::{IDLE_TIME_MAX, Readers, Standing, State, Value};
 use crate::renderings::RENDERINGS_MAX;
-use crate::{AgentCache, Answer, Cached, Encoded, Instances, Query, Row};
+use crate::{AgentCache, Answer, CacheControl, Cached, Encoded, Execution, Instances, Query, Row};
 
 /// Counts the bytes that each thread has allocated and not freed.
 struct Counting;
@@ -228,6 +228,36 @@ async fn an_answer_above_the_budget_is_served_and_evicts_no_other() {
 }
 
 #[tokio::test]
+async fn a_blocking_query_above_the_budget_waits_at_the_server() {
+    let agent = Agent::start(100_000).await;
+    agent.register(0, 0, 200_000).await;
+    let blocking = ReadOptions { min_index: agent.cached(0, 0).await.reply.index, ..ReadOptions::STALE };
+    let change = async {
+        while agent.server.watches.counts().waiting == 0 {
+            let subscriptions = agent.query(0).inspect(|it| it.readers.is_empty() && it.readers.weight() > 0);
+            assert_ne!(subscriptions, Some(true), "a subscription without a reader follows nothing");
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        agent.register(0, 1, 0).await;
+    };
+    let (query, backend, call) = (agent.query(0), agent.backend(0), call(0));
+    let (changed, ()) = soon(async { tokio::join!(query.cached(&backend, &call, blocking), change) }).await;
+    assert_eq!(changed.unwrap().reply.answer.rows.len(), 2);
+}
+
+#[tokio::test]
+async fn made_up_names_evict_each_other_and_no_answer_with_rows() {
+    let agent = Agent::start(100_000).await;
+    agent.register(0, 0, 0).await;
+    agent.cached(0, 0).await;
+    for service in 1..100 {
+        agent.cached(service, 1).await;
+    }
+    assert_eq!([0, 1, 99].map(|service| agent.has_reader(service)), [true, false, true]);
+    assert!(has_eviction_condition());
+}
+
+#[tokio::test]
 async fn many_filters_of_a_changing_service_take_little_memory() {
     let agent = Agent::start(usize::MAX).await;
     for filter in 100..200 {
@@ -285,6 +315,31 @@ async fn without_a_slot_another_tokens_subscription_confirms_a_result_or_each_re
     assert_eq!(agent.cached(0, 1).await.reply.index, latest.reply.index);
 }
 
+#[tokio::test]
+async fn a_confirmed_result_has_the_leader_contact_of_the_subscription() {
+    let agent = Agent::start(usize::MAX).await;
+    let mut seen = agent.cached(0, 0).await;
+    let _taken = agent.query(0).cache.feeds.clone().try_acquire_many_owned(SUBSCRIPTIONS.max() as u32 - 1).unwrap();
+    agent.cached(0, 1).await;
+    seen.reply.last_contact_ms = 60_000;
+    let token = agent.backend(0).secret();
+    agent.query(0).change(|entry| entry.readers.publish(&token, State::Current(seen, Default::default())));
+    assert_eq!(agent.cached(0, 1).await.reply.last_contact_ms, 60_000);
+}
+
+#[tokio::test]
+async fn an_unrestricted_read_leaves_no_result_for_narrower_permissions() {
+    let agent = Agent::start(usize::MAX).await;
+    let backend = agent.backend(0);
+    let (token, name) = (backend.secret(), ("web", ""));
+    let query = || agent.cache.query_of(&backend, &("PreparedQuery.Execute", name));
+    let other_permissions = Arc::new(Authorizer::unrestricted());
+    query().change(|entry| entry.readers.admit(&token, Some(&other_permissions)));
+    let control = CacheControl { max_age: Duration::MAX, stale_if_error: Duration::MAX };
+    agent.cache.execution(&backend, name, control, Box::pin(async { Ok(Execution::NotFound) })).await.unwrap();
+    assert_eq!(query().inspect(|entry| entry.readers.by_token[&token].last.is_some()), Some(false));
+}
+
 #[test]
 fn a_result_is_only_for_its_token_and_permissions() {
     let [before, after] = [(); 2].map(|()| Arc::new(Authorizer::unrestricted()));
@@ -294,11 +349,7 @@ fn a_result_is_only_for_its_token_and_permissions() {
     readers.admit(&"two".into(), Some(&before));
     readers.put("one", Some(Value::Datacenters([].into())), clock::now());
     assert_eq!([has_result(&mut readers, "one"), has_result(&mut readers, "two")], [true, false]);
-    let cases = [(&before, false), (&after, true), (&after, false)];
-    assert_eq!(
-        cases.map(|(now, is_free)| readers.by_token["one"].has_permissions(Some(now), is_free)),
-        [true, true, false]
-    );
+    assert_eq!([&before, &after].map(|now| readers.by_token["one"].has_permissions(Some(now))), [true, false]);
     readers.admit(&"one".into(), Some(&after));
     assert!(!has_result(&mut readers, "one"));
 }

@@ -153,7 +153,7 @@ impl Feed {
                 next_view_at = clock::now() + VIEW_PAUSE;
             }
             // Blocking queries that no view answers go to the servers themselves.
-            if query.inspect(|entry| entry.readers.by_token.contains_key(token)) != Some(true) {
+            if !query.has_reader(token) {
                 self.publish(State::Down(None));
                 return sleep(VIEW_PAUSE).await;
             }
