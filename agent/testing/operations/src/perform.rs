@@ -124,8 +124,9 @@ pub(crate) struct Run {
     pub out_of_reach: BTreeSet<String>,
     /// Since the last recovery, a server has started while no other one of its datacenter ran.
     pub has_started_cold: bool,
-    /// The hosts that were out of reach when a server started, since the last recovery.
-    pub missed_at_start: BTreeSet<String>,
+    /// The hosts whose nodes a leader may remove, since the last recovery: those that were out of reach when a server
+    /// started, and those that returned from a leave while a server's disk was full.
+    pub removable: BTreeSet<String>,
     /// The time from which the clients of a datacenter may follow empty servers, since the last recovery.
     pub followed_from: BTreeMap<&'static str, Duration>,
     /// A `restore` had no snapshot.
@@ -153,7 +154,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         is_disturbed: false,
         out_of_reach: BTreeSet::new(),
         has_started_cold: false,
-        missed_at_start: BTreeSet::new(),
+        removable: BTreeSet::new(),
         followed_from: BTreeMap::new(),
         has_skipped_restore: false,
         saved: None,
@@ -267,9 +268,14 @@ impl Run {
         let runs = |server: &String| self.site.is_running(server) && !self.site.machine(server).is_stopping;
         self.has_started_cold |= is_server(host) && !servers.iter().any(runs);
         let is_new_process = !self.site.is_running(host) || self.site.machine(host).is_stopping;
+        // The deregistration of a client's leave may be in the log, and apply once the disks take writes again.
+        let stores_writes = servers.iter().all(|server| !self.site.machines[server].disk().is_full);
+        if !stores_writes && self.site.has_stopped(host) && self.site.has_begun_leave(host) {
+            self.removable.insert(host.to_owned());
+        }
         self.site.start(host);
         if is_server(host) {
-            self.missed_at_start.extend(self.out_of_reach.iter().filter(|_| is_new_process).cloned());
+            self.removable.extend(self.out_of_reach.iter().filter(|_| is_new_process).cloned());
             self.note_empty_servers(datacenter_of(host));
         } else {
             self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);
@@ -505,8 +511,9 @@ impl Run {
     }
 
     fn save(&mut self, host: &str) {
-        // Like Consul's, the command would wait for a frozen agent for ever.
-        let Some(keys) = self.keys(host, "stale") else { return };
+        // Like Consul's, the command would wait for ever for a frozen agent, or for a disk that hangs.
+        let hangs = self.site.machine(host).disk().hangs;
+        let Some(keys) = self.keys(host, "stale").filter(|_| !hangs) else { return };
         if datacenter_of(host) == PRIMARY && self.site.command(host, &format!("snapshot save -stale {SNAPSHOT}")) {
             self.saved = Some(keys);
         }

@@ -190,7 +190,7 @@ impl Run {
         self.judge_responses()?;
         self.out_of_reach.clear();
         self.has_started_cold = false;
-        self.missed_at_start.clear();
+        self.removable.clear();
         Ok(())
     }
 
@@ -391,8 +391,7 @@ impl Run {
         // As in Consul, a new leader removes the nodes that it has not seen alive since its start.
         let is_out_of_reach = |client: &str| self.site.form.has("firewall") || self.out_of_reach.contains(client);
         let is_excused = |seen: &Seen| {
-            self.missed_at_start.contains(&seen.client)
-                || (self.has_started_cold && is_out_of_reach(seen.client.as_str()))
+            self.removable.contains(&seen.client) || (self.has_started_cold && is_out_of_reach(seen.client.as_str()))
         };
         history.unlisted.retain(|seen| !is_excused(seen));
         self.forfeits.iter().try_for_each(|(datacenter, forfeits)| judge::responses(&history, datacenter, forfeits))

@@ -10,7 +10,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
-use agent_simulator::set_name;
+use agent_simulator::{Disk, set_name};
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use rustix::process::Signal;
@@ -62,6 +62,14 @@ pub(crate) struct Machine {
     pub had_disk_fault: bool,
     /// The length of the log at the last start.
     log_start: usize,
+}
+
+impl Machine {
+    pub(crate) fn disk(&self) -> Disk {
+        let mut current = Disk::default();
+        self.host.machine().change_disk(|disk| current = disk.clone());
+        current
+    }
 }
 
 pub(crate) struct Site {
