@@ -137,7 +137,7 @@ impl Bystanders {
         if place == SERVICE {
             // Wait for the forecast. For the last instance of a service, it moves the focus to the first button, where
             // the other dialogs have it.
-            console.wait_for_text("to confirm");
+            console.wait_until_gone("reading what this affects");
         }
         console.press(BACK_TAB);
         console.press(&LEFT.repeat(":8500".len()));
@@ -209,7 +209,8 @@ fn check_every_command(place: &str) {
         }
         let console = cluster.screen(&[]);
         select(&console, place);
-        let argument = if matches!(command.run, Run::Ask(_)) { SERVICE } else { "" };
+        let takes_name = matches!(command.run, Run::Ask(question) if !question.usage().is_empty());
+        let argument = if takes_name { SERVICE } else { "" };
         run(&console, format!("{} {argument}", command.name).trim_end());
         sleep(TYPING_PAUSE);
         if console.contents().contains(QUESTION) {
