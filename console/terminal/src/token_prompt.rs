@@ -80,6 +80,8 @@ impl Line {
         match (key.code, has_control) {
             // Ignore what follows the end of the line, such as further pasted lines.
             _ if self.is_complete => {}
+            // Escape arrives as Alt if the next key comes with it.
+            _ if key.modifiers - KeyModifiers::SHIFT == KeyModifiers::ALT => self.press(KeyCode::Esc.into()),
             (KeyCode::Enter, _) | (KeyCode::Char('j'), true) => self.is_complete = true,
             (KeyCode::Esc, _) | (KeyCode::Char('c'), true) => (self.is_complete, self.is_cancelled) = (true, true),
             (KeyCode::Char('u'), true) => self.text.clear(),
@@ -100,6 +102,14 @@ impl Line {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escape_together_with_the_next_key_cancels() {
+        let mut line = Line::default();
+        line.press(KeyCode::Char('a').into());
+        line.press(KeyEvent::new(KeyCode::Char('q'), KeyModifiers::ALT));
+        assert!(line.is_complete && line.token().is_none());
+    }
 
     #[track_caller]
     fn check(typed: &str, expected: Option<&str>) {

@@ -48,10 +48,11 @@ impl Decoder {
         if bytes.len() > 1 && begins_reply(&[&flushed[..], bytes].concat()) {
             self.pending.extend(flushed);
         }
+        let old_length = self.pending.len();
         self.pending.extend_from_slice(bytes);
         let mut inputs = Vec::new();
         let mut start = 0;
-        while let Some((parsed, length)) = self.parse_from(start) {
+        while let Some((parsed, length)) = self.parse_from(start, old_length) {
             start += length;
             match parsed {
                 Parsed::Input(input) => inputs.push(input),
@@ -89,13 +90,15 @@ impl Decoder {
         }
     }
 
-    fn parse_from(&mut self, start: usize) -> Option<(Parsed, usize)> {
+    /// The first `old_length` bytes are not searched for the end of a paste again.
+    fn parse_from(&mut self, start: usize, old_length: usize) -> Option<(Parsed, usize)> {
         let bytes = &self.pending[start..];
         if !self.is_pasting {
             return parse(bytes);
         }
         let paste = |text| Parsed::Input(Input::Event(Event::Paste(String::from_utf8_lossy(text).into_owned())));
-        if let Some(end) = bytes.windows(PASTE_END.len()).position(|window| window == PASTE_END) {
+        let searched = old_length.saturating_sub(start + PASTE_END.len());
+        if let Some(end) = (searched..bytes.len()).find(|at| bytes[*at..].starts_with(PASTE_END)) {
             self.is_pasting = false;
             return Some((paste(&bytes[..end]), end + PASTE_END.len()));
         }

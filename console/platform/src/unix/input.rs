@@ -10,11 +10,11 @@ use crossterm::terminal::{Clear, ClearType};
 use crossterm::{execute, queue};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use shared_time::WallTime;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::decoder::{Decoder, Input};
-use crate::{Replies, clock};
+use crate::Replies;
 
 /// How long the replies are due. Meanwhile a single `ESC` may be the start of one on a stalled link, so it waits for
 /// the next byte. Most terminals reply at once, and some never do.
@@ -30,9 +30,10 @@ const READ_BYTES_MAX: usize = 4_096;
 pub struct TerminalInput {
     decoder: Decoder,
     replies: Replies,
-    asks_background: bool,
-    asks_star: bool,
-    due_until: WallTime,
+    awaits_background: bool,
+    awaits_position: bool,
+    /// `None` if no reply is due.
+    due_until: Option<Instant>,
     /// Completes when the terminal has input.
     readable: Option<oneshot::Receiver<()>>,
 }
@@ -44,9 +45,9 @@ impl TerminalInput {
         if !asks_background && !asks_star {
             return Ok(());
         }
-        self.asks_background = asks_background;
-        self.asks_star = asks_star;
-        self.due_until = clock::after(REPLY_TIME);
+        self.awaits_background = asks_background;
+        self.awaits_position = true;
+        self.due_until = Some(Instant::now() + REPLY_TIME);
         let background = if asks_background { "\x1b]11;?\x1b\\" } else { "" };
         let star = if asks_star { "★" } else { "" };
         let mut out = io::stdout();
@@ -91,9 +92,11 @@ impl TerminalInput {
         const READS_MAX: usize = 1_024;
         for _ in 0..READS_MAX {
             if !self.has_more() || self.read_ready().is_err() {
-                return;
+                break;
             }
         }
+        // An `ESC` that still waits for its next byte was typed earlier too.
+        self.decoder.flush();
     }
 
     /// Leaves the input to another program until the next read. On Unix, nothing reads between two calls.
@@ -101,7 +104,11 @@ impl TerminalInput {
 
     /// How long a single `ESC` still waits for its next byte. `None` if there is none.
     fn escape_wait(&self) -> Option<Duration> {
-        self.decoder.is_ambiguous().then(|| Duration::from_micros(self.due_until.micros_since(clock::now())))
+        self.decoder.is_ambiguous().then(|| self.reply_time_left())
+    }
+
+    fn reply_time_left(&self) -> Duration {
+        self.due_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
     fn read_ready(&mut self) -> io::Result<Vec<Event>> {
@@ -122,7 +129,7 @@ impl TerminalInput {
     fn decode(&mut self, bytes: &[u8]) -> Vec<Event> {
         let mut events = Vec::new();
         // An `ESC` that has waited for a reply is a key of its own, and not the Alt of the next one.
-        if self.due_until > clock::now() && !self.decoder.may_continue_with(bytes[0]) {
+        if !self.reply_time_left().is_zero() && !self.decoder.may_continue_with(bytes[0]) {
             events.extend(self.decoder.flush());
         }
         for input in self.decoder.feed(bytes) {
@@ -130,13 +137,16 @@ impl TerminalInput {
                 Input::Event(event) => events.push(event),
                 Input::Background { is_light } => {
                     self.replies.is_light = Some(is_light);
-                    self.asks_background = false;
+                    self.awaits_background = false;
+                    self.due_until = self.due_until.filter(|_| self.awaits_position);
+                }
+                Input::Cursor { column } if self.awaits_position => {
+                    self.replies.is_star_wide = column > 2;
+                    self.awaits_position = false;
+                    self.due_until = self.awaits_background.then(|| Instant::now() + BACKGROUND_TIME);
                 }
                 // Only the first position counts, since F3 with a modifier looks like one.
-                Input::Cursor { column } => {
-                    self.replies.is_star_wide |= std::mem::take(&mut self.asks_star) && column > 2;
-                    self.due_until = clock::after(if self.asks_background { BACKGROUND_TIME } else { Duration::ZERO });
-                }
+                Input::Cursor { .. } => {}
             }
         }
         events
@@ -158,4 +168,26 @@ fn wait_for_input(limit: Option<Duration>) -> bool {
     let stdin = io::stdin();
     let limit = limit.and_then(|limit| Timespec::try_from(limit).ok());
     poll(&mut [PollFd::new(&stdin, PollFlags::IN)], limit.as_ref()).is_ok_and(|count| count > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escape_does_not_wait_once_both_replies_have_arrived() {
+        let background = "\x1b]11;rgb:0/0/0\x07";
+        let position = "\x1b[1;2R";
+        for replies in [[background, position], [position, background]] {
+            let due_until = Some(Instant::now() + REPLY_TIME);
+            let mut input =
+                TerminalInput { awaits_background: true, awaits_position: true, due_until, ..TerminalInput::default() };
+            input.decode(replies[0].as_bytes());
+            assert!(input.due_until.is_some(), "{replies:?}");
+            input.decode(replies[1].as_bytes());
+            input.decode(b"\x1b[1;5R\x1b");
+            assert_eq!(input.escape_wait(), Some(Duration::ZERO), "{replies:?}");
+            assert_eq!(input.replies(), Replies { is_star_wide: false, is_light: Some(false) });
+        }
+    }
 }
