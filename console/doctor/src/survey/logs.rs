@@ -7,6 +7,7 @@ use console_client::{monitor, past_events};
 use console_platform::clock;
 use shared_api::self_test::LogLine;
 use shared_client::Error;
+use shared_cluster::dependents::ANONYMOUS;
 use shared_diagnosis::LogEntry;
 use shared_events::{Body, Event, Level, LogEvent};
 use shared_i18n::t;
@@ -25,14 +26,15 @@ impl Surveyed {
     pub(crate) fn group_lines(&mut self) {
         for agent in &mut self.survey.agents {
             let lines = self.lines.remove(&agent.node).unwrap_or_default();
+            let is_refusal = |line: &str| self.own.is_refusal(&agent.node, line);
             let own_refusals: BTreeSet<&str> =
-                lines.iter().filter(|line| self.own.is_refusal(&line.text)).map(|line| error_of(&line.text)).collect();
+                lines.iter().filter(|line| is_refusal(&line.text)).map(|line| error_of(&line.text)).collect();
             for line in &lines {
                 let text = line.text.replace("\\\"", "\"");
                 // A client also logs the call behind a refused request. That of a program keeps its own line.
                 let is_call = text.contains("RPC failed to server") && own_refusals.contains(error_of(&line.text));
                 let has_own_error = self.own.errors.iter().any(|error| text.contains(error));
-                let is_own = is_call || has_own_error || self.own.is_refusal(&text);
+                let is_own = is_call || has_own_error || is_refusal(&text);
                 agent.log.read(line, line.level >= Level::Info && !is_own);
             }
             if agent.log.dropped > 0 {
@@ -49,7 +51,7 @@ impl Surveyed {
 
 impl OwnRequests {
     /// Whether a line is the refusal of a request of the survey, or of the polls that observe the cluster meanwhile.
-    fn is_refusal(&self, line: &str) -> bool {
+    fn is_refusal(&self, node: &str, line: &str) -> bool {
         let Some((_, url)) = line.split_once("Request error: method=GET url=") else { return false };
         let path = url.trim_start_matches('"').split([' ', '?', '"']).next().unwrap_or_default();
         let is_polled = monitor::is_own_request(line);
@@ -59,8 +61,12 @@ impl OwnRequests {
             // Consul: later versions also log that ACLs are off, or that a request has no token.
             None if path.starts_with("/v1/acl/") => was_requested,
             // The other targets include the repeated lookups of programs, which may have no token.
-            None => is_polled && line.contains(DENIED),
+            None => is_polled && line.contains(DENIED) && !self.has_token_at(node),
         }
+    }
+
+    fn has_token_at(&self, node: &str) -> bool {
+        self.token_receivers.contains(node) && !["", ANONYMOUS].contains(&self.accessor_id.as_str())
     }
 }
 
@@ -77,6 +83,9 @@ pub(crate) fn prepend(older: Vec<LogEntry>, lines: &mut Vec<LogEntry>) {
 /// Reads an agent's log, oldest line first. The warnings of its self-test reach further back than its buffer of all
 /// levels.
 pub(super) async fn read(contact: &Contact<'_>) -> Option<Vec<LogEntry>> {
+    if !contact.api.is_anonymous {
+        contact.api.run.own.borrow_mut().token_receivers.insert(contact.api.node.clone());
+    }
     let asked = clock::now();
     let (lines, self_test) = tokio::join!(read_all_levels(contact), contact.self_test());
     let dated = |line: &LogLine| {
@@ -229,6 +238,18 @@ mod tests {
             surveyed.group_lines();
             let log = format!("{:?}", surveyed.survey.agents[0].log);
             assert_eq!(log.contains("rpc error"), is_reported, "{path} {error}");
+        }
+    }
+
+    #[test]
+    fn a_program_without_a_token_is_not_taken_for_polls_that_have_one() {
+        for error in [DENIED.to_owned(), format!("{DENIED}: anonymous token lacks permission 'agent:read'")] {
+            let line = format!("agent.http: Request error: method=GET url=/v1/agent/metrics error={error:?}");
+            for (accessor_id, node, is_own) in [("a1", "a", false), ("a1", "b", true), ("", "a", true)] {
+                let token_receivers = ["a".to_owned()].into();
+                let own = OwnRequests { accessor_id: accessor_id.into(), token_receivers, ..OwnRequests::default() };
+                assert_eq!(own.is_refusal(node, &line), is_own, "{accessor_id} {node} {error}");
+            }
         }
     }
 

@@ -104,6 +104,8 @@ struct OwnRequests {
     errors: BTreeSet<String>,
     /// The accessor of the token in use, if it could be read.
     accessor_id: String,
+    /// The agents that got that token, of those whose logs were read.
+    token_receivers: BTreeSet<String>,
 }
 
 /// The state that all requests of a survey share.
