@@ -20,15 +20,13 @@ use console_ui::msg::Source;
 use serde::Deserialize;
 use shared_client::Settings;
 use shared_cluster::mark::Mark;
-use shared_files::input::read_file;
+use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::memory;
 use shared_text::encoding;
 use toml::Spanned;
 
 use crate::options::with_port;
 use crate::user_commands::CommandEntry;
-
-/// The size limit of the file. Its parser takes up to five hundred times as much memory.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The default configuration with its explanations, which `console config` prints.
 pub const DEFAULTS: &str = include_str!("defaults.toml");
@@ -174,8 +172,10 @@ impl Configuration {
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let is_optional = path.is_none() && !place.is_symlink();
-        let text = match read_file(&place, FILE_BYTES_MAX) {
-            Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
+        let text = match read_file(&place, SETTINGS_BYTES_MAX) {
+            Ok(bytes) => memory::require_for_tree(&bytes)
+                .map_err(FileError::Read)
+                .and_then(|()| encoding::decode(bytes).map_err(FileError::Encoding)),
             Err(error) if error.kind() == ErrorKind::NotFound && is_optional => return Ok(Self::default()),
             Err(_) if is_optional && is_in_foreign_home(&place) => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),

@@ -85,6 +85,7 @@ pub(crate) fn json_file(value: &Value) -> Bytes {
 }
 
 pub(crate) fn parse_text(bytes: &[u8]) -> Result<String, FileError> {
+    shared_files::memory::require_for_tree(bytes)?;
     Ok(shared_text::encoding::decode(bytes.to_vec())?)
 }
 

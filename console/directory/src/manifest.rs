@@ -75,6 +75,7 @@ impl Manifest {
     }
 
     fn parse(bytes: Vec<u8>) -> Result<Self, FileError> {
+        shared_files::memory::require_for_tree(&bytes)?;
         let text = shared_text::encoding::decode(bytes)?;
         let Version { format } = serde_json::from_str(&text)?;
         if format > FORMAT {

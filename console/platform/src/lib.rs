@@ -1,9 +1,8 @@
-//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input,
-//! the editor and the limit of memory.
+//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input
+//! and the editor.
 
 pub mod clock;
 pub mod executor;
-pub mod memory;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]

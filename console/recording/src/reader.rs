@@ -416,7 +416,7 @@ fn read_header(path: &Path) -> Result<Header, OpenError> {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Err(OpenError::NotARecording),
         Err(error) => return Err(error.into()),
     };
-    shared_text::encoding::check_values(&line).map_err(|_| OpenError::NotARecording)?;
+    shared_files::memory::require_for_tree(&line).map_err(|_| OpenError::NotARecording)?;
     let value: serde_json::Value = match serde_json::from_slice(&line) {
         Ok(value) => value,
         Err(_) if lines.is_last_incomplete && line.starts_with(br#"{"recording""#) => return Err(OpenError::Truncated),

@@ -283,3 +283,16 @@ fn an_export_that_cannot_fit_into_memory_is_refused() {
     console.wait_for_text("MiB of memory, and this process may use");
     assert_eq!(console.wait_for_exit(), 1);
 }
+
+#[test]
+fn a_configuration_is_refused_only_if_it_cannot_fit_into_memory() {
+    let long_text = format!("[contexts.a]\naddresses = [\"a:1\"]\ntls_server_name = \"{}\"", "a.".repeat(2_100_000));
+    let many_tables = format!("{}a = 1\n", "a.".repeat(50)).repeat(40_000);
+    for (text, expected) in [(long_text, "refused the connection"), (many_tables, "MiB of memory, and this process")] {
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::write(directory.path().join("c.toml"), text).expect("written");
+        let arguments = ["status", "--config", "c.toml", "--addr", "127.0.0.1:1"];
+        let launch = Launch { arguments: &arguments, environment: &[], star_width: 1, directory: directory.path() };
+        launch.run_in_shell(r#"ulimit -v 2000000; exec "$@""#).wait_for_text(expected);
+    }
+}

@@ -88,7 +88,7 @@ fn text(data: Vec<u8>) -> Result<String, Error> {
     match data.as_slice() {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => Ok(encoding::decode_unlimited(data)?),
+        _ => Ok(encoding::decode(data)?),
     }
 }
 

@@ -1,10 +1,8 @@
 //! Decodes text files that people write with their editors and shells.
 
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The most values of a document. A parser's tree takes some hundred bytes for each, and the text may spend two.
-const VALUES_MAX: usize = 2_000_000;
 
-/// Why a file is not accepted as text. The message is written to follow the name of the file.
+/// Why a file is not UTF-8. The message is written to follow the name of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The file is in this wide encoding: `UTF-16` or `UTF-32`.
@@ -14,8 +12,6 @@ pub enum Error {
     InvalidByte { byte: u8, line: usize },
     #[error("it is not a text file")]
     Binary,
-    #[error("it has more than {VALUES_MAX} values: check that it is the right file, or split it")]
-    TooManyValues,
 }
 
 /// Removes the invisible byte-order mark of UTF-8 that some editors write.
@@ -25,20 +21,8 @@ pub fn strip_mark(bytes: &mut Vec<u8>) {
     }
 }
 
-/// Decodes a document that is parsed as a whole, and [limits](check_values) its values.
-pub fn decode(bytes: Vec<u8>) -> Result<String, Error> {
-    check_values(&bytes)?;
-    decode_unlimited(bytes)
-}
-
-/// Refuses a document in JSON, HCL or TOML whose tree could exhaust the memory. It counts the signs that begin values.
-pub fn check_values(bytes: &[u8]) -> Result<(), Error> {
-    let mut signs = bytes.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{' | b'=' | b'.'));
-    if signs.nth(VALUES_MAX).is_some() { Err(Error::TooManyValues) } else { Ok(()) }
-}
-
 /// Decodes UTF-8 with or without a byte-order mark.
-pub fn decode_unlimited(mut bytes: Vec<u8>) -> Result<String, Error> {
+pub fn decode(mut bytes: Vec<u8>) -> Result<String, Error> {
     strip_mark(&mut bytes);
     let wide = match bytes.as_slice() {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Some("UTF-32"),
@@ -80,14 +64,6 @@ mod tests {
         check("a = \"é\"\r\n".as_bytes(), Ok("a = \"é\"\r\n"));
         check(b"# a\rb = 1\r", Ok("# a\nb = 1\n"));
         check(b"", Ok(""));
-    }
-
-    #[test]
-    fn a_document_with_too_many_values_is_refused() {
-        for value in ["0,", "[", "{", "a=1\n", "a."] {
-            assert!(decode(value.repeat(VALUES_MAX).into()).is_ok(), "{value}");
-            assert_eq!(decode(value.repeat(VALUES_MAX + 1).into()).err(), Some(Error::TooManyValues), "{value}");
-        }
     }
 
     #[test]

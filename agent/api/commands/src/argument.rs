@@ -20,7 +20,9 @@ pub(super) enum LoadError {
 /// Loads an argument that is text, without a byte-order mark. `context` begins the text of a failure.
 pub(super) fn load_text(argument: &str, context: &str) -> Result<String, super::Output> {
     let failed = |error: &dyn std::fmt::Display| super::Output::failure(format!("{context}: {error}"));
-    shared_text::encoding::decode(load(argument).map_err(|error| failed(&error))?).map_err(|error| failed(&error))
+    let bytes = load(argument).map_err(|error| failed(&error))?;
+    shared_files::memory::require_for_tree(&bytes).map_err(|error| failed(&error))?;
+    shared_text::encoding::decode(bytes).map_err(|error| failed(&error))
 }
 
 /// Reads the data of an argument: `@FILE`, `-` for standard input, or the text itself.

@@ -5,6 +5,7 @@
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
+use shared_files::memory;
 use shared_go::os;
 use shared_text::encoding;
 
@@ -151,6 +152,8 @@ enum ReadError {
     TooLarge { size: u64 },
     #[error("file has more than {FILE_BYTES_MAX} bytes")]
     PipeTooLong,
+    #[error(transparent)]
+    Memory(std::io::Error),
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
@@ -164,6 +167,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
     if read.map_err(ReadError::Io)? as u64 > FILE_BYTES_MAX {
         return Err(ReadError::PipeTooLong);
     }
+    memory::require_for_tree(&bytes).map_err(ReadError::Memory)?;
     Ok(bytes)
 }
 

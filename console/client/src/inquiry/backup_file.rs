@@ -7,16 +7,16 @@ use std::path::Path;
 
 use agent_state_file::{Record, StateError, StateReader};
 use color_eyre::eyre::{Result, WrapErr, eyre};
-use console_platform::memory;
 use console_ui::subjects::keys::backup::contents::{Backup, Entry};
 use shared_api::acl::Link;
+use shared_files::memory;
 use shared_snapshot::{Error, Metadata};
 use shared_text::format;
 
 /// The size limit of a backup's state, which is the largest that Quorate servers restore. Its keys are held in memory.
 const STATE_BYTES_MAX: u64 = 4 << 30;
-/// The memory that the screen takes for a record, apart from the value of a key. About 550 were measured.
-const RECORD_MEMORY_BYTES: usize = 800;
+/// The memory that the screen takes for a row, apart from the value of a key, as measured.
+const ROW_MEMORY_BYTES: usize = 550;
 
 pub fn read(path: &Path) -> Result<Backup> {
     verify_and_read(path).wrap_err_with(|| format!("open the backup {}", path.display()))
@@ -55,6 +55,16 @@ fn explain(error: Error) -> color_eyre::Report {
     eyre!("{verdict} ({})", format::clean(&error.to_string()))
 }
 
+/// The memory that a record takes once it is read. Checks, sessions and the like are not shown.
+fn kept_bytes(record: &Record) -> usize {
+    match record {
+        Record::Key(pair) => ROW_MEMORY_BYTES + pair.value.len(),
+        Record::Registration(node) if node.service.is_some() => ROW_MEMORY_BYTES,
+        Record::AclToken(_) => ROW_MEMORY_BYTES,
+        _ => 0,
+    }
+}
+
 /// The inner error is a lack of memory.
 fn read_state(input: &mut dyn Read) -> Result<io::Result<Backup>, StateError> {
     let mut reader = StateReader::new(input)?;
@@ -63,8 +73,7 @@ fn read_state(input: &mut dyn Read) -> Result<io::Result<Backup>, StateError> {
     let mut names = HashMap::new();
     let mut memory_bytes = 0;
     while let Some(record) = reader.next_record()? {
-        let value_bytes = if let Record::Key(pair) = &record { pair.value.len() } else { 0 };
-        memory_bytes += (RECORD_MEMORY_BYTES + value_bytes) as u64;
+        memory_bytes += kept_bytes(&record) as u64;
         if memory_bytes > memory::limit_bytes() {
             // The rest is only counted, for the error.
             continue;

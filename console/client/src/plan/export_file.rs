@@ -5,17 +5,17 @@ use std::path::Path;
 
 use console_plan::Wanted;
 use console_plan::object::{Content, Name};
-use console_platform::memory;
-use shared_files::input;
+use shared_files::{input, memory};
 use shared_i18n::t;
 use shared_kv_export::{BYTES_MAX, Entry, Error, Export};
 use shared_text::encoding;
 
 use crate::jobs::JobError;
 
-/// The memory that a plan takes for each key, and for each byte of the keys' files. Both were measured.
+/// The memory that a plan takes for each key, apart from its value, as measured.
 const KEY_MEMORY_BYTES: u64 = 1_000;
-const MEMORY_PER_BYTE: u64 = 4;
+/// The memory that reading takes for each byte of the file, as measured.
+const MEMORY_PER_BYTE: u64 = 3;
 
 /// Why the file is refused. No message quotes the file, which may contain secrets. Entries are counted from 1.
 #[derive(Debug, thiserror::Error)]
@@ -51,22 +51,22 @@ impl From<Error> for FormatError {
 pub fn read(path: &Path) -> Result<Wanted, JobError> {
     let shown = path.display().to_string();
     let read = || {
-        require_memory(0, path.metadata()?.len().min(BYTES_MAX))?;
+        require_memory(0, path.metadata()?.len().min(BYTES_MAX) * MEMORY_PER_BYTE)?;
         input::read_file(path, BYTES_MAX)
     };
     let data = read().map_err(|cause| JobError::File { path: shown.clone(), cause })?;
     parse(data).map_err(|error| JobError::Refused(format!("{shown}: {error}")))
 }
 
-/// Fails if this process lacks the memory for a plan of this many keys, whose files have this many bytes.
+/// Fails if this process lacks the memory for a plan of this many keys, and for this many bytes besides.
 pub fn require_memory(keys: usize, bytes: u64) -> io::Result<()> {
-    memory::require(keys as u64 * KEY_MEMORY_BYTES + bytes * MEMORY_PER_BYTE)
+    memory::require(keys as u64 * KEY_MEMORY_BYTES + bytes)
 }
 
 fn parse(data: Vec<u8>) -> Result<Wanted, FormatError> {
     let bytes = data.len() as u64;
     let export = Export::parse(data)?;
-    require_memory(export.count(), bytes)?;
+    require_memory(export.count(), bytes * MEMORY_PER_BYTE)?;
     (1..).zip(export.entries()).map(|(number, entry)| wanted(number, entry?)).collect()
 }
 

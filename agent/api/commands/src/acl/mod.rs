@@ -134,7 +134,7 @@ fn translate_rules(call: &Call) -> Result<Output, Output> {
             return Err(Output::failure(format!("Error! Too many arguments: expected 1 got {}", more.len())));
         }
     };
-    shared_text::encoding::check_values(&rules).map_err(|error| Output::failure(format!("Error! {error}")))?;
+    shared_files::memory::require_for_tree(&rules).map_err(|error| Output::failure(format!("Error! {error}")))?;
     let translated = translate(&String::from_utf8_lossy(&rules));
     let failed = |error| Output::failure(format!("Error translating rules: Failed to parse rules: {error}"));
     Ok(Output::success(translated.map_err(failed)? + "\n"))
