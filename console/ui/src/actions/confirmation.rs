@@ -1,8 +1,10 @@
 //! The two forms of confirmation: one key, or typed words. An action only states its [`Stakes`]. The stakes and the
 //! action's forecast decide which form the dialog asks for.
 
+use shared_api::catalog::Node;
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::operation::{self, LOSE_QUORUM, OperationKind, Target};
+use shared_cluster::server::ServerRow;
 use shared_events::Pool;
 
 use super::forecast::Forecast;
@@ -69,7 +71,7 @@ impl Stakes {
     fn words(&self, model: &Model) -> String {
         let names: Vec<&str> = match self.among {
             None => return self.name.clone(),
-            Some(Among::Nodes) => model.cluster.members.lan().map(|member| member.state.name.as_str()).collect(),
+            Some(Among::Nodes) => node_names(model),
             Some(Among::Services) => model.cluster.services.names().collect(),
         };
         distinct_part::of(&self.name, &names).to_owned()
@@ -95,4 +97,12 @@ impl Stakes {
             operation::Confirmation::Enter | operation::Confirmation::Yes => Self::of_node(name),
         }
     }
+}
+
+/// The names of the members, and of the servers and catalog nodes, which need not be members.
+fn node_names(model: &Model) -> Vec<&str> {
+    let members = model.cluster.members.lan().map(|member| member.state.name.as_str());
+    let servers = model.cluster.servers.iter().map(ServerRow::name);
+    let in_catalog = model.cluster.resources.rows::<Node>().iter().map(|node| node.node.as_str());
+    members.chain(servers).chain(in_catalog).collect()
 }

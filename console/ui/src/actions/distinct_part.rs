@@ -4,18 +4,20 @@
 const SHORT_MAX: usize = 8;
 /// Fewer characters could be typed by accident.
 const PART_MIN: usize = 3;
+/// Longer parts are not tried, since anybody who can register a service chooses the length of its name.
+const PART_MAX: usize = 24;
 
 /// The shortest part of `name` that tells it from the other `names`. It ends with a word, and preferably consists of
-/// whole words.
+/// whole words. If `names` lacks `name`, it may lack similar ones too, so the whole name is returned.
 pub(super) fn of<'a>(name: &'a str, names: &[&str]) -> &'a str {
-    if name.chars().count() <= SHORT_MAX {
+    if name.chars().count() <= SHORT_MAX || !names.contains(&name) {
         return name;
     }
-    let starts = || name.char_indices().filter(|(_, c)| c.is_alphanumeric());
-    let ends = starts().map(|(at, c)| at + c.len_utf8()).filter(|end| ends_word(name, *end));
+    let is_in_word = |(_, c): &(usize, char)| c.is_alphanumeric();
+    let ends = name.char_indices().filter(is_in_word).map(|(at, c)| at + c.len_utf8());
     let mut parts: Vec<(bool, usize, usize, &str)> = Vec::new();
-    for end in ends {
-        for (start, _) in starts().take_while(|(start, _)| *start < end) {
+    for end in ends.filter(|end| ends_word(name, *end)) {
+        for (start, _) in name[..end].char_indices().rev().take(PART_MAX).filter(is_in_word) {
             let part = &name[start..end];
             let length = part.chars().count();
             let is_short_run = length <= SHORT_MAX && !name[..start].ends_with(char::is_alphanumeric);
@@ -55,5 +57,16 @@ mod tests {
         ] {
             assert_eq!(of(name, &[name, other]), expected, "{name} beside {other}");
         }
+    }
+
+    #[test]
+    fn a_name_of_another_list_is_typed_whole() {
+        assert_eq!(of("rds-orders-primary", &["srv-1"]), "rds-orders-primary");
+    }
+
+    #[test]
+    fn a_name_of_many_words_has_a_short_part() {
+        let name = "ab-".repeat(10_000) + "end";
+        assert_eq!(of(&name, &[&name, "ab-ab"]), "end");
     }
 }
