@@ -121,10 +121,15 @@ impl NodeAgent {
     }
 }
 
-/// The node's agent among those that the console is connected to, preferably one without a proxy.
+/// The node's agent among those that the console is connected to, preferably one without a proxy. These may be of
+/// several datacenters, whose nodes may have the same names.
 pub(crate) fn connected<'a>(model: &'a Model, node: &str) -> Option<&'a Agent> {
+    let is_in_datacenter = |agent: &&Agent| {
+        let datacenter = agent.identity.as_ref().map(|identity| &identity.datacenter);
+        model.cluster.datacenter.as_ref().is_none_or(|wanted| datacenter == Some(wanted))
+    };
     let own = model.cluster.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
-    own.min_by_key(|agent| agent.route != Route::Direct)
+    own.filter(is_in_datacenter).min_by_key(|agent| agent.route != Route::Direct)
 }
 
 /// The node's IP address in the member list.
@@ -145,10 +150,10 @@ fn through_agent_in_use(model: &Model, in_use: &Agent, node: &str, purpose: Purp
         Route::Balancer(nodes) => model.cluster.agent_node() == node || nodes.iter().any(is_like),
         Route::Direct | Route::Proxy => false,
     };
-    // Clients have no RPC port, so no agent relays to them.
-    let is_relayed = in_use.kind == Some(AgentKind::Quorate) && is_server(model, node);
+    // Clients have no RPC port, so no agent relays to them. Only a balancer leads to one that is named.
+    let takes_name = in_use.kind == Some(AgentKind::Quorate) && (is_server(model, node) || is_behind);
     match purpose {
-        Purpose::Read if is_relayed => Some(address::with_node(&in_use.address, node)),
+        Purpose::Read if takes_name => Some(address::with_node(&in_use.address, node)),
         Purpose::Read | Purpose::Change => is_behind.then(|| in_use.address.clone()),
     }
 }

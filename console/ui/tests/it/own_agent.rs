@@ -1,13 +1,17 @@
 //! The ways to a node's own agent, the consent that opens them, and the address field that appears when none works.
 
 use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
-use console_ui::connection::{ConnectionError, Route};
+use console_ui::actions::Confirmation;
+use console_ui::connection::{ConnectionError, Identity, Route};
+use console_ui::model::agent::Agent;
 use console_ui::model::consent::{Answer, Store};
 use console_ui::model::discovery::Discover;
 use console_ui::msg::{Action, DialogKey, Effect, Msg};
 use console_ui::node_agent::{NodeAgent, WayError};
+use console_ui::subjects::catalog::nodes::CATALOG_NODES;
 use console_ui::subjects::events::node_log::{Link, LogReport};
 use console_ui::update::{refresh_derived, update};
+use serde_json::json;
 
 const CLIENT: &str = "2 j j j";
 const DIRECT: &str = "172.20.20.31:8500";
@@ -59,6 +63,19 @@ fn the_ways_follow_the_address_of_the_agent_in_use() {
             let expected: Vec<_> = expected.iter().map(|way| (*way, consent == Some(true))).collect();
             assert_eq!(ways(sought(&scenario.press(&format!("{CLIENT} {key}")))), expected, "{address} {key}");
         }
+    }
+}
+
+#[test]
+fn a_connected_agent_of_another_datacenter_is_not_the_nodes_own() {
+    for (datacenter, first_way, is_sent) in [("dc1", "given:8500", true), ("dc2", DIRECT, false)] {
+        let mut scenario = fixture::three();
+        let identity = Identity { node: "db-1".into(), datacenter: datacenter.into(), ..Identity::default() };
+        let given = Agent { address: "given:8500".into(), identity: Some(identity), ..Agent::default() };
+        scenario.model.cluster.agents.push(given);
+        scenario.press(&format!("{CLIENT} L"));
+        assert_eq!(scenario.model.form().expect("a dialog").node_agents()[0].ways[0].address, first_way);
+        assert_eq!(matches!(&scenario.press("y")[..], [Effect::Send { .. }]), is_sent, "{datacenter}");
     }
 }
 
@@ -192,6 +209,15 @@ fn a_comparison_asks_the_same_question() {
 }
 
 #[test]
+fn a_client_behind_a_balancer_is_compared_at_an_address_of_its_own() {
+    let mut scenario = fixture::three();
+    scenario.model.cluster.agents[0].route = Route::Balancer(["srv-1".into(), "db-1".into()].into());
+    let target = sought(&scenario.press(&format!("{CLIENT} v"))).clone();
+    scenario.send(Msg::Reached { at: t(60_200), result: Ok(target.ways[0].address.clone()), target });
+    assert_eq!(scenario.model.cluster.agents.last().expect("an agent").address, "172.20.20.10:8500#db-1");
+}
+
+#[test]
 fn a_long_name_is_confirmed_by_its_distinct_part_or_whole() {
     const NODE: &str = "nomad-client-i-0f3a9c27d41be8a65";
     let is_sent = |typed: Option<&str>| {
@@ -208,4 +234,18 @@ fn a_long_name_is_confirmed_by_its_distinct_part_or_whole() {
     assert!(is_sent(None));
     assert!(is_sent(Some(NODE)));
     assert!(!is_sent(Some(&NODE[..NODE.len() - 1])));
+}
+
+#[test]
+fn the_part_of_an_external_node_differs_from_the_other_nodes_of_the_catalog() {
+    let mut scenario = fixture::shop();
+    scenario.impact = Some(fixture::shop_impact("nomad-client-i-0f3a9c27d41be8a65"));
+    scenario.type_text(":catalog-nodes");
+    scenario.press("enter");
+    let nodes = json!([{"Node": "rds-ledger-primary"}, {"Node": "rds-users-primary"}]);
+    scenario.polled(62_000, fixture::listed(&CATALOG_NODES, &nodes));
+    scenario.press("P");
+    scenario.screen(80, 24);
+    let form = scenario.model.form().expect("a dialog");
+    assert_eq!((form.subject(), &form.confirmation), ("rds-ledger-primary", &Confirmation::Words("ledger".into())));
 }
