@@ -1,5 +1,6 @@
 //! The commands for a row that users add in `console.toml`, and where each is offered.
 
+use shared_api::changes::Change;
 use shared_i18n::t;
 
 use super::commands::{Argument, Command, Run};
@@ -8,6 +9,7 @@ use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::model::place::Overlay;
 use crate::msg::Action;
+use crate::subjects::changes::kind::{self as changes, CHANGES};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserCommand {
@@ -29,7 +31,12 @@ pub struct UserCommand {
 
 impl UserCommand {
     fn is_for_focus(&self, model: &Model) -> bool {
-        self.kinds.contains(&model.focused().original())
+        self.kinds.contains(&model.focused().original()) || self.selected_change(model).is_some()
+    }
+
+    /// The selected change, if the command is for changes. Their rows are in the list of events.
+    pub(crate) fn selected_change<'a>(&self, model: &'a Model) -> Option<&'a Change> {
+        changes::selected(model).filter(|_| self.kinds.contains(&&CHANGES))
     }
 
     /// Why the command cannot run now, as the rest of a sentence that begins with its name.
@@ -56,10 +63,11 @@ pub(crate) fn offered(model: &Model) -> impl Iterator<Item = (Action, &UserComma
     all(model).filter(|(_, command)| command.refusal(model).is_none())
 }
 
-/// The command that has this key on the focused list, even if it is refused now.
+/// The command that has this key on the focused list, even if it is refused now. On a change, a command for changes
+/// comes before one for all events.
 pub(super) fn with_key(model: &Model, key: &str) -> Option<Action> {
-    let found = all(model).find(|(_, command)| command.key.as_deref() == Some(key) && command.is_for_focus(model));
-    found.map(|(action, _)| action)
+    let found = all(model).filter(|(_, command)| command.key.as_deref() == Some(key) && command.is_for_focus(model));
+    found.min_by_key(|(_, command)| command.selected_change(model).is_none()).map(|(action, _)| action)
 }
 
 /// Whether the operator sees the selected row. A key runs a user's command only then.

@@ -168,6 +168,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         (model.cluster.metrics, model.cluster.resources) = Default::default();
         model.cluster.raft = Default::default();
         model.cluster.private.changes = Default::default();
+        model.cluster.has_past_health = false;
         model.cluster.private.keys.forget_undo();
         model.cluster.last_seqs.clear();
         model.cluster.discovery = Default::default();

@@ -19,6 +19,7 @@ use crate::kind::column::Value;
 use crate::model::Model;
 use crate::model::place::StatusMessage;
 use crate::msg::Effect;
+use crate::subjects::changes;
 use crate::subjects::events::log_entries;
 
 /// The beginning of each variable's name.
@@ -51,7 +52,7 @@ pub(super) fn start(model: &mut Model, at: usize) -> Vec<Effect> {
         let text = t!("{name} was not run: Consul's tools would misread the address {address}", name, address);
         return dialog::reject(model, text);
     }
-    let Some(mut variables) = variables(model) else {
+    let Some(mut variables) = variables(model, &command) else {
         return dialog::reject(model, t!("{name} needs a selected row", name));
     };
     for variable in named_in(&command.script) {
@@ -77,19 +78,24 @@ pub fn ended(model: &mut Model, name: &str, result: Result<i32, impl Error>) {
 }
 
 /// Every column of the selected row, hidden ones too, and the place of the row.
-fn variables(model: &Model) -> Option<BTreeMap<String, String>> {
+fn variables(model: &Model, command: &UserCommand) -> Option<BTreeMap<String, String>> {
     let kind = model.focused();
-    let list = kind.list?;
-    let row = list.position(model).1.filter(|row| *row < list.len(model))?;
+    let cells = if let Some(change) = command.selected_change(model) {
+        changes::kind::cells(model, change)
+    } else {
+        let list = kind.list?;
+        let row = list.position(model).1.filter(|row| *row < list.len(model))?;
+        list.headings().into_iter().enumerate().map(|(at, heading)| (heading, list.value(model, row, at))).collect()
+    };
     let mut variables = BTreeMap::new();
     // If two columns give the same variable name, the first value counts.
     let mut set = |name: &str, value: &str| {
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
         variables.entry(name).or_insert_with(|| value.to_owned());
     };
-    for (column, heading) in list.headings().into_iter().enumerate() {
+    for (heading, value) in cells {
         let Some(name) = heading.names.first() else { continue };
-        match list.value(model, row, column) {
+        match value {
             Value::Unknown | Value::AgeOver(_) | Value::Inapplicable => {}
             Value::Address(host, 0) => set(name, host),
             Value::Address(host, port) => {

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use console_fixture::{self as fixture, Scenario, t};
-use console_ui::connection::AgentId;
-use console_ui::msg::{Msg, Screen};
+use console_ui::connection::{AgentId, Identity};
+use console_ui::keymap::user_commands::UserCommand;
+use console_ui::msg::{Effect, Msg, Screen};
 use console_ui::polled::Polled;
+use console_ui::subjects::changes::kind::CHANGES;
 use console_ui::subjects::changes::state::{Origin, Report, Subject};
+use console_ui::subjects::events::kind::EVENTS;
 use console_ui::subjects::events::node_log::{LogReport, LogWatch};
 use console_ui::update::{navigation, update};
 use shared_api::changes::{Action, Change, HealthChange, HealthChanges, Kind, Object, RecentChanges};
@@ -79,6 +82,18 @@ fn a_change_links_to_its_object_unless_that_is_deleted() {
 }
 
 #[test]
+fn a_users_command_for_changes_gets_the_columns_of_a_change() {
+    let mut scenario = with_changes();
+    let command = |kind| UserCommand { kinds: vec![kind], key: Some("x".into()), ..UserCommand::default() };
+    scenario.model.setup.preferences.commands = vec![command(&EVENTS), command(&CHANGES)];
+    scenario.screen(80, 24);
+    let effects = scenario.press("x");
+    let [Effect::RunCommand(invocation)] = &effects[..] else { panic!("{effects:?}") };
+    let values = ["ID", "WHAT", "AUTHOR"].map(|name| invocation.variables[name].as_str());
+    assert_eq!(values, ["app/busy", "written", "deploy bot"]);
+}
+
+#[test]
 fn compared_changes_are_counted() {
     let mut scenario = fixture::three();
     scenario.press("5 H");
@@ -138,6 +153,18 @@ fn a_live_change_of_health_is_not_repeated_by_the_history_and_hides_none_of_anot
     let changes = ["srv-2", "srv-3"].map(|node| health(node, 61_900, "passing", "critical")).to_vec();
     receive(&mut scenario, 62_100, Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes })));
     assert_eq!(rows_with(&scenario, "shop: "), 2);
+}
+
+#[test]
+fn another_datacenter_has_its_own_past() {
+    let mut scenario = fixture::three();
+    for (datacenter, node) in [("dc1", "srv-2"), ("dc2", "far-1")] {
+        let identity = Identity { node: node.into(), datacenter: datacenter.into(), ..Identity::default() };
+        receive(&mut scenario, 61_000, Polled::Identity(identity));
+        let changes = vec![health(node, -35_000, "passing", "critical")];
+        receive(&mut scenario, 61_000, Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes })));
+    }
+    assert_eq!(rows_with(&scenario, "shop: passing to critical"), 2);
 }
 
 #[test]

@@ -5,12 +5,13 @@ use shared_i18n::t;
 
 use super::entry::{action_word, authors, kind_word, label};
 use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
+use crate::kind::column::{Column, Heading, Value};
 use crate::kind::lists::Rows;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
+use crate::subjects::events::kind::EVENTS;
 
 pub static CHANGES: ObjectKind = ObjectKind {
     sources: &[Source::List(&CHANGES)],
@@ -31,6 +32,16 @@ pub static CHANGES: ObjectKind = ObjectKind {
     }),
     ..ObjectKind::new("changes", Screen::Changes, || t!("Changes"))
 };
+
+/// The change on the selected row of Events, if that has the focus.
+pub(crate) fn selected(model: &Model) -> Option<&Change> {
+    model.cluster.event_log.selected().filter(|_| model.focused() == &EVENTS)?.change.as_deref()
+}
+
+/// The cells of a change in the table of changes.
+pub(crate) fn cells<'a>(model: &'a Model, change: &'a Change) -> Vec<(&'static Heading, Value<'a>)> {
+    ChangeRows::COLUMNS.iter().map(|column| (&column.heading, (column.value)(model, change))).collect()
+}
 
 struct ChangeRows;
 
