@@ -30,6 +30,8 @@ pub(super) struct Decoder {
     pending: Vec<u8>,
     /// The bytes that [`Self::flush`] has taken for a key, if they were the last ones.
     flushed: Vec<u8>,
+    /// The first pending byte is the second `ESC` of a pair, and so not the Alt of the next key.
+    is_second_escape: bool,
     is_pasting: bool,
 }
 
@@ -73,6 +75,7 @@ impl Decoder {
     pub(super) fn flush(&mut self) -> Option<Event> {
         let key = self.ambiguous_key()?;
         self.flushed = std::mem::take(&mut self.pending);
+        self.is_second_escape = false;
         Some(Event::Key(key))
     }
 
@@ -94,7 +97,14 @@ impl Decoder {
     fn parse_from(&mut self, start: usize, old_length: usize) -> Option<(Parsed, usize)> {
         let bytes = &self.pending[start..];
         if !self.is_pasting {
-            return parse(bytes);
+            let parsed = match bytes {
+                [ESCAPE, next, ..] if self.is_second_escape && !b"[]O".contains(next) => {
+                    (key(Some(KeyCode::Esc.into())), 1)
+                }
+                _ => parse(bytes)?,
+            };
+            self.is_second_escape = bytes.starts_with(&[ESCAPE, ESCAPE]);
+            return Some(parsed);
         }
         let paste = |text| Parsed::Input(Input::Event(Event::Paste(String::from_utf8_lossy(text).into_owned())));
         let searched = old_length.saturating_sub(start + PASTE_END.len());
@@ -306,6 +316,7 @@ mod tests {
         let with_control = [Char('c'), Right, Delete, Char('u')].map(|code| pressed(code, KeyModifiers::CONTROL));
         check("\x03\x1b[1;5C\x1b[3;5~\x1b[117;5u", &with_control);
         check(b"\xff\xe4a", &[plain(Char('a'))]);
+        check("\x1b\x1b2\x1b\x1b\\\x1b\x1b[A", &[Esc, Esc, Char('2'), Esc, Esc, Char('\\'), Esc, Up].map(plain));
     }
 
     #[test]
