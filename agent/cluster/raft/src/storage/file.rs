@@ -122,8 +122,10 @@ impl Disk for RealDisk {
         let path = self.dir.join(name);
         let file = fs::File::open(&path);
         fs::remove_file(path)?;
+        // On a full disk the space must be free before the next snapshot is tried, or the log takes it again.
+        let may_wait = |bytes| bytes > FREED_IN_PLACE_BYTES_MAX && self.free_bytes().is_none_or(|free| free > bytes);
         if let Ok(file) = file
-            && file.metadata().is_ok_and(|metadata| metadata.len() > FREED_IN_PLACE_BYTES_MAX)
+            && file.metadata().is_ok_and(|metadata| may_wait(metadata.len()))
         {
             // If no thread can be started, the file is closed on this one.
             let _ = agent_runtime::scope::spawn_thread("free-file", move || drop(file));
