@@ -81,7 +81,7 @@ mod tests {
             store(file.clone(), context.map(str::to_owned), &[Settings::default().at(address)])
         };
         let prod = at(Some("prod"), "https://me:secret@a:8501");
-        let answer = |is_given| Answer { trust_members: Some(is_given), ssh: None };
+        let answer = |is_given| Answer { trust_members: Some(is_given), ..Answer::default() };
         for (datacenter, is_given) in [("fra", false), ("sin", false), ("fra", true)] {
             save(&prod, datacenter.to_owned(), answer(is_given)).expect("it is saved");
         }

@@ -1,6 +1,6 @@
 //! The operator's consent to send the token to the members of a cluster, and to log in to them by ssh.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,10 @@ pub struct Answer {
     pub trust_members: Option<bool>,
     /// The last `ssh://` address that the operator has typed, and that has worked.
     pub ssh: Option<String>,
+    /// The node IDs of the servers at the time of the answer. It counts only while one of them is a member, since the
+    /// same address, such as a port of `ssh -L`, may lead to another cluster next time.
+    #[serde(default)]
+    pub servers: BTreeSet<String>,
 }
 
 /// The file that remembers the answers, and the cluster's entry in it.
@@ -49,11 +53,23 @@ impl Model {
     /// The answer for the datacenter in use, which is saved after this change.
     pub(crate) fn change_answer(&mut self) -> &mut Answer {
         let datacenter = self.cluster.datacenter.clone().unwrap_or_default();
+        let servers = self.server_ids().map(str::to_owned).collect();
+        let answer = Answer { servers, ..self.answer().cloned().unwrap_or_default() };
         self.consents.unsaved = Some(datacenter.clone());
-        self.consents.answers.entry(datacenter).or_default()
+        let entry = self.consents.answers.entry(datacenter).or_default();
+        *entry = answer;
+        entry
     }
 
     fn answer(&self) -> Option<&Answer> {
-        self.consents.answers.get(self.cluster.datacenter.as_deref().unwrap_or_default())
+        let answer = self.consents.answers.get(self.cluster.datacenter.as_deref().unwrap_or_default())?;
+        // ACLs may hide all servers.
+        let sees_no_servers = answer.servers.is_empty() && self.server_ids().next().is_none();
+        let is_same_cluster = sees_no_servers || self.server_ids().any(|id| answer.servers.contains(id));
+        is_same_cluster.then_some(answer)
+    }
+
+    fn server_ids(&self) -> impl Iterator<Item = &str> {
+        self.cluster.members.lan().filter(|member| member.is_server()).filter_map(|member| member.id())
     }
 }

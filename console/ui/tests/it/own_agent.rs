@@ -92,7 +92,7 @@ fn consent_is_asked_once_for_each_datacenter() {
     assert_eq!(update(&mut scenario.model, Msg::Burst(accept)), []);
 
     assert_eq!(ways(sought(&scenario.press("C-t"))), [(DIRECT, true), (SSH, true)]);
-    assert_eq!(saved(&mut scenario), Some(Answer { trust_members: Some(true), ssh: None }));
+    assert_eq!(saved(&mut scenario).map(|answer| (answer.trust_members, answer.ssh)), Some((Some(true), None)));
     scenario.reach(61_100, |_| Ok(SSH.into()));
     assert_shows(&mut scenario, &["answers at ssh://172.20.20.31", "agent leave -http-addr=ssh://172.20.20.31"]);
     assert_hides(&mut scenario, &[FIELD, QUESTION]);
@@ -123,6 +123,23 @@ fn after_a_refusal_one_address_can_be_accepted() {
     assert_shows(&mut scenario, &[FIELD, "ctrl-t sends it to 172.20.20.31:8500"]);
     assert_eq!(ways(sought(&scenario.press("C-t"))), [(DIRECT, true)]);
     assert_eq!(scenario.model.consent(), Some(false));
+}
+
+#[test]
+fn a_remembered_answer_counts_only_while_one_of_its_servers_is_a_member() {
+    let mut scenario = remembering();
+    scenario.press(&format!("{CLIENT} L"));
+    fail(&mut scenario, &WayError::Withheld);
+    scenario.press("C-t");
+    let answer = saved(&mut scenario).expect("an answer");
+    assert_eq!(answer.servers.len(), 3);
+    let known = answer.servers.first().expect("a server").as_str();
+    for (servers, expected) in [(&[known, "gone"][..], Some(true)), (&["other"], None), (&[], None)] {
+        let mut later = remembering();
+        let servers = servers.iter().map(|id| (*id).to_owned()).collect();
+        later.model.consents.answers.insert("dc1".to_owned(), Answer { servers, ..answer.clone() });
+        assert_eq!(later.model.consent(), expected);
+    }
 }
 
 #[test]
