@@ -30,7 +30,7 @@ pub(super) struct Decoder {
     pending: Vec<u8>,
     /// The bytes that [`Self::flush`] has taken for a key, if they were the last ones.
     flushed: Vec<u8>,
-    /// The first pending byte is the second `ESC` of a pair, and so not the Alt of the next key.
+    /// The first pending byte is the second `ESC` of a pair. A pair is one key, unless this byte begins a sequence.
     is_second_escape: bool,
     is_pasting: bool,
 }
@@ -75,8 +75,8 @@ impl Decoder {
     pub(super) fn flush(&mut self) -> Option<Event> {
         let key = self.ambiguous_key()?;
         self.flushed = std::mem::take(&mut self.pending);
-        self.is_second_escape = false;
-        Some(Event::Key(key))
+        let is_second_escape = std::mem::take(&mut self.is_second_escape) && key.code == KeyCode::Esc;
+        (!is_second_escape).then_some(Event::Key(key))
     }
 
     /// Whether the last bytes may begin a reply together with `next`.
@@ -98,12 +98,10 @@ impl Decoder {
         let bytes = &self.pending[start..];
         if !self.is_pasting {
             let parsed = match bytes {
-                [ESCAPE, next, ..] if self.is_second_escape && !b"[]O".contains(next) => {
-                    (key(Some(KeyCode::Esc.into())), 1)
-                }
+                [ESCAPE, next, ..] if self.is_second_escape && !b"[]O".contains(next) => (Parsed::Ignored, 1),
                 _ => parse(bytes)?,
             };
-            self.is_second_escape = bytes.starts_with(&[ESCAPE, ESCAPE]);
+            self.is_second_escape = !self.is_second_escape && bytes.starts_with(&[ESCAPE, ESCAPE]);
             return Some(parsed);
         }
         let paste = |text| Parsed::Input(Input::Event(Event::Paste(String::from_utf8_lossy(text).into_owned())));
@@ -316,7 +314,6 @@ mod tests {
         let with_control = [Char('c'), Right, Delete, Char('u')].map(|code| pressed(code, KeyModifiers::CONTROL));
         check("\x03\x1b[1;5C\x1b[3;5~\x1b[117;5u", &with_control);
         check(b"\xff\xe4a", &[plain(Char('a'))]);
-        check("\x1b\x1b2\x1b\x1b\\\x1b\x1b[A", &[Esc, Esc, Char('2'), Esc, Esc, Char('\\'), Esc, Up].map(plain));
     }
 
     #[test]
@@ -349,6 +346,15 @@ mod tests {
                 assert_eq!(decoder.feed(rest), Decoder::default().feed(reply.as_bytes()), "{}", start.escape_ascii());
             }
         }
+    }
+
+    #[test]
+    fn a_pair_of_escapes_is_one_key() {
+        check("\x1b\x1b2\x1b\x1b\x1b\x1b\\\x1b\x1b[A", &[Esc, Char('2'), Esc, Esc, Char('\\'), Esc, Up].map(plain));
+        let mut decoder = Decoder::default();
+        assert_eq!(decoder.feed(b"\x1b\x1b"), [plain(Esc)]);
+        assert_eq!(decoder.flush(), None);
+        assert_eq!(decoder.feed(b"2"), [plain(Char('2'))]);
     }
 
     #[test]
