@@ -1,6 +1,5 @@
 //! Starts the RPC server, for the agents of Quorate and of HashiCorp, and the gRPC ports.
 
-
 use agent_audit::Audit;
 use agent_backend::Backend;
 use agent_config::Config;
