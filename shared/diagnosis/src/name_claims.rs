@@ -14,7 +14,7 @@ pub(super) fn claimant(condition: &Condition) -> Option<SocketAddr> {
     addresses.split(' ').nth(2)?.parse().ok()
 }
 
-/// Whether the condition is a name conflict that has ended: the claimant is a live member, under this name or another.
+/// Whether the condition is a resolved name conflict: the claimant is a live member, under this name or another.
 pub fn is_settled<'a>(condition: &Condition, mut members: impl Iterator<Item = &'a MemberState>) -> bool {
     let Some(claimant) = claimant(condition) else { return false };
     members.any(|it| is_up(it.status) && it.port == claimant.port() && it.address.parse() == Ok(claimant.ip()))

@@ -61,7 +61,7 @@ impl OwnAgent {
         self.search == Search::Due
     }
 
-    /// Returns the agent to search for, unless its search has ended.
+    /// Returns the agent to search for, unless the search already has a result.
     pub(crate) fn begin_search(&mut self) -> Option<NodeAgent> {
         if matches!(self.search, Search::Ended(_)) {
             return None;

@@ -41,7 +41,7 @@ impl<'a> CloseDelimited<'a> {
     }
 
     fn set_linger(&self, time: Option<Duration>) {
-        // The call fails only for a connection that has ended.
+        // The call fails only for a closed connection.
         let _ = SockRef::from(self.socket).set_linger(time);
     }
 }

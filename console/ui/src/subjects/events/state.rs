@@ -125,7 +125,7 @@ pub struct Entry {
     pub change: Option<Arc<Change>>,
 }
 
-/// What the entries of a burst have in common.
+/// The fields that all entries of a burst share.
 #[derive(PartialEq, Eq, Hash)]
 struct BurstKey {
     kind: Kind,
