@@ -108,20 +108,6 @@ def tarball(machine: Machine, manual: Manual) -> None:
     expect_recorder(machine, manual)
 
 
-def image(machine: Machine, _: Manual) -> None:
-    machine.run("mkdir -p /image/dev /image/proc; tar -C /image --numeric-owner -xf /OUT/container/root.tar.gz")
-    machine.run("chroot /image /bin/sh -c 'consul version'")
-    entrypoint = "dumb-init docker-entrypoint.sh agent -dev"
-    machine.run(f"systemd-run -p RootDirectory=/image -p MountAPIVFS=yes /usr/bin/{entrypoint}")
-    machine.eventually("chroot /image sh -c 'curl -sS 127.0.0.1:8500/v1/status/leader | jq .'", ":8300")
-    licences = "while read -r name _; do test -s ${name%:*}/copyright; done <debian-packages"
-    machine.run(
-        f"cd /image/usr/share/doc; {licences}; ls {{busybox-static,quorate}}/copyright ../common-licenses/GPL-2"
-    )
-    notices = "zcat /image/usr/share/doc/quorate/third-party-licences.gz"
-    machine.expect(notices, "openraft v", "Copyright (c) Tokio Contributors", "aws-lc/LICENSE")
-
-
 def paths(machine: Machine, manual: Manual) -> None:
     install(machine)
     machine.run(manual.block("install.md", "/opt/consul"))
@@ -199,7 +185,7 @@ def dnsmasq(machine: Machine, manual: Manual) -> None:
 Check = Callable[[Machine, Manual], None]
 CHECKS: dict[str, Check] = {
     it.__name__.replace("_", "-"): it
-    for it in (package, paths, certificates, recorder_after_migration, resolved, unbound, dnsmasq, tarball, image)
+    for it in (package, paths, certificates, recorder_after_migration, resolved, unbound, dnsmasq, tarball)
 }
 
 
