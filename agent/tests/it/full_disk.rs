@@ -139,6 +139,13 @@ fn lone_server(dir: &Path, disk: &SmallDisk) -> Agent {
     agent
 }
 
+/// Waits until any two servers are a quorum. The last promotion needs both earlier voters until it is committed, which a
+/// later write proves.
+fn wait_for_three_voters(leader: &Agent) {
+    leader.wait_for_voters(3);
+    assert_eq!(leader.put("/v1/kv/promoted", "").body.trim(), "true");
+}
+
 fn rewrite_key(agent: &Agent, value_bytes: usize, times: usize) {
     let value = "v".repeat(value_bytes);
     for write in 0..times {
@@ -191,7 +198,7 @@ fn writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full() {
     };
     let servers: Vec<Agent> = (0..3).map(server).collect();
     servers.iter().for_each(Agent::wait_for_http);
-    eventually("three voters", || servers[0].get("/v1/status/peers").body, |body| body.matches(":8300").count() == 3);
+    wait_for_three_voters(&servers[0]);
     disk.fill();
     let value = "v".repeat(VALUE_BYTES);
     let refused = (0..64).map(|_| servers[0].put("/v1/kv/large", &value)).find(|answer| answer.status != 200);
@@ -214,7 +221,7 @@ fn a_paused_follower_does_not_fill_the_disk_of_its_leader() {
         launch(own_address(), dir, arguments(dir, &dir.join("data"), &format!("n{at}")), &more)
     });
     followers.iter().for_each(Agent::wait_for_http);
-    eventually("three voters", || leader.get("/v1/status/peers").body, |body| body.matches(":8300").count() == 3);
+    wait_for_three_voters(&leader);
     followers[0].signal(Signal::STOP);
     rewrite_key(&leader, 200_000, 300);
     followers[0].signal(Signal::CONT);

@@ -294,10 +294,10 @@ fn a_stranger_in_the_place_of_a_server_gets_no_request() {
     let id = cluster_id(&client_dir);
     write(&client, "ours", 1);
     let (other, other_dir) = start(&format!("-node=b -server -join={}", server.address));
-    // Wait for the second voter. A read would not show that the other server has the state, since it asks the leader
+    // Wait for the second peer. A read would not show that the other server has the state, since it asks the leader
     // until then.
-    let voters = || other.get("/v1/status/peers").body.matches(":8300").count();
-    eventually("the second voter", voters, |count| *count == 2);
+    let peers = || other.get("/v1/status/peers").body.matches(":8300").count();
+    eventually("the second peer", peers, |count| *count == 2);
     assert_eq!(cluster_id(&other_dir), id);
     // Join the client to the second server, so that it learns of that server at once.
     assert_eq!(client.put(&format!("/v1/agent/join/{}", other.address), "").status, 200);

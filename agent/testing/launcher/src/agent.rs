@@ -267,6 +267,13 @@ impl Agent {
     pub fn wait_for_leader(&self) {
         eventually("a leader", || self.get("/v1/status/leader").body, |body| body.contains(&self.address));
     }
+
+    /// Waits until the Raft configuration has this many voters. `/v1/status/peers` would count learners too.
+    #[track_caller]
+    pub fn wait_for_voters(&self, count: usize) {
+        let configuration = || self.get("/v1/operator/raft/configuration?stale").body;
+        eventually("the voters", configuration, |body| body.matches(r#""Voter":true"#).count() == count);
+    }
 }
 
 #[track_caller]

@@ -67,11 +67,6 @@ impl Cluster {
 
     #[track_caller]
     pub fn wait_for_voters(&self, at: usize, count: usize) {
-        let voters = || {
-            let configuration = self.servers[at].get("/v1/operator/raft/configuration?stale").json();
-            let servers = configuration["Servers"].as_array().cloned().unwrap_or_default();
-            servers.iter().filter(|server| server["Voter"] == true).count()
-        };
-        eventually("the voters", voters, |seen| *seen == count);
+        self.servers[at].wait_for_voters(count);
     }
 }
