@@ -1,21 +1,13 @@
 //! Keeps the tables of `assets/docs/console-reference.md` equal to the program's keys and verbs.
-//!
-//! Each table stands between `<!-- generated: NAME -->` and `<!-- end -->`. `UPDATE_DOCS=1` rewrites them.
-
-use std::path::Path;
 
 use console_ui::keymap::{Binding, Group, KeySet, TABLE, Valid};
+use shared_testing::{assert_sections, table};
 
 use crate::cli::{Group as VerbGroup, Verb, listed_verbs};
 use crate::help::usage;
 
-const PAGE: &str = "assets/docs/console-reference.md";
-const END: &str = "<!-- end -->";
-
 #[test]
 fn reference_has_the_keys_and_verbs_of_the_program() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(PAGE);
-    let page = std::fs::read_to_string(&path).expect("read the page");
     let tables = [
         ("viewing keys", key_table(|group| !matches!(group, Group::Change | Group::Demo))),
         ("changing keys", key_table(|group| group == Group::Change)),
@@ -25,30 +17,7 @@ fn reference_has_the_keys_and_verbs_of_the_program() {
             table(&["command", "exit codes"], listed_verbs().chain(VerbGroup::Lists.verbs()).filter_map(verb_row)),
         ),
     ];
-    let current = tables.iter().fold(page.clone(), |page, (name, table)| with_table(&page, name, table));
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&path, current).expect("write the page");
-        return;
-    }
-    let difference = page.lines().zip(current.lines()).find(|(old, new)| old != new);
-    assert!(page == current, "{PAGE} is stale at {difference:?}; run UPDATE_DOCS=1 cargo test -p console-verbs");
-}
-
-/// Replaces the text between the markers of one table.
-fn with_table(page: &str, name: &str, table: &str) -> String {
-    let start = format!("<!-- generated: {name} -->");
-    let (before, rest) = page.split_once(&start).unwrap_or_else(|| panic!("{PAGE} lacks {start}"));
-    let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("{PAGE} lacks {END} after {start}"));
-    format!("{before}{start}\n\n{table}\n{END}{after}")
-}
-
-fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let line = |cells: Vec<String>| {
-        let cells: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
-        format!("| {} |\n", cells.join(" | "))
-    };
-    let head = line(heads.iter().map(ToString::to_string).collect());
-    format!("{head}|{}\n{}", "---|".repeat(heads.len()), rows.map(line).collect::<String>())
+    assert_sections("console-reference.md", &tables);
 }
 
 /// One row for each place, with its keys in the order of the help.

@@ -23,6 +23,8 @@ mod members;
 mod monitor;
 mod offline;
 mod operator;
+#[cfg(test)]
+mod reference_tests;
 mod requests;
 mod rtt;
 mod secure;
@@ -44,7 +46,7 @@ use std::path::Path;
 use std::pin::Pin;
 
 pub use connection::is_connection_flag;
-pub use offline::version_text;
+pub use offline::{CONSUL_PROGRAM, version_text};
 use shared_client::{Client, Request};
 use shared_go::flags::{self, Flag, Parsed};
 pub use stdout::{print, print_error};

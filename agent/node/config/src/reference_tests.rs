@@ -1,9 +1,6 @@
 //! Keeps the tables of `assets/docs/configuration.md` equal to those of keys, flags and providers.
-//!
-//! Each stands between `<!-- generated: NAME -->` and `<!-- end -->`. `UPDATE_DOCS=1` rewrites them.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use super::agent_flags::{OTHER_FLAGS, SETTING_FLAGS};
 use super::definition_schema::{CHECK, LOCALITY, NAMED_PORT, SERVICE, TAGGED_ADDRESS, WEIGHTS};
@@ -11,7 +8,6 @@ use super::join_provider::{self, Argument, PROVIDERS, Provider};
 use super::key::{Key, Kind, Support};
 use super::table::KEYS;
 
-const PAGE: &str = "assets/docs/configuration.md";
 const KEY_HEAD: &str = "| key | type or default | meaning |\n|---|---|---|\n";
 
 /// The tables of a service definition, each with the prefix of its keys.
@@ -25,8 +21,6 @@ const SERVICE_TABLES: &[(&str, &[Key])] = &[
 
 #[test]
 fn the_page_has_each_key_flag_and_provider() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(PAGE);
-    let page = std::fs::read_to_string(&path).expect("read the page");
     let sections = [
         ("reload", reloadable_keys()),
         ("keys", agent_keys()),
@@ -38,18 +32,7 @@ fn the_page_has_each_key_flag_and_provider() {
         ("without effect", grouped("keys", "reason", KEYS.iter().filter_map(|it| Some((names(it), no_effect(it)?))))),
         ("refused", grouped("keys", "reason", KEYS.iter().filter_map(|it| Some((names(it), refusal(it)?))))),
     ];
-    let mut current = page.clone();
-    for (name, text) in sections {
-        let marker = format!("<!-- generated: {name} -->");
-        let start = current.find(&marker).unwrap_or_else(|| panic!("{PAGE} lacks {marker}")) + marker.len();
-        let length = current[start..].find("<!-- end -->").expect("the end of the section");
-        current.replace_range(start..start + length, &format!("\n\n{text}\n"));
-    }
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        return std::fs::write(&path, current).expect("write the page");
-    }
-    let difference = page.lines().zip(current.lines()).find(|(old, new)| old != new);
-    assert!(page == current, "{PAGE} is stale at {difference:?}; run UPDATE_DOCS=1 cargo test -p agent-config");
+    shared_testing::assert_sections("configuration.md", &sections);
 }
 
 #[test]

@@ -24,7 +24,7 @@ use crate::endpoints::table::ENDPOINTS;
 
 /// The answer to a token with too few permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Without {
+pub(super) enum Without {
     /// The answer is the same for everybody. Even a token that does not exist is accepted.
     Public,
     /// An answer without any data of the cluster.
@@ -46,14 +46,16 @@ const WRITE_DB: &str = r#"service "db" { policy = "write" }"#;
 const READ_AGENT: &str = r#"agent "one" { policy = "read" }"#;
 const WRITE_AGENT: &str = r#"agent "one" { policy = "write" }"#;
 const WRITE_EXTERNAL: &str = r#"node "ext" { policy = "write" }"#;
+const READ_SESSIONS: &str = r#"session "one" { policy = "read" }"#;
 const WRITE_SESSIONS: &str = r#"session "one" { policy = "write" }"#;
+const READ_QUERIES: &str = r#"query "my-web" { policy = "read" }"#;
 const WRITE_QUERIES: &str = r#"query "my-web" { policy = "write" }"#;
 const KEY: &str = r#"{"Key":"pUqJrVyVRj5jsiYEkM/tFQ=="}"#;
 
 /// Each case has a request, its body, the least rules that permit it, and the answer without those rules. The order
 /// matters, because some requests depend on earlier ones.
 #[rustfmt::skip]
-const CASES: &[(&str, &str, &str, Without)] = &[
+pub(super) const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/acl/auth-method", "{}", r#"acl = "write""#, Refused),
     ("GET /v1/acl/auth-method/x", "", r#"acl = "read""#, Refused),
     ("PUT /v1/acl/auth-method/x", "{}", r#"acl = "write""#, Refused),
@@ -127,7 +129,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/agent/services", "", READ_WEB, Filtered("w1")),
     ("PUT /v1/agent/token/default", r#"{"Token":""}"#, WRITE_AGENT, Refused),
     ("GET /v1/agent/version", "", "", Public),
-    ("GET /v1/catalog/connect/web", "", "", Answered),
+    ("GET /v1/catalog/connect/web", "", READ_WEB_ON_NODE, Filtered("\"web\"")),
     ("GET /v1/catalog/datacenters", "", "", Public),
     ("PUT /v1/catalog/register", r#"{"Node":"ext","Address":"10.0.0.9"}"#, WRITE_EXTERNAL, Refused),
     ("PUT /v1/catalog/deregister", r#"{"Node":"ext"}"#, WRITE_EXTERNAL, Refused),
@@ -169,7 +171,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/changes", "", r#"key "a" { policy = "read" }"#, Filtered("\"a\"")),
     ("GET /v1/changes", "", r#"acl = "read""#, Filtered("global-management")),
     ("GET /v1/exported-services", "", "", Answered),
-    ("GET /v1/health/connect/web", "", "", Answered),
+    ("GET /v1/health/connect/web", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/health/ingress/web", "", "", Answered),
     ("GET /v1/health/node/one", "", READ_NODE, Filtered("serfHealth")),
     ("GET /v1/health/service/web", "", READ_WEB_ON_NODE, Filtered("web-up")),
@@ -206,17 +208,17 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("POST /v1/peering/x", "", "", Public),
     ("DELETE /v1/peering/x", "", "", Public),
     ("GET /v1/peerings", "", "", Answered),
-    ("GET /v1/query", "", WRITE_QUERIES, Filtered("my-web")),
+    ("GET /v1/query", "", READ_QUERIES, Filtered("my-web")),
     ("POST /v1/query", r#"{"Name":"new","Service":{"Service":"web"}}"#, r#"query "new" { policy = "write" }"#, Refused),
-    ("GET /v1/query/00000000-0000-0000-0000-0000000000bb", "", WRITE_QUERIES, Refused),
-    ("GET /v1/query/my-web/explain", "", WRITE_QUERIES, Refused),
+    ("GET /v1/query/00000000-0000-0000-0000-0000000000bb", "", READ_QUERIES, Refused),
+    ("GET /v1/query/my-web/explain", "", READ_QUERIES, Refused),
     ("GET /v1/query/my-web/execute", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("PUT /v1/query/00000000-0000-0000-0000-0000000000bb", r#"{"Name":"my-web","Service":{"Service":"web"}}"#, WRITE_QUERIES, Refused),
     ("DELETE /v1/query/00000000-0000-0000-0000-0000000000bb", "", WRITE_QUERIES, Refused),
     ("PUT /v1/session/create", "{}", WRITE_SESSIONS, Refused),
-    ("GET /v1/session/info/00000000-0000-0000-0000-0000000000aa", "", WRITE_SESSIONS, Filtered("mine")),
-    ("GET /v1/session/list", "", WRITE_SESSIONS, Filtered("mine")),
-    ("GET /v1/session/node/one", "", WRITE_SESSIONS, Filtered("mine")),
+    ("GET /v1/session/info/00000000-0000-0000-0000-0000000000aa", "", READ_SESSIONS, Filtered("mine")),
+    ("GET /v1/session/list", "", READ_SESSIONS, Filtered("mine")),
+    ("GET /v1/session/node/one", "", READ_SESSIONS, Filtered("mine")),
     ("PUT /v1/session/renew/00000000-0000-0000-0000-0000000000aa", "", WRITE_SESSIONS, Refused),
     ("PUT /v1/session/destroy/00000000-0000-0000-0000-0000000000aa", "", WRITE_SESSIONS, Refused),
     ("GET /v1/snapshot", "", r#"acl = "write""#, Refused),
@@ -300,7 +302,8 @@ pub(super) async fn server() -> TestServer {
     server.write(AclCommand::AddBuiltin(AclBuiltin::ManagementPolicy)).await;
     server.write(AclCommand::AddBuiltin(AclBuiltin::AnonymousToken)).await;
     let text = str::to_owned;
-    let service = ServiceFields { id: text("web"), name: text("web"), weights: (1, 1), ..Default::default() };
+    let connect = text(r#"{"Native":true}"#);
+    let service = ServiceFields { id: text("web"), name: text("web"), connect, weights: (1, 1), ..Default::default() };
     for status in [CheckStatus::Critical, CheckStatus::Passing] {
         let check = CheckFields { id: text("web-up"), service_id: text("web"), status, ..CheckFields::default() };
         let node = NodeFields { name: text("one"), ..NodeFields::default() };

@@ -10,6 +10,7 @@ mod coordinate;
 mod dashboard;
 mod operator;
 mod prepared_queries;
+mod reference;
 mod replacement;
 mod requests;
 mod sessions;
