@@ -104,7 +104,8 @@ fn references_in_the_documentation_exist() {
     let names = docs.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
     let mut pages: Vec<_> =
         names.filter(|name| name.ends_with(".md")).map(|name| format!("assets/docs/{name}")).collect();
-    let others = ["README.md", ".github/CONTRIBUTING.md", ".github/extending.md", "agent/testing/README.md"];
+    let others =
+        ["README.md", "assets/README.md", ".github/CONTRIBUTING.md", ".github/extending.md", "agent/testing/README.md"];
     pages.extend(others.map(str::to_owned));
     let broken: Vec<_> = pages.iter().flat_map(|page| broken_references(page, &read(page))).collect();
     assert!(broken.is_empty(), "{}", broken.join("\n"));
