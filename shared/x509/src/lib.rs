@@ -6,6 +6,7 @@
 
 mod certificate;
 pub mod encode;
+pub mod host_roots;
 pub mod identity;
 pub mod key;
 mod signing_request;

@@ -69,9 +69,9 @@ enum RequiredName {
 }
 
 impl Verifier {
-    /// Trusts the certificates of the host: those in `SSL_CERT_FILE` and `SSL_CERT_DIR`, or in the usual directories.
+    /// Trusts the CA certificates of the host.
     pub fn system() -> Self {
-        Self::with_roots(rustls_native_certs::load_native_certs().certs)
+        Self::with_roots(crate::host_roots::load())
     }
 
     /// Trusts these certificates alone. Ignores those that cannot be parsed.

@@ -84,7 +84,7 @@ impl Clients {
         reason: Failure,
     ) -> Result<Box<dyn Stream>, TlsError> {
         let client = self.legacy_tls[usize::from(skip_verify)].get_or_init(|| {
-            let trusted = (!skip_verify).then(|| rustls_native_certs::load_native_certs().certs);
+            let trusted = (!skip_verify).then(shared_x509::host_roots::load);
             LegacyTls::new(trusted).map_err(Arc::new)
         });
         let stream =
