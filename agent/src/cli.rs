@@ -2,10 +2,13 @@
 //!
 //! Called by `main` and by the agent that is bundled with the console. `commands` parses the flags.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
 use std::process::ExitCode;
 
-use agent_commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, print_error, version_text};
+use agent_commands::{
+    COMMANDS, CONSUL_PROGRAM, Entry, Output, is_connection_flag, list, print, print_error, version_text,
+};
 
 use crate::agent::signals::{self, Subscribe};
 
@@ -36,6 +39,11 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 /// Consul's error text for flags that precede the subcommand.
 const FLAGS_FIRST: &str =
     "Invalid flags before the subcommand. If these flags are for the subcommand, please put them after the subcommand.";
+
+/// The program's name in its output: `consul` if it was started by a path with that name, and otherwise `agent`.
+pub fn program_name(started_as: &OsStr) -> &'static str {
+    if Path::new(started_as).ends_with(CONSUL_PROGRAM) { CONSUL_PROGRAM } else { "agent" }
+}
 
 /// Runs the program and returns its exit code. `program` is its name in usage texts.
 /// Without a command, or with the command `agent`, it runs the agent.
@@ -91,7 +99,7 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
     let Some(first) = words.first() else { return agent(words) };
     match first.as_str() {
         "agent" => return agent(&words[1..]),
-        "-v" | "-version" | "--version" => return Choice::Output(Output::success(version_text())),
+        "-v" | "-version" | "--version" => return Choice::Output(Output::success(version_text(program))),
         word if is_connection_flag(word) => return Choice::Output(Output::failure(FLAGS_FIRST)),
         word if word.starts_with('-') => return agent(words),
         _ => {}

@@ -9,5 +9,7 @@ fn main() -> ExitCode {
     if let Some(code) = shared_client::answer_ssh_prompt() {
         return code;
     }
-    agent::cli::main("agent", std::env::args_os().skip(1).collect())
+    let mut arguments = std::env::args_os();
+    let program = agent::cli::program_name(&arguments.next().unwrap_or_default());
+    agent::cli::main(program, arguments.collect())
 }

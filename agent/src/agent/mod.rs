@@ -296,7 +296,9 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     if start.snapshot.is_some() {
         bootstrap_snapshot::rejoin(&running).await?;
     }
+    // Consul: fixtures wait for one of these lines. Release 1.8 prints the first, and later ones log the second.
     start.logs.print_line("==> Consul agent running!");
+    tracing::info!(target: "agent", "Consul agent running!");
     running.watches.reload(watches);
     if let Some(raft) = &running.raft {
         raft.start_first_election().await.map_err(|error| StartError::FirstElection(Box::new(error)))?;

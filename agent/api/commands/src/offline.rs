@@ -13,6 +13,9 @@ use shared_go::flags::{Flag, Kind};
 
 use super::{Call, Command, Output, Target, service_user};
 
+/// The name of a link or copy through which this program stands in for Consul's.
+pub const CONSUL_PROGRAM: &str = "consul";
+
 pub(super) const AGENT: Command = Command {
     path: "agent",
     synopsis: "Runs an agent",
@@ -58,17 +61,22 @@ pub(super) const VERSION_COMMAND: Command = Command {
     run: |call| Box::pin(async move { version(call) }),
 };
 
-/// The output of `version` and `--version`.
-pub fn version_text() -> String {
+/// The output of `version` and `--version`. Under Consul's name, the first line is Consul's, which scripts parse.
+pub fn version_text(program: &str) -> String {
+    let versions = if program == CONSUL_PROGRAM {
+        format!("Consul v{API_VERSION}\nQuorate v{VERSION}")
+    } else {
+        format!("Quorate v{VERSION} (Consul v{API_VERSION} API)")
+    };
     format!(
-        "Quorate v{VERSION} (Consul v{API_VERSION} API)\nProtocol 2 spoken by default, understands 2 to 3 (agent will \
-         automatically use protocol >2 when speaking to compatible agents)\n\n"
+        "{versions}\nProtocol 2 spoken by default, understands 2 to 3 (agent will automatically use protocol >2 when \
+         speaking to compatible agents)\n\n"
     )
 }
 
 fn version(call: &Call) -> Output {
     match call.flags.text("format") {
-        "pretty" => Output::success(version_text()),
+        "pretty" => Output::success(version_text(&call.program)),
         "json" => {
             // Consul indents by three spaces. Version is the supported API version.
             let fields = json!({
