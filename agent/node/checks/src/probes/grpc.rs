@@ -7,7 +7,9 @@ use agent_config::check_definition::Tls;
 use agent_store::command::CheckStatus::{self, Critical, Passing};
 use bytes::Bytes;
 use h2::client::SendRequest;
+use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Request};
+use percent_encoding::percent_decode;
 
 use super::clients::Clients;
 use super::go_errors::deadline_exceeded;
@@ -116,7 +118,8 @@ fn check_call_status(headers: &HeaderMap) -> Result<(), GrpcError> {
         None | Some("0") => return Ok(()),
         Some(number) => number.parse().ok().and_then(|number| name_of(number, CALL_STATUSES)).unwrap_or("Unknown"),
     };
-    Err(error_status(code, text("grpc-message").unwrap_or_default()))
+    let message = headers.get("grpc-message").map(HeaderValue::as_bytes).unwrap_or_default();
+    Err(error_status(code, &percent_decode(message).decode_utf8_lossy()))
 }
 
 /// `HealthCheckRequest { service }` in its frame.
@@ -188,6 +191,18 @@ mod tests {
         assert_eq!(encode_request(""), [0, 0, 0, 0, 0]);
         assert_eq!(encode_request("ab"), [0, 0, 0, 0, 4, 0x0a, 2, b'a', b'b']);
         assert_eq!(encode_request(&"x".repeat(200))[..8], [0, 0, 0, 0, 203, 0x0a, 200, 1]);
+    }
+
+    #[test]
+    fn the_message_of_a_status_is_decoded() {
+        for (sent, shown) in [("no%20such", "no such"), ("gr%C3%BCn", "grün"), ("grün", "grün"), ("a+b 9%", "a+b 9%")]
+        {
+            let mut headers = HeaderMap::new();
+            headers.insert("grpc-status", HeaderValue::from_static("5"));
+            headers.insert("grpc-message", HeaderValue::from_bytes(sent.as_bytes()).expect(sent));
+            let error = check_call_status(&headers).expect_err(sent);
+            assert_eq!(error.to_string(), format!("rpc error: code = NotFound desc = {shown}"));
+        }
     }
 
     #[test]

@@ -139,19 +139,19 @@ impl<'a> Request<'a> {
     }
 
     fn redirect(&mut self, location: &str, keeps_method: bool) -> Result<(), HttpError> {
-        let to = self
-            .url
-            .join(location)
+        let reference = Url::parse(location)
             .map_err(|cause| HttpError::InvalidLocation { location: location.to_owned(), cause })?;
+        // Go: only a location without a scheme keeps the check's own `Host`.
+        if !reference.scheme.is_empty() {
+            self.headers.remove("Host");
+        }
+        let to = self.url.join(reference);
         let from = std::mem::replace(&mut self.url, to);
         if !keeps_method {
             self.body = "";
             if self.method != "GET" && self.method != "HEAD" {
                 "GET".clone_into(&mut self.method);
             }
-        }
-        if location.contains("://") {
-            self.headers.remove("Host");
         }
         let address = self.url.address();
         if address != self.origin && !address.ends_with(&format!(".{}", self.origin)) {

@@ -62,6 +62,26 @@ fn headers_of_a_check_are_sent_unchanged() {
     assert_eq!(refused(&with(&[("X-A", &["a\nb"])])), problem);
 }
 
+#[test]
+fn a_redirect_keeps_the_host_header_unless_its_location_has_a_scheme() {
+    let header = BTreeMap::from([("Host".to_owned(), vec!["app.test".to_owned()])]);
+    let check = Http { header, ..get("http://h/health") };
+    for (location, host) in [
+        ("/login", "app.test"),
+        ("/login?next=http://app.test/health", "app.test"),
+        ("login#http://i/", "app.test"),
+        ("/proxy/http://i/", "app.test"),
+        ("//i/login", "app.test"),
+        ("http://h/login", "h"),
+        ("HTTPS://i/login", "i"),
+    ] {
+        let mut request = Request::new(&check).expect("a request");
+        request.redirect(location, false).expect(location);
+        let sent = String::from_utf8(request.encode().expect(location)).expect("text");
+        assert!(sent.contains(&format!("\r\nHost: {host}\r\n")), "{location}: {sent}");
+    }
+}
+
 /// Runs a check against a server that reads `reads` bytes of each connection, sends the next of `answers` and closes.
 /// Returns the status, the output and what the server has read.
 async fn run_check(check: &Http, answers: &[&[u8]], reads: usize) -> (CheckStatus, String, String) {

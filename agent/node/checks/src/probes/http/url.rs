@@ -73,11 +73,10 @@ impl Url {
     }
 
     /// Resolves the `Location` of a redirect.
-    pub(super) fn join(&self, location: &str) -> Result<Self, UrlError> {
-        let to = Self::parse(location)?;
+    pub(super) fn join(&self, to: Self) -> Self {
         if !to.scheme.is_empty() || !to.host.is_empty() {
             let scheme = if to.scheme.is_empty() { self.scheme.clone() } else { to.scheme };
-            return Ok(Self { scheme, path: without_dots(&to.path), ..to });
+            return Self { scheme, path: without_dots(&to.path), ..to };
         }
         let query = if to.path.is_empty() && to.query.is_none() { self.query.clone() } else { to.query };
         let path = match to.path.as_str() {
@@ -85,7 +84,7 @@ impl Url {
             path if path.starts_with('/') => without_dots(path),
             path => without_dots(&format!("{}/{path}", self.path.rsplit_once('/').map_or("", |(folder, _)| folder))),
         };
-        Ok(Self { path, query, ..self.clone() })
+        Self { path, query, ..self.clone() }
     }
 
     /// The request target: path and query.
@@ -267,7 +266,7 @@ mod tests {
     fn a_location_is_resolved_against_the_url() {
         let check = |location: &str, expected: &str| {
             let from = Url::parse("http://u:p@h:8/a/b?q").expect("a URL");
-            assert_eq!(from.join(location).expect(location).to_string(), expected, "{location}");
+            assert_eq!(from.join(Url::parse(location).expect(location)).to_string(), expected, "{location}");
         };
         check("c", "http://u:***@h:8/a/c");
         check("?x", "http://u:***@h:8/a/b?x");
