@@ -132,7 +132,7 @@ pub(super) const PROVIDERS: &[Provider] = &[
             text("vm_scale_set", "Virtual machine scale set of the members, instead of a tag."),
             text("tenant_id", "Tenant.").or(&["ARM_TENANT_ID", "AZURE_TENANT_ID"]),
             text("client_id", "Application, or managed identity.").or(&["ARM_CLIENT_ID", "AZURE_CLIENT_ID"]),
-            text("secret_access_key", "Secret of the application. Without one, the managed identity is used.")
+            text("secret_access_key", "Secret of the application. Without one, the sources below are tried.")
                 .or(&["ARM_CLIENT_SECRET", "AZURE_CLIENT_SECRET"]),
             text("msft_telemetry_opt_in", "No effect: no telemetry is sent."),
             text("endpoint", "URL of the Resource Manager. Default: that of `AZURE_ENVIRONMENT`.")
@@ -197,7 +197,7 @@ pub(super) const PROVIDERS: &[Provider] = &[
             text("tag_name", "The tag that the members have. Default: all instances."),
             text("region", "Region, such as `us-east`. Default: all."),
             text("api_token", "Token of the API.").required().or(&["LINODE_TOKEN"]),
-            one_of("address_type", &["private_v4", "public_v4", "private_v6", "public_v6"], ADDRESS),
+            one_of("address_type", &["private_v4", "public_v4", "private_v6", "public_v6", "vpc_v4"], ADDRESS),
             text("endpoint", ENDPOINT).default("https://api.linode.com").or(&["LINODE_URL"]),
         ],
     },
@@ -237,7 +237,7 @@ pub(super) const PROVIDERS: &[Provider] = &[
     },
     Provider {
         name: "packet",
-        title: "Equinix Metal (Packet)",
+        title: "Equinix Metal (Packet), which has closed",
         arguments: &[
             text("project", "ID of the project.").required().alias("packet_project").or(&["PACKET_PROJECT"]),
             text("facility", "Facilities of the members, such as `ewr1,ams1`. Default: all."),

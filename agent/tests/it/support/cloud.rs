@@ -351,25 +351,6 @@ pub(crate) const CLOUDS: &[Cloud] = &[
         ],
     },
     Cloud {
-        entry: "provider=packet project=93125c2a-8b78-4d4f-a3c4-7367d6b7cca8",
-        environment: &[("PACKET_URL", "$URL/"), ("PACKET_AUTH_TOKEN", "p4cket")],
-        file: "",
-        exchanges: &[
-            ok(
-                "GET /projects/93125c2a-8b78-4d4f-a3c4-7367d6b7cca8/devices?per_page=100&page=2",
-                r#"{"devices":[{"ip_addresses":[{"address":"$C","public":false,"address_family":4}]}],
-                    "meta":{"current_page":2,"last_page":2}}"#,
-            ),
-            ok(
-                "GET /projects/93125c2a-8b78-4d4f-a3c4-7367d6b7cca8/devices x-auth-token: p4cket",
-                r#"{"devices":[{"ip_addresses":[{"address":"192.0.2.1","public":true,"address_family":4},
-                    {"address":"$A","public":false,"address_family":4}]},{"ip_addresses":[]},
-                    {"ip_addresses":[{"address":"$B","public":false,"address_family":4}]}],
-                    "meta":{"current_page":1,"last_page":2}}"#,
-            ),
-        ],
-    },
-    Cloud {
         entry: "provider=scaleway region=fr-par-1 tag_name=consul-server",
         environment: &[("SCW_API_URL", "$URL"), ("SCW_SECRET_KEY", "scw-s3cret")],
         file: "",

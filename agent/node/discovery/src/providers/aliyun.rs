@@ -13,7 +13,7 @@ use super::candidate::Candidate;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, string};
-use super::instance_role::{Credentials, RoleService};
+use super::instance_role::{Credentials, RoleService, Session};
 
 /// The page size to request. The API allows at most 100.
 const PAGE: u64 = 100;
@@ -22,6 +22,10 @@ const UNESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(
 const ROLES: RoleService = RoleService {
     name: "ram",
     fields: ["/AccessKeyId", "/AccessKeySecret", "/SecurityToken"],
+    session: Some(Session {
+        token_header: "x-aliyun-ecs-metadata-token",
+        ttl_header: "x-aliyun-ecs-metadata-token-ttl-seconds",
+    }),
     advice: "give this instance a RAM role, or set access_key_id and access_key_secret",
 };
 

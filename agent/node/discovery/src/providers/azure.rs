@@ -1,13 +1,20 @@
 //! `provider=azure`: the network interfaces with a tag, or those of a virtual machine scale set.
 
+use agent_runtime::clock;
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use reqwest::Url;
-use serde_json::Value;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::candidate::{Candidate, Skip};
 use super::context::{Context, with_scheme};
 use super::error::Error;
-use super::file;
 use super::http::{Answer, Request, items, query, string};
+use super::{file, jwt};
 
 /// The names of the clouds in `AZURE_ENVIRONMENT`, with the URLs of the Resource Manager and of the login.
 const CLOUDS: &[(&str, &str, &str)] = &[
@@ -15,11 +22,28 @@ const CLOUDS: &[(&str, &str, &str)] = &[
     ("AzureChinaCloud", "https://management.chinacloudapi.cn", "https://login.chinacloudapi.cn"),
     ("AzureUSGovernmentCloud", "https://management.usgovcloudapi.net", "https://login.microsoftonline.us"),
 ];
+/// The names that Azure's command line has for two of the [`CLOUDS`].
+const ALIASES: &[(&str, &str)] = &[("AzureCloud", "AzurePublicCloud"), ("AzureUSGovernment", "AzureUSGovernmentCloud")];
 /// The version of Azure's network API to request: the oldest, which all Azure clouds support.
 const NETWORK_API: &str = "2015-06-15";
 
+/// Why the file in `AZURE_CLIENT_CERTIFICATE_PATH` cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum CertificateError {
+    #[error(
+        "AZURE_CLIENT_CERTIFICATE_PATH needs an RSA key in PEM, without a password: convert PKCS #12 with openssl \
+         pkcs12 -nodes"
+    )]
+    NotRsa,
+    #[error("AZURE_CLIENT_CERTIFICATE_PATH needs the key's certificate in the same file")]
+    NoCertificate,
+    #[error("cannot sign with the key")]
+    Sign,
+}
+
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let name = context.variable("AZURE_ENVIRONMENT").unwrap_or(CLOUDS[0].0);
+    let name = ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(name)).map_or(name, |(_, name)| *name);
     let cloud = CLOUDS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
     let cloud = cloud.ok_or_else(|| Error::AzureUnknownCloud {
         name: name.to_owned(),
@@ -73,8 +97,8 @@ fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<Candidate>, 
     (items(json, "/value").iter().map(candidate).collect(), string(json, "/nextLink"))
 }
 
-/// Gets an Azure access token: with the application's secret, with the pod's service account (AKS), or else from the
-/// managed identity.
+/// Gets an Azure access token: with the application's secret, with the pod's service account (AKS), with the
+/// application's certificate, or else from the managed identity.
 async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<String, Error> {
     let tenant = context.get("tenant_id");
     let client = context.get("client_id");
@@ -86,14 +110,28 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
         Request::form("the Azure login", url.clone(), &pairs)
     };
     let is_application = tenant.is_some() && client.is_some();
-    let answer = match (context.get("secret_access_key"), context.variable("AZURE_FEDERATED_TOKEN_FILE")) {
-        (Some(secret), _) if is_application => context.http.send(|| form(&[("client_secret", secret)])).await?,
-        (Some(_), _) => return Err(Error::AzureIncompleteKey),
-        (None, Some(path)) if is_application => {
+    let asserting = |token: &str| {
+        let kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+        form(&[("client_assertion_type", kind), ("client_assertion", token)])
+    };
+    let federated = context.variable("AZURE_FEDERATED_TOKEN_FILE");
+    let certificate = context.variable("AZURE_CLIENT_CERTIFICATE_PATH");
+    let answer = match (context.get("secret_access_key"), federated, certificate) {
+        (Some(secret), ..) if is_application => context.http.send(|| form(&[("client_secret", secret)])).await?,
+        (Some(_), ..) => return Err(Error::AzureIncompleteKey),
+        (None, Some(path), _) if is_application => {
             let token = file::read(path).await?;
-            let kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
-            let more = [("client_assertion_type", kind), ("client_assertion", token.trim())];
-            context.http.send(|| form(&more)).await?
+            context.http.send(|| asserting(token.trim())).await?
+        }
+        (None, None, Some(path)) if is_application => {
+            let pem = file::read_bytes(path.as_ref()).await?;
+            let sends_chain = context.variable("AZURE_CLIENT_SEND_CERTIFICATE_CHAIN");
+            let sends_chain = sends_chain.and_then(shared_go::strconv::to_bool).unwrap_or(false);
+            let now = clock::wall().micros() / 1_000_000;
+            let id = Uuid::new_v4().to_string();
+            let claims = json!({ "aud": url, "iss": client, "sub": client, "jti": id, "nbf": now, "exp": now + 600 });
+            let token = assertion(&pem, &claims, sends_chain).map_err(|error| Error::invalid_file(path, error))?;
+            context.http.send(|| asserting(&token)).await?
         }
         _ => {
             let request = managed_identity(context, manager, client)?;
@@ -102,6 +140,22 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
     };
     string(&answer.json()?, "/access_token")
         .ok_or(Error::IncompleteResponse { call: "the Azure login", field: "token" })
+}
+
+/// Signs the claims with the key in `pem`, and names the key's certificate by its thumbprint.
+fn assertion(pem: &[u8], claims: &Value, sends_chain: bool) -> Result<String, CertificateError> {
+    let key = jwt::rsa_key(pem).ok_or(CertificateError::NotRsa)?;
+    let public_key: &[u8] = key.public().as_ref();
+    let (own, issuers): (Vec<_>, Vec<_>) = CertificateDer::pem_slice_iter(pem)
+        .flatten()
+        .partition(|certificate| certificate.windows(public_key.len()).any(|part| part == public_key));
+    let certificate = own.first().ok_or(CertificateError::NoCertificate)?;
+    let thumbprint = URL_SAFE_NO_PAD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, certificate));
+    let mut header = json!({ "alg": "RS256", "typ": "JWT", "x5t": thumbprint });
+    if sends_chain {
+        header["x5c"] = own.iter().chain(&issuers).map(|certificate| STANDARD.encode(certificate)).collect();
+    }
+    jwt::sign(&header, claims, &key).ok_or(CertificateError::Sign)
 }
 
 /// The request for the token of the managed identity. App Service and Container Apps have an endpoint of their own.
@@ -124,6 +178,24 @@ fn managed_identity(context: &Context<'_>, manager: &str, client: Option<&str>) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_assertion_names_the_certificate_of_its_key() {
+        let key = include_str!("../../../../../shared/x509/tests/certificates/rsa-pkcs1.key");
+        let own = include_str!("../../../../../shared/x509/tests/certificates/rsa.pem");
+        let other = include_str!("../../../../../shared/x509/tests/certificates/ca.pem");
+        let header = |pem: &[&str], sends_chain| -> Result<Value, CertificateError> {
+            let token = assertion(pem.concat().as_bytes(), &json!({}), sends_chain)?;
+            Ok(serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').next().unwrap()).unwrap()).unwrap())
+        };
+        // The thumbprint is that of `openssl x509 -fingerprint -sha1`.
+        let expected = json!({ "alg": "RS256", "typ": "JWT", "x5t": "6GjatzSHZBqPqqoL276ZPDVzIY4" });
+        assert_eq!(header(&[other, key, own], false).unwrap(), expected);
+        let chain = [own, other].map(|pem| STANDARD.encode(CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()));
+        assert_eq!(header(&[other, key, own], true).unwrap()["x5c"], json!(chain));
+        assert!(matches!(header(&[key, other], false), Err(CertificateError::NoCertificate)));
+        assert!(matches!(header(&[own], false), Err(CertificateError::NotRsa)));
+    }
 
     #[test]
     fn next_page_may_name_the_default_port() {

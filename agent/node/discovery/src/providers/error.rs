@@ -84,6 +84,9 @@ pub(super) enum Error {
     #[error("the metadata of this instance names no project: {advice}")]
     OpenStackNoProject { advice: &'static str },
 
+    #[error("Equinix Metal, formerly Packet, has closed: replace provider=packet in retry_join")]
+    PacketClosed,
+
     #[error("nameserver must be an IP address, or one with a port")]
     SrvInvalidNameServer,
     #[error(transparent)]

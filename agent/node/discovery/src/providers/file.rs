@@ -25,6 +25,10 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
 /// Reads a text file of limited size. Other providers use this for their credentials too.
 pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     let path = path.as_ref();
+    shared_text::encoding::decode(read_bytes(path).await?).map_err(|error| Error::invalid_file(path, error))
+}
+
+pub(super) async fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     let failed = |source| Error::ReadFile { path: path.to_owned(), source };
     let mut bytes = Vec::new();
     let file = tokio::fs::File::open(path).await.map_err(failed)?;
@@ -32,7 +36,7 @@ pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(Error::FileTooLong { path: path.to_owned(), bytes_max: FILE_BYTES_MAX });
     }
-    shared_text::encoding::decode(bytes).map_err(|error| Error::invalid_file(path, error))
+    Ok(bytes)
 }
 
 /// Reads one address per line, with comments after `#`, or a JSON list of strings.

@@ -1,19 +1,14 @@
 //! `provider=gce`: instances of Google Compute Engine with a network tag or a label.
 
 use agent_runtime::clock;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 use shared_go::quote::Quoted;
 
 use super::candidate::{Candidate, Skip};
 use super::context::Context;
 use super::error::Error;
-use super::file;
 use super::http::{Request, items, query, string};
+use super::{file, jwt};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 /// Google's endpoint that issues access tokens for a user's credentials.
@@ -118,7 +113,8 @@ fn token_request(key: &Value, now: i64) -> Result<Request, KeyError> {
         "service_account" => {
             let claims =
                 json!({ "iss": need("client_email")?, "scope": SCOPE, "aud": url, "iat": now, "exp": now + 600 });
-            let token = signed_token(&json!({ "alg": "RS256", "typ": "JWT" }), &claims, &need("private_key")?)?;
+            let key = jwt::rsa_key(need("private_key")?.as_bytes()).ok_or(KeyError::NotRsa)?;
+            let token = jwt::sign(&json!({ "alg": "RS256", "typ": "JWT" }), &claims, &key).ok_or(KeyError::Sign)?;
             let pairs = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &*token)];
             Ok(Request::form("the token of the service account", url, &pairs))
         }
@@ -138,22 +134,10 @@ fn token_request(key: &Value, now: i64) -> Result<Request, KeyError> {
     }
 }
 
-/// A JSON Web Token, signed with an RSA key in PEM.
-fn signed_token(header: &Value, claims: &Value, pem: &str) -> Result<String, KeyError> {
-    let key = match PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| KeyError::NotRsa)? {
-        PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|_| KeyError::NotRsa)?,
-        PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()).map_err(|_| KeyError::NotRsa)?,
-        _ => return Err(KeyError::NotRsa),
-    };
-    let text = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-    let mut signature = vec![0; key.public().modulus_len()];
-    key.sign(&RSA_PKCS1_SHA256, &ring::rand::SystemRandom::new(), text.as_bytes(), &mut signature)
-        .map_err(|_| KeyError::Sign)?;
-    Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use ring::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 
     use super::*;
@@ -168,10 +152,7 @@ mod tests {
         let parts: Vec<_> = token.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).expect("base64")).collect();
         let claims: Value = serde_json::from_slice(&parts[1]).expect("JSON");
         assert_eq!(claims, json!({ "iss": "a@b", "scope": SCOPE, "aud": "http://c/", "iat": 1_000, "exp": 1_600 }));
-        let PrivateKeyDer::Pkcs8(der) = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("PEM") else {
-            panic!("PKCS 8")
-        };
-        let pair = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der()).expect("RSA");
+        let pair = jwt::rsa_key(pem.as_bytes()).expect("RSA");
         let public = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public().as_ref());
         let signed = token.rsplit_once('.').expect("three parts").0;
         assert!(public.verify(signed.as_bytes(), &parts[2]).is_ok());
@@ -183,6 +164,8 @@ mod tests {
         assert_eq!(error(json!({ "type": "service_account" })), "client_email is missing");
         let key = json!({ "type": "service_account", "client_email": "a", "private_key": "b" });
         assert_eq!(error(key), "private_key is not an RSA key in PEM");
-        assert!(error(json!({ "type": "external_account" })).contains("use the key of a service account"));
+        let refusal =
+            r#"credentials of the type "external_account" are not supported: use the key of a service account"#;
+        assert_eq!(error(json!({ "type": "external_account" })), refusal);
     }
 }

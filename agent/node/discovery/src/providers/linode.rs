@@ -47,6 +47,7 @@ fn read_address(json: &Value, kind: &str) -> Option<String> {
             "public_v4" => "/ipv4/public/0/address",
             "public_v6" => "/ipv6/slaac/address",
             "private_v6" => "/ipv6/link_local/address",
+            "vpc_v4" => "/ipv4/vpc/0/address",
             _ => "/ipv4/private/0/address",
         },
     )

@@ -13,11 +13,11 @@ mod file;
 mod gce;
 mod http;
 mod instance_role;
+mod jwt;
 mod k8s;
 mod linode;
 mod mdns;
 mod openstack;
-mod packet;
 mod scaleway;
 mod signature;
 mod softlayer;
@@ -131,7 +131,7 @@ async fn find(entry: &ProviderEntry, context: &Context<'_>) -> Result<Found, Err
             "linode" => linode::find(context).await,
             "mdns" => mdns::find(context).await,
             "os" => openstack::find(context).await,
-            "packet" => packet::find(context).await,
+            "packet" => Err(Error::PacketClosed),
             "scaleway" => scaleway::find(context).await,
             "softlayer" => softlayer::find(context).await,
             "srv" => srv::find(context).await.map(candidates),

@@ -18,6 +18,7 @@ const PAGE: u64 = 100;
 const ROLES: RoleService = RoleService {
     name: "cam",
     fields: ["/TmpSecretId", "/TmpSecretKey", "/Token"],
+    session: None,
     advice: "give this instance a CAM role, or set access_key_id and access_key_secret",
 };
 

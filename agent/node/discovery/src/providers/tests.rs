@@ -38,7 +38,7 @@ fn cloud(provider: &str) -> &'static Cloud<'static> {
 
 #[tokio::test]
 async fn every_provider_finds_the_members_and_counts_what_it_skips() {
-    let mut names = vec!["file", "k8s", "mdns", "srv"];
+    let mut names = vec!["file", "k8s", "mdns", "packet", "srv"];
     for cloud in CLOUDS {
         let mock = Mock::start(cloud, &MEMBERS.map(str::to_owned), &[]);
         let entry = parse(cloud.entry);
@@ -104,7 +104,6 @@ const REFUSALS: &[(&str, Exchange, &str)] = &[
         "400 from linode list instances: Region is not valid",
     ),
     ("os", error("GET /compute/", "503", "<html>busy</html>"), "503 from openstack list servers"),
-    ("packet", error("GET /projects", "404", r#"{"errors":["Not found"]}"#), "404 from packet list devices: Not found"),
     (
         "scaleway",
         error("GET /instance", "404", r#"{"message":"unknown zone"}"#),
@@ -142,7 +141,6 @@ async fn empty_lists_are_no_error() {
         ("digitalocean", error("GET /v2", "200", r#"{"droplets":[],"links":{},"meta":{"total":0}}"#)),
         ("linode", error("GET /v4", "200", r#"{"data":[],"page":1,"pages":1,"results":0}"#)),
         ("os", error("GET /compute/", "200", r#"{"servers":[]}"#)),
-        ("packet", error("GET /projects", "200", r#"{"devices":[],"meta":{"last_page":1}}"#)),
         ("scaleway", error("GET /instance", "200", r#"{"servers":[]}"#)),
         ("softlayer", error("GET /rest", "200", "[]")),
         ("aliyun", error("GET /", "200", r#"{"TotalCount":0,"Instances":{"Instance":[]}}"#)),
@@ -278,6 +276,16 @@ const CREDENTIALS: &[Credentials] = &[
         ],
     ),
     (
+        SCALE_SET,
+        &[
+            ("AZURE_ENVIRONMENT", "AzureCloud"),
+            ("AZURE_TENANT_ID", "tenant"),
+            ("AZURE_CLIENT_ID", "app"),
+            ("AZURE_CLIENT_CERTIFICATE_PATH", "$DIR/file"),
+        ],
+        &[error("POST /tenant/oauth2/v2.0/token client_assertion=eyJ", "200", r#"{"access_token":"az"}"#), INTERFACES],
+    ),
+    (
         "provider=tencentcloud region=r tag_key=a tag_value=b metadata_endpoint=$URL",
         &[("TENCENTCLOUD_SECRET_ID", "")],
         &[
@@ -298,12 +306,17 @@ const CREDENTIALS: &[Credentials] = &[
         "provider=aliyun region=r tag_key=a tag_value=b metadata_endpoint=$URL",
         &[("ALIBABA_CLOUD_ACCESS_KEY_ID", "")],
         &[
+            error("PUT /latest/api/token x-aliyun-ecs-metadata-token-ttl-seconds: 300", "200", "s3ssion"),
             error(
-                "GET /latest/meta-data/ram/security-credentials/join",
+                "GET /latest/meta-data/ram/security-credentials/join x-aliyun-ecs-metadata-token: s3ssion",
                 "200",
                 r#"{"AccessKeyId":"RAM1","AccessKeySecret":"s","SecurityToken":"t"}"#,
             ),
-            error("GET /latest/meta-data/ram/security-credentials/", "200", "join"),
+            error(
+                "GET /latest/meta-data/ram/security-credentials/ x-aliyun-ecs-metadata-token: s3ssion",
+                "200",
+                "join",
+            ),
             error(
                 "GET / AccessKeyId=RAM1 SecurityToken=t",
                 "200",
@@ -340,6 +353,10 @@ async fn credentials_are_found_in_all_places() {
             _ if environment.iter().any(|(name, _)| *name == "AWS_CONFIG_FILE") => {
                 "[profile ops]\naws_access_key_id = CONFIG1\naws_secret_access_key = s\n"
             }
+            _ if environment.iter().any(|(name, _)| *name == "AZURE_CLIENT_CERTIFICATE_PATH") => concat!(
+                include_str!("../../../../../shared/x509/tests/certificates/rsa.pem"),
+                include_str!("../../../../../shared/x509/tests/certificates/rsa-pkcs8.key"),
+            ),
             _ => "content\n",
         };
         let cloud = Cloud { entry, environment: cloud(provider).environment, file, exchanges };
@@ -358,6 +375,24 @@ async fn google_filters_by_label_and_sends_only_the_needed_fields() {
     let answer = error("GET /compute/ fields=nextPageToken filter=labels.role", "200", page);
     let (found, requests) = ask_mock("provider=gce label_key=role label_value=server", cloud("gce"), &[answer]).await;
     assert_eq!(found, Ok(vec![MEMBERS[0].to_owned()]), "{}", requests.join("\n"));
+}
+
+#[tokio::test]
+async fn linode_finds_the_addresses_in_a_vpc() {
+    let addresses = r#"{"ipv4":{"private":[{"address":"$B"}],"vpc":[{"address":"$A"}]}}"#;
+    let exchanges = [
+        error("GET /v4/linode/instances/1/ips", "200", addresses),
+        error("GET /v4/linode/instances/3/ips", "200", r#"{"ipv4":{"vpc":[{"address":null}]}}"#),
+    ];
+    let cloud = cloud("linode");
+    let (found, _) = ask_mock(&format!("{} address_type=vpc_v4", cloud.entry), cloud, &exchanges).await;
+    assert_eq!(found, Ok(vec![MEMBERS[0].to_owned()]));
+}
+
+#[tokio::test]
+async fn packet_is_said_to_have_closed() {
+    let text = discover(&parse("provider=packet project=p"), &Environment::default()).await.expect_err("closed");
+    assert!(text.starts_with("Equinix Metal, formerly Packet, has closed"), "{text}");
 }
 
 #[tokio::test]
@@ -444,7 +479,6 @@ fn default_endpoints_are_the_published_ones() {
         ("gce", "metadata_endpoint", "http://metadata.google.internal"),
         ("linode", "endpoint", "https://api.linode.com"),
         ("os", "metadata_endpoint", "http://169.254.169.254"),
-        ("packet", "url", "https://api.packet.net"),
         ("scaleway", "endpoint", "https://api.scaleway.com"),
         ("softlayer", "endpoint", "https://api.softlayer.com/rest/v3.1"),
         ("tencentcloud", "endpoint", "https://cvm.tencentcloudapi.com"),

@@ -3,18 +3,20 @@
 
 use std::path::PathBuf;
 
-use reqwest::Method;
 use roxmltree::Document;
 use serde_json::Value;
 
 use crate::providers::context::Context;
 use crate::providers::error::Error;
 use crate::providers::http::{Request, string};
-use crate::providers::instance_role::Credentials;
+use crate::providers::instance_role::{Credentials, Session};
 use crate::providers::{file, instance_role};
 
 /// The address at which the ECS agent serves the credentials of tasks.
 const CONTAINER_URL: &str = "http://169.254.170.2";
+
+const SESSION: Session =
+    Session { token_header: "x-aws-ec2-metadata-token", ttl_header: "x-aws-ec2-metadata-token-ttl-seconds" };
 
 pub(super) async fn find(context: &Context<'_>, region: &str, advice: &'static str) -> Result<Credentials, Error> {
     if let Some(found) = set(context)? {
@@ -151,19 +153,9 @@ pub(super) struct InstanceMetadata {
     pub headers: Vec<(&'static str, String)>,
 }
 
-/// Gets a session token for the metadata service. If that fails, it goes on without a token, as Amazon's SDKs do: older
-/// services refuse the request, and with a hop limit of 1 the response does not reach a container.
 pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static str) -> Result<InstanceMetadata, Error> {
     let url = context.url("metadata_endpoint", "http")?;
-    let request = || {
-        let request = Request::metadata(format!("{url}/latest/api/token")).advice(advice);
-        Request { method: Method::PUT, ..request.header("x-aws-ec2-metadata-token-ttl-seconds", "300") }
-    };
-    let headers = match context.http.send(request).await {
-        Ok(answer) => vec![("x-aws-ec2-metadata-token", answer.text())],
-        Err(error) if matches!(error.status(), None | Some(403..=405)) => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
+    let headers = SESSION.headers(context, &url, advice).await?;
     Ok(InstanceMetadata { url, headers })
 }
 
