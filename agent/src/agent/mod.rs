@@ -453,6 +453,7 @@ async fn reload(
     config.node_meta = loaded.config.node_meta;
     config.raft = loaded.config.raft;
     config.watches = loaded.config.watches;
+    config.shown_keys.reload(loaded.config.shown_keys);
     config.checks.discard_output = loaded.config.checks.discard_output;
     config.checks.enable_local_script = loaded.config.checks.enable_local_script;
     config.telemetry.allowed_prefixes = loaded.config.telemetry.allowed_prefixes;

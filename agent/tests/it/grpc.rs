@@ -56,6 +56,16 @@ fn the_plain_port_listens_only_on_its_own_address() {
 }
 
 #[test]
+fn dev_opens_the_grpc_port_unless_another_listener_has_it() {
+    simulate!();
+    let dirs = [scratch(), scratch()];
+    let agent = Agent::start(dirs[0].path(), &["-dev"]);
+    eventually("the listener", || std::net::TcpStream::connect((&*agent.address, 8502)), Result::is_ok).unwrap();
+    let other = Agent::start(dirs[1].path(), &["-dev", "-dns-port=8502"]);
+    other.wait_for_leader();
+}
+
+#[test]
 fn a_server_starts_although_its_grpc_port_is_taken() {
     simulate!();
     let dir = scratch();

@@ -34,6 +34,7 @@ mod events;
 mod federation;
 mod full_disk;
 mod grpc;
+mod host;
 mod hostile;
 mod identity;
 mod keyring;

@@ -8,8 +8,9 @@ use serde_json::Value;
 
 /// The settings that describe a single host and what it runs. They differ between agents by design, and are not
 /// compared.
-const OWN_SETTINGS: [&str; 9] = [
+const OWN_SETTINGS: [&str; 10] = [
     "Checks",
+    "Locality",
     "NodeMeta",
     "RetryJoinLAN",
     "RetryJoinWAN",

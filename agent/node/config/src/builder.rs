@@ -110,13 +110,11 @@ fn config(v: &mut Values<'_>) -> Config {
         services: Vec::new(),
         node_checks: Vec::new(),
         watches: v.list("watches"),
-        enable_debug: v.bool("enable_debug"),
         disable_remote_exec: v.bool("disable_remote_exec"),
-        disable_update_check: v.bool("disable_update_check"),
-        disable_anonymous_signature: v.bool("disable_anonymous_signature"),
         encrypt_verify_incoming: v.bool("encrypt_verify_incoming"),
         encrypt_verify_outgoing: v.bool("encrypt_verify_outgoing"),
         encrypt: None,
+        shown_keys: ShownKeys::read(v),
     }
 }
 

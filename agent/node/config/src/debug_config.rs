@@ -1,8 +1,10 @@
-//! Builds `DebugConfig` of `/v1/agent/self`, with every key of Consul 1.8.7, and the later ones that apply.
+//! Builds `DebugConfig` of `/v1/agent/self`, with every key of Consul 1.8.7 and of 1.22.
 //!
-//! `debug_config.json` has all keys, with Consul's types. The values of this agent replace them here. Secrets are shown
-//! as `hidden`, as in Consul. The agent calls this at the start and after a reload.
+//! `debug_config.json` has all keys with Consul's types, the constants, and `hidden` for each secret. The rows of
+//! `table.rs` fill in the settings that apply as given, and this file those that the builder derives or adjusts.
+//! The agent calls this at the start and after a reload.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,6 +13,9 @@ use serde_json::{Map, Value, json};
 use shared_go::duration;
 use shared_go::network::Network;
 
+use super::key::{Key, Kind};
+use super::table::KEYS;
+use super::values::Values;
 use super::{Config, Gossip, Join};
 
 /// Heartbeat and election timeout of `raft` for `raft_multiplier = 1`.
@@ -20,19 +25,50 @@ const RAFT_LEASE: Duration = Duration::from_millis(600);
 
 /// Builds `DebugConfig`. `node_id` is the ID in use, and `version` is the Consul version that clients see.
 pub fn debug_config(config: &Config, node_id: &str, version: &str) -> Value {
-    let mut shown: Map<String, Value> = serde_json::from_str(include_str!("debug_config.json"))
-        .expect("debug_config.json is an object; a test reads it");
-    for part in [identity, access_control, network, joining, consensus, dns, http, tls, process, later] {
-        for (key, value) in part(config) {
-            shown.insert(key.to_owned(), value);
-        }
+    let mut shown = skeleton();
+    let parts = [identity, access_control, network, joining, consensus, dns, http, tls, process, later];
+    let derived = parts.into_iter().flat_map(|part| part(config));
+    let of_agent = [("NodeID", json!(node_id)), ("Version", json!(version))];
+    for (place, value) in config.shown_keys.0.clone().into_iter().chain(derived).chain(of_agent) {
+        *place.split('.').fold(&mut shown, |block, name| &mut block[name]) = value;
     }
-    if let Some(Value::Object(shown)) = shown.get_mut("Telemetry") {
-        shown.extend(telemetry(config).into_iter().map(|(key, value)| (key.to_owned(), value)));
+    shown
+}
+
+/// The values of the keys that `DebugConfig` shows as they were given, by their places in it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShownKeys(BTreeMap<&'static str, Value>);
+
+impl ShownKeys {
+    pub(super) fn read(v: &Values<'_>) -> Self {
+        let places = KEYS.iter().flat_map(|key| key.shown_as.iter().map(move |place| (*place, given(v, key))));
+        Self(places.collect())
     }
-    shown.insert("NodeID".to_owned(), json!(node_id));
-    shown.insert("Version".to_owned(), json!(version));
-    Value::Object(shown)
+
+    /// Takes the values of the reloadable keys from `reloaded`.
+    pub fn reload(&mut self, mut reloaded: Self) {
+        let places = KEYS.iter().filter(|key| key.is_reloadable).flat_map(|key| key.shown_as);
+        self.0.extend(places.filter_map(|place| reloaded.0.remove_entry(place)));
+    }
+}
+
+/// The value of a key or its default, in the form of `DebugConfig`.
+fn given(v: &Values<'_>, key: &Key) -> Value {
+    let path = key.path;
+    match key.kind {
+        Kind::Bool => json!(v.bool(path)),
+        Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Uint64 => json!(v.int(path)),
+        Kind::Text => json!(v.text(path)),
+        Kind::Duration => time(duration::parse_signed(&v.text(path)).unwrap_or_default()),
+        Kind::TextList => json!(v.texts(path)),
+        Kind::TextMap => json!(v.map(path)),
+        // These never apply as given, and blocks and hosts may hold secrets.
+        Kind::Float | Kind::Address | Kind::Addresses | Kind::Hosts | Kind::Block | Kind::Blocks => Value::Null,
+    }
+}
+
+fn skeleton() -> Value {
+    serde_json::from_str(include_str!("debug_config.json")).expect("debug_config.json is valid; a test reads it")
 }
 
 type Shown = Vec<(&'static str, Value)>;
@@ -65,15 +101,10 @@ fn identity(c: &Config) -> Shown {
     vec![
         ("Bootstrap", json!(c.bootstrap)),
         ("BootstrapExpect", json!(c.bootstrap_expect)),
-        ("DataDir", path(&c.data_dir)),
         ("Datacenter", json!(c.datacenter)),
         ("DevMode", json!(c.dev)),
-        ("NodeMeta", json!(c.node_meta)),
         ("NodeName", json!(c.node_name)),
-        ("PidFile", path(&c.pid_file)),
         ("PrimaryDatacenter", json!(c.primary_datacenter)),
-        ("ServerMode", json!(c.server)),
-        ("DisableHostNodeID", json!(c.disable_host_node_id)),
     ]
 }
 
@@ -85,9 +116,7 @@ fn access_control(c: &Config) -> Shown {
         ("ACLDefaultPolicy", json!(acl.default_policy)),
         ("ACLDownPolicy", json!(acl.down_policy)),
         ("ACLEnableKeyListPolicy", json!(acl.enable_key_list_policy)),
-        ("ACLEnableTokenPersistence", json!(acl.enable_token_persistence)),
-        ("ACLPolicyTTL", time(acl.policy_ttl)),
-        ("ACLRoleTTL", time(acl.role_ttl)),
+        ("ACLTokenReplication", json!(acl.enable_token_replication)),
         ("ACLTokenTTL", time(acl.token_ttl)),
         ("ACLsEnabled", json!(acl.enabled)),
     ]
@@ -126,10 +155,6 @@ fn network(c: &Config) -> Shown {
         ("SerfPortWAN", port(c.ports.serf_wan)),
         ("ServerPort", json!(c.ports.server)),
         ("TaggedAddresses", json!(c.tagged_addresses)),
-        ("TranslateWANAddrs", json!(c.translate_wan_addrs)),
-        ("UnixSocketGroup", json!(c.unix_sockets.group)),
-        ("UnixSocketMode", json!(c.unix_sockets.mode)),
-        ("UnixSocketUser", json!(c.unix_sockets.user)),
     ]
 }
 
@@ -147,15 +172,6 @@ fn gossip(g: &Gossip, names: [&'static str; 6]) -> Shown {
 
 fn joining(c: &Config) -> Shown {
     let mut shown = vec![
-        ("DisableCoordinates", json!(c.disable_coordinates)),
-        ("DisableKeyringFile", json!(c.disable_keyring_file)),
-        ("EncryptVerifyIncoming", json!(c.encrypt_verify_incoming)),
-        ("EncryptVerifyOutgoing", json!(c.encrypt_verify_outgoing)),
-        ("ReconnectTimeoutLAN", time(c.reconnect_timeout_lan)),
-        ("ReconnectTimeoutWAN", time(c.reconnect_timeout_wan)),
-        ("RejoinAfterLeave", json!(c.rejoin_after_leave)),
-        ("RetryJoinIntervalLAN", time(c.join_lan.retry_interval)),
-        ("RetryJoinIntervalWAN", time(c.join_wan.retry_interval)),
         ("RetryJoinLAN", targets(&c.join_lan)),
         ("RetryJoinMaxAttemptsLAN", json!(c.join_lan.retry_max)),
         ("RetryJoinMaxAttemptsWAN", json!(c.join_wan.retry_max)),
@@ -188,23 +204,13 @@ fn targets(join: &Join) -> Value {
 }
 
 fn consensus(c: &Config) -> Shown {
-    let a = &c.autopilot;
     let multiplier = c.performance.raft_multiplier;
     vec![
-        ("AutopilotCleanupDeadServers", json!(a.cleanup_dead_servers)),
-        ("AutopilotDisableUpgradeMigration", json!(a.disable_upgrade_migration)),
-        ("AutopilotLastContactThreshold", time(a.last_contact_threshold)),
-        ("AutopilotMaxTrailingLogs", json!(a.max_trailing_logs)),
-        ("AutopilotMinQuorum", json!(a.min_quorum)),
-        ("AutopilotRedundancyZoneTag", json!(a.redundancy_zone_tag)),
-        ("AutopilotServerStabilizationTime", time(a.server_stabilization_time)),
-        ("AutopilotUpgradeVersionTag", json!(a.upgrade_version_tag)),
+        ("AutopilotMinQuorum", json!(c.autopilot.min_quorum)),
         ("ConsulRaftElectionTimeout", time(RAFT_TIMEOUT * multiplier)),
         ("ConsulRaftHeartbeatTimeout", time(RAFT_TIMEOUT * multiplier)),
         ("ConsulRaftLeaderLeaseTimeout", time(RAFT_LEASE * multiplier)),
-        ("LeaveDrainTime", time(c.performance.leave_drain_time)),
         ("LeaveOnTerm", json!(c.leave_on_terminate)),
-        ("RPCHoldTimeout", time(c.performance.rpc_hold_timeout)),
         ("RaftProtocol", json!(c.raft.protocol)),
         ("RaftSnapshotInterval", time(c.raft.snapshot_interval)),
         ("RaftSnapshotThreshold", json!(c.raft.snapshot_threshold)),
@@ -219,26 +225,14 @@ fn dns(c: &Config) -> Shown {
     let d = &c.dns;
     let ttls: Map<String, Value> = d.service_ttl.iter().map(|(name, ttl)| (name.clone(), time(*ttl))).collect();
     vec![
-        ("DNSARecordLimit", json!(d.a_record_limit)),
-        ("DNSAllowStale", json!(d.allow_stale)),
         ("DNSAltDomain", json!(d.alt_domain.clone().unwrap_or_default())),
-        ("DNSCacheMaxAge", time(d.cache_max_age)),
-        ("DNSDisableCompression", json!(d.disable_compression)),
         ("DNSDomain", json!(d.domain)),
-        ("DNSEnableTruncate", json!(d.enable_truncate)),
-        ("DNSMaxStale", time(d.max_stale)),
-        ("DNSNodeMetaTXT", json!(d.enable_additional_node_meta_txt)),
-        ("DNSNodeTTL", time(d.node_ttl)),
-        ("DNSOnlyPassing", json!(d.only_passing)),
-        ("DNSRecursorTimeout", time(d.recursor_timeout)),
         ("DNSRecursors", json!(d.recursors)),
         (
             "DNSSOA",
             json!({ "Expire": d.soa.expire, "Minttl": d.soa.min_ttl, "Refresh": d.soa.refresh, "Retry": d.soa.retry }),
         ),
         ("DNSServiceTTL", Value::Object(ttls)),
-        ("DNSUDPAnswerLimit", json!(d.udp_answer_limit)),
-        ("DNSUseCache", json!(d.use_cache)),
     ]
 }
 
@@ -247,23 +241,15 @@ fn http(c: &Config) -> Shown {
     let l = &c.limits;
     vec![
         ("AllowWriteHTTPFrom", cidrs(&h.allow_write_http_from)),
-        ("DefaultQueryTime", time(c.default_query_time)),
-        ("DisableHTTPUnprintableCharFilter", json!(h.disable_unprintable_char_filter)),
         ("EnableAgentTLSForChecks", json!(c.tls.is_for_checks)),
-        ("DiscoveryMaxStale", time(c.discovery_max_stale)),
         ("EnableUI", json!(c.ui.enabled)),
-        ("HTTPBlockEndpoints", json!(h.block_endpoints)),
         ("HTTPMaxConnsPerClient", json!(l.http_max_conns_per_client)),
         ("HTTPResponseHeaders", json!(h.response_headers)),
-        ("HTTPSHandshakeTimeout", time(l.https_handshake_timeout)),
-        ("HTTPUseCache", json!(h.use_cache)),
         ("KVMaxValueSize", json!(l.kv_max_value_size)),
-        ("MaxQueryTime", time(c.max_query_time)),
         ("RPCHandshakeTimeout", time(l.rpc_handshake_timeout)),
         ("RPCMaxBurst", json!(l.rpc_max_burst)),
         ("RPCMaxConnsPerClient", json!(l.rpc_max_conns_per_client)),
         ("RPCRateLimit", l.rpc_rate.map_or(json!(-1), |rate| json!(rate))),
-        ("SessionTTLMin", time(c.session_ttl_min)),
         ("TxnMaxReqLen", json!(l.txn_max_req_len)),
         ("UIContentPath", json!(c.ui.content_path)),
         ("UIDir", path(&c.ui.dir)),
@@ -292,39 +278,42 @@ fn tls(c: &Config) -> Shown {
     ]
 }
 
-/// Returns the keys and blocks of `DebugConfig` that Consul added after release 1.8.7.
+/// Returns the keys of `DebugConfig` that Consul added after release 1.8.7.
 fn later(c: &Config) -> Shown {
     let limits = &c.limits;
-    let mut resolver = access_control(c);
-    resolver.retain(|(key, _)| !key.starts_with("ACLEnable") && *key != "ACLDatacenter");
-    resolver.extend([("Datacenter", json!(c.datacenter)), ("NodeName", json!(c.node_name))]);
-    let tls = vec![
-        ("AutoTLS", json!(c.tls.auto_encrypt.tls)),
-        ("Domain", json!(c.dns.domain)),
-        ("EnableAgentTLSForChecks", json!(c.tls.is_for_checks)),
-        ("GRPC", tls_interface(&c.tls.grpc.clone().unwrap_or_default())),
-        ("HTTPS", tls_interface(&c.tls.https)),
-        ("InternalRPC", tls_interface(&c.tls.rpc)),
-    ];
-    let cache = vec![
-        ("EntryFetchMaxBurst", json!(limits.cache_fetch_max_burst)),
-        ("EntryFetchRate", json!(limits.cache_fetch_rate.unwrap_or(f64::MAX))),
-    ];
-    let ui = vec![("ContentPath", json!(c.ui.content_path)), ("Enabled", json!(c.ui.enabled))];
+    let requests = limits.request_limits;
+    let rate = |rate: Option<f64>| json!(rate.unwrap_or(f64::MAX));
     vec![
-        ("ACLResolverSettings", Value::from_iter(resolver)),
-        ("AdvertiseReconnectTimeout", time(c.advertise_reconnect_timeout)),
-        ("AutoReloadConfig", json!(c.auto_reload)),
-        ("Cache", Value::from_iter(cache)),
+        ("ACLResolverSettings.ACLDefaultPolicy", json!(c.acl.default_policy)),
+        ("ACLResolverSettings.ACLDownPolicy", json!(c.acl.down_policy)),
+        ("ACLResolverSettings.ACLTokenTTL", time(c.acl.token_ttl)),
+        ("ACLResolverSettings.ACLsEnabled", json!(c.acl.enabled)),
+        ("ACLResolverSettings.Datacenter", json!(c.datacenter)),
+        ("ACLResolverSettings.NodeName", json!(c.node_name)),
+        ("Cache.EntryFetchMaxBurst", json!(limits.cache_fetch_max_burst)),
+        ("Cache.EntryFetchRate", rate(limits.cache_fetch_rate)),
         ("DNSRecursorStrategy", json!(if c.dns.has_random_recursors { "random" } else { "sequential" })),
+        ("GRPCKeepaliveInterval", time(c.performance.grpc_keepalive_interval)),
+        ("GRPCKeepaliveTimeout", time(c.performance.grpc_keepalive_timeout)),
         ("GRPCTLSAddrs", json!(at("tcp", &c.listen.grpc_tls))),
         ("HTTPMaxHeaderBytes", json!(c.http.limits.max_header_bytes)),
+        ("Locality", json!(c.locality.as_ref().map(|it| json!({ "Region": it.region, "Zone": it.zone })))),
         ("RPCClientTimeout", time(limits.rpc_client_timeout.unwrap_or_default())),
-        ("RPCConfig", json!({"EnableStreaming": c.server && c.enable_streaming})),
-        ("ServerRejoinAgeMax", time(c.server_rejoin_age_max)),
-        ("TLS", Value::from_iter(tls)),
-        ("UIConfig", Value::from_iter(ui)),
-        ("UseStreamingBackend", json!(c.use_streaming_backend)),
+        ("RPCConfig.EnableStreaming", json!(c.server && c.enable_streaming)),
+        // Consul: 0 is disabled, 1 permissive and 2 enforcing.
+        ("RequestLimitsMode", json!(requests.map_or(0, |it| if it.is_enforced { 2 } else { 1 }))),
+        ("RequestLimitsReadRate", rate(requests.and_then(|it| it.read_rate))),
+        ("RequestLimitsWriteRate", rate(requests.and_then(|it| it.write_rate))),
+        ("TLS.AutoTLS", json!(c.tls.auto_encrypt.tls)),
+        ("TLS.Domain", json!(c.dns.domain)),
+        ("TLS.EnableAgentTLSForChecks", json!(c.tls.is_for_checks)),
+        ("TLS.GRPC", tls_interface(&c.tls.grpc.clone().unwrap_or_default())),
+        ("TLS.HTTPS", tls_interface(&c.tls.https)),
+        ("TLS.InternalRPC", tls_interface(&c.tls.rpc)),
+        ("TLS.NodeName", json!(c.node_name)),
+        ("UIConfig.ContentPath", json!(c.ui.content_path)),
+        ("UIConfig.Dir", path(&c.ui.dir)),
+        ("UIConfig.Enabled", json!(c.ui.enabled)),
     ]
 }
 
@@ -336,42 +325,19 @@ fn tls_interface(interface: &TlsInterface) -> Value {
         ("CipherSuites", json!(interface.cipher_suites)),
         ("KeyFile", json!("hidden")),
         ("TLSMinVersion", json!(if interface.only_tls13 { "TLSv1_3" } else { "TLSv1_2" })),
+        ("UseAutoCert", json!(false)),
         ("VerifyIncoming", json!(interface.verify_incoming)),
         ("VerifyOutgoing", json!(interface.verify_outgoing)),
         ("VerifyServerHostname", json!(interface.verify_server_hostname)),
     ])
 }
 
-/// Keys of the object `Telemetry`.
-fn telemetry(c: &Config) -> Shown {
-    let t = &c.telemetry;
-    vec![
-        ("AllowedPrefixes", json!(t.allowed_prefixes)),
-        ("BlockedPrefixes", json!(t.blocked_prefixes)),
-        ("DisableHostname", json!(t.disable_hostname)),
-        ("DogstatsdAddr", json!(t.dogstatsd_addr)),
-        ("DogstatsdTags", json!(t.dogstatsd_tags)),
-        ("EnableHostMetrics", json!(t.enable_host_metrics)),
-        ("FilterDefault", json!(t.filter_default)),
-        ("MetricsPrefix", json!(t.metrics_prefix)),
-        ("StatsdAddr", json!(t.statsd_address)),
-        ("StatsiteAddr", json!(t.statsite_address)),
-    ]
-}
-
 fn process(c: &Config) -> Shown {
     let log = &c.log;
-    let checks = &c.checks;
     vec![
-        ("CheckOutputMaxSize", json!(checks.output_max_size)),
-        ("CheckUpdateInterval", time(checks.update_interval)),
-        ("DisableAnonymousSignature", json!(c.disable_anonymous_signature)),
-        ("DisableRemoteExec", json!(c.disable_remote_exec)),
-        ("DisableUpdateCheck", json!(c.disable_update_check)),
-        ("DiscardCheckOutput", json!(checks.discard_output)),
-        ("EnableDebug", json!(c.enable_debug)),
-        ("EnableLocalScriptChecks", json!(checks.enable_local_script)),
-        ("EnableRemoteScriptChecks", json!(checks.enable_script)),
+        ("EnableLocalScriptChecks", json!(c.checks.enable_local_script)),
+        ("Telemetry.AllowedPrefixes", json!(c.telemetry.allowed_prefixes)),
+        ("Telemetry.BlockedPrefixes", json!(c.telemetry.blocked_prefixes)),
         ("Watches", c.watches.iter().map(crate::watch::without_secrets).collect()),
         (
             "Logging",
@@ -393,16 +359,70 @@ fn process(c: &Config) -> Shown {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::key::Support;
+    use crate::settings::Settings;
+    use crate::{Host, builder};
+
+    /// Builds a configuration, valid or not, in which one key is set.
+    fn with(key: &'static Key, value: Value) -> Config {
+        let mut settings = Settings::default();
+        settings.merge(key, value, "a test");
+        builder::build(&settings, true, &Host::default()).0
+    }
+
+    fn value_at(config: &Config, place: &str) -> Value {
+        place.split('.').fold(&debug_config(config, "", ""), |block, name| &block[name]).clone()
+    }
+
+    #[track_caller]
+    fn assert_same_shape(place: &str, shown: &Value, consul: &Value) {
+        assert_eq!(std::mem::discriminant(shown), std::mem::discriminant(consul), "{place}");
+        let Some(fields) = consul.as_object().filter(|fields| !fields.is_empty()) else { return };
+        assert!(shown.as_object().unwrap().keys().eq(fields.keys()), "{place}: {shown}");
+        fields.iter().for_each(|(name, value)| assert_same_shape(name, &shown[name], value));
+    }
 
     #[test]
     fn keys_and_types_are_those_of_consul() {
-        let consul: Map<String, Value> = serde_json::from_str(include_str!("debug_config.json")).expect("an object");
-        let shown = debug_config(&Config::for_tests("a"), "id", "1.8.7");
-        let shown = shown.as_object().expect("an object");
-        assert_eq!(shown.keys().collect::<Vec<_>>(), consul.keys().collect::<Vec<_>>());
-        for (key, value) in shown {
-            let kind = |v: &Value| std::mem::discriminant(v);
-            assert_eq!(kind(value), kind(&consul[key]), "{key}");
+        assert_same_shape("", &debug_config(&Config::for_tests("a"), "id", "1.8.7"), &skeleton());
+    }
+
+    #[test]
+    fn each_key_is_shown_at_its_places_and_follows_a_reload_if_it_is_reloadable() {
+        let before = Config::for_tests("a");
+        for (key, place) in KEYS.iter().flat_map(|key| key.shown_as.iter().map(move |place| (key, *place))) {
+            let old = value_at(&before, place);
+            let new = match key.kind {
+                Kind::Bool => json!(old != true),
+                Kind::Text => json!("marked"),
+                Kind::Duration => json!("7m7s"),
+                Kind::TextList => json!(["marked"]),
+                Kind::TextMap => json!({ "marked": "yes" }),
+                _ => json!(77),
+            };
+            let changed = with(key, new.clone());
+            assert_eq!(value_at(&changed, place), new, "{place}");
+            let mut running = before.clone();
+            running.shown_keys.reload(changed.shown_keys);
+            assert_eq!(value_at(&running, place), if key.is_reloadable { new } else { old }, "{place}");
+        }
+    }
+
+    #[test]
+    fn no_token_key_or_block_is_shown() {
+        let is_secret = |key: &Key| {
+            let is_named = ["token", "encrypt", "key_file", "circonus"].iter().any(|word| key.path.contains(word));
+            let is_missing_feature = matches!(key.support, Support::Ignored(_) | Support::Refused(_));
+            key.kind == Kind::Block || key.kind == Kind::Text && (is_named || is_missing_feature)
+        };
+        for key in KEYS.iter().filter(|key| is_secret(key)) {
+            let value = match (key.kind, key.path) {
+                (Kind::Text, _) => json!("hush"),
+                (_, "check" | "checks" | "service" | "services") => json!([{ "name": "web", "token": "hush" }]),
+                _ => json!({ "token": "hush" }),
+            };
+            let shown = debug_config(&with(key, value), "", "").to_string();
+            assert!(key.shown_as.is_empty() && !shown.contains("hush"), "{}", key.path);
         }
     }
 }

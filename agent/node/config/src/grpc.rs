@@ -17,9 +17,17 @@ const KEEPALIVE_MIN: Duration = Duration::from_secs(1);
 
 /// Reads a gRPC port, which only servers open. Consul: 0 disables the port.
 pub(super) fn port(v: &mut Values<'_>, key: &str) -> Option<u16> {
+    // The default of `-dev` yields to chosen ports: agents that share a host often count up from 8500.
+    if !v.is_set(key) && v.is_set("ports.http") {
+        return None;
+    }
     let port = v.port(key).filter(|port| *port != 0)?;
     if !v.bool("server") {
-        v.warn(key, &format!("has no effect on a client, and Nomad places no job with a sidecar here: {NO_MESH}"));
+        warn_if_set(
+            v,
+            key,
+            &format!("has no effect on a client, and Nomad places no job with a sidecar here: {NO_MESH}"),
+        );
         return None;
     }
     Some(port)
@@ -56,7 +64,8 @@ pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     // without `ports.grpc_tls`. Clients may expect TLS in that case, so the plain-text port stays closed.
     let may_expect_tls = tls.cert_file.is_some() && !v.is_set("ports.grpc_tls");
     if may_expect_tls && !listen.grpc.is_empty() {
-        v.warn("ports.grpc", "the port stays closed, as it has no TLS: set ports.grpc_tls, to -1 for plain text alone");
+        let reason = "the port stays closed, as it has no TLS: set ports.grpc_tls, to -1 for plain text alone";
+        warn_if_set(v, "ports.grpc", reason);
         listen.grpc.clear();
     }
     match problem {
@@ -73,5 +82,12 @@ pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     }
     if listen.grpc.is_empty() {
         config.ports.grpc = None;
+    }
+}
+
+/// Warns of a closed port, unless it is only the default of `-dev`.
+fn warn_if_set(v: &mut Values<'_>, key: &str, reason: &str) {
+    if v.is_set(key) {
+        v.warn(key, reason);
     }
 }

@@ -1,7 +1,7 @@
 //! A row of the configuration tables: path, type, default, support and meaning of a key.
 //!
 //! `table.rs` has a row for each key of a file, `definition_schema.rs` for each key of a service or check
-//! definition. Validation, defaults, `-help` and `assets/docs/configuration.md` are all derived from these rows.
+//! definition. Validation, defaults, `-help`, `DebugConfig` and `assets/docs/configuration.md` derive from them.
 
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,11 +66,13 @@ pub(super) struct Key {
     pub is_reloadable: bool,
     /// The effect of the key, in one sentence. Empty for keys without effect.
     pub meaning: &'static str,
+    /// The dotted paths in `DebugConfig` that show the value as it was given. A secret has none.
+    pub shown_as: &'static [&'static str],
 }
 
 impl Key {
     const fn new(path: &'static str, kind: Kind, support: Support) -> Self {
-        Self { path, kind, support, default: "", dev_default: None, is_reloadable: false, meaning: "" }
+        Self { path, kind, support, default: "", dev_default: None, is_reloadable: false, meaning: "", shown_as: &[] }
     }
 
     pub(super) const fn default(self, default: &'static str) -> Self {
@@ -83,6 +85,10 @@ impl Key {
 
     pub(super) const fn reloadable(self) -> Self {
         Self { is_reloadable: true, ..self }
+    }
+
+    pub(super) const fn shown_as(self, shown_as: &'static [&'static str]) -> Self {
+        Self { shown_as, ..self }
     }
 
     /// The default value; empty when it is unset or computed.

@@ -15,6 +15,7 @@ pub mod check_field;
 mod contradictions;
 mod convert;
 mod debug_config;
+mod default_route;
 mod definition_parser;
 mod definition_repair;
 mod definition_schema;
@@ -58,7 +59,8 @@ use agent_tls::settings::Tls;
 pub use backup::Backup;
 pub use banner::{Warning, banner, messages, warnings};
 pub use contradictions::contradictions;
-pub use debug_config::debug_config;
+pub use debug_config::{ShownKeys, debug_config};
+pub use default_route::DefaultRoute;
 pub use errors::{Errors, Refusal};
 pub use files::{CERTIFICATES_DIR, SECURE_FILE};
 pub use join_error::{ArgumentError, JoinTargetError};
@@ -100,8 +102,8 @@ pub struct Interface {
     pub prefix: u8,
     /// `IFF_UP` and others, as in `netdevice(7)`.
     pub flags: u32,
-    /// Whether the IPv4 default route uses this interface.
-    pub has_default_route: bool,
+    /// The host's IPv4 default route, if it uses this interface.
+    pub default_route: Option<DefaultRoute>,
 }
 
 impl Interface {
@@ -113,6 +115,11 @@ impl Interface {
         self.flags & 0x8 != 0
     }
 
+    /// Whether templates sort this interface first.
+    fn is_preferred(&self) -> bool {
+        self.default_route == Some(DefaultRoute::Plain)
+    }
+
     /// An interface that is up. `lo` is the loopback interface.
     #[cfg(test)]
     fn for_tests(name: &str, addr: &str) -> Interface {
@@ -122,7 +129,7 @@ impl Interface {
             addr: addr.parse().expect("an address"),
             prefix: prefix.parse().expect("a prefix"),
             flags: if name == "lo" { 0x9 } else { 0x1003 },
-            has_default_route: false,
+            default_route: None,
         }
     }
 }
@@ -220,10 +227,8 @@ pub struct Config {
     pub use_streaming_backend: bool,
     /// Whether this server serves subscriptions (`rpc.enable_streaming`).
     pub enable_streaming: bool,
-    pub enable_debug: bool,
     pub disable_remote_exec: bool,
-    pub disable_update_check: bool,
-    pub disable_anonymous_signature: bool,
+    pub shown_keys: ShownKeys,
 }
 
 /// Listen and advertise addresses with their ports. An empty list: the protocol is disabled.

@@ -10,7 +10,7 @@ fn host() -> Host {
         Interface::for_tests("eth1", "10.2.0.9/16"),
         Interface::for_tests("eth1", "fd00:1::5/64"),
     ];
-    interfaces[1].has_default_route = true;
+    interfaces[1].default_route = Some(crate::DefaultRoute::Plain);
     Host { hostname: "box".to_owned(), interfaces }
 }
 
@@ -37,6 +37,22 @@ fn refused(text: &str, expected: &str) {
 }
 
 const BIND: &str = "bind_addr = \"10.2.0.9\"";
+
+#[test]
+fn dev_opens_the_grpc_port_or_leaves_it_closed_without_a_warning() {
+    let check = |text: &str, expected: Option<u16>| {
+        let loaded =
+            crate::load(&["-dev", "-node=one", "-hcl", text].map(str::to_owned), &Host::default()).expect(text);
+        assert_eq!(loaded.config.ports.grpc, expected, "{text}");
+        assert!(loaded.notices.iter().all(|notice| !notice.is_warning), "{text}: {:?}", loaded.notices);
+    };
+    check("", Some(8502));
+    check("ports { http = 8501 }", None);
+    check("ports { http = 8501 grpc = 9 }", Some(9));
+    check("ports { grpc = -1 }", None);
+    check("server = false", None);
+    check(r#"cert_file = "c" key_file = "k""#, None);
+}
 
 #[test]
 fn a_grpc_port_is_served_or_closed_with_a_warning() {

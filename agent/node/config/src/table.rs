@@ -33,14 +33,17 @@ pub(super) const KEYS: &[Key] = &[
     works("acl.enable_key_list_policy", Bool, "false",
         "Requires the permission `list` on the whole prefix to list keys."),
     works("acl.enable_token_persistence", Bool, "false",
-        "Saves agent tokens that are set through the API, in acl-tokens.json in data_dir."),
+        "Saves agent tokens that are set through the API, in acl-tokens.json in data_dir.")
+        .shown_as(&["ACLEnableTokenPersistence", "ACLTokens.EnablePersistence"]),
     works("acl.enable_token_replication", Bool, "false",
         "Replicates global tokens to a secondary datacenter. Local tokens and logins need it."),
     works("acl.enabled", Bool, "false", "Enables ACLs."),
     enterprise("acl.msp_disable_bootstrap", Bool),
     works("acl.policy_ttl", Duration, "30s",
-        "How long a client caches a token; the shorter of this and token_ttl counts."),
-    works("acl.role_ttl", Duration, "0s", "Also limits how long a client caches a token, unless it is 0."),
+        "How long a client caches a token; the shorter of this and token_ttl counts.")
+        .shown_as(&["ACLPolicyTTL", "ACLResolverSettings.ACLPolicyTTL"]),
+    works("acl.role_ttl", Duration, "0s", "Also limits how long a client caches a token, unless it is 0.")
+        .shown_as(&["ACLRoleTTL", "ACLResolverSettings.ACLRoleTTL"]),
     works("acl.token_ttl", Duration, "30s", "How long a client caches a token."),
     works("acl.tokens.agent", Text, "",
         "Token for the agent's own requests. Defaults to acl.tokens.default.").reloadable(),
@@ -84,7 +87,8 @@ pub(super) const KEYS: &[Key] = &[
     works("advertise_addr_wan_ipv4", Address, "", "Address of the node under the tag wan_ipv4."),
     works("advertise_addr_wan_ipv6", Address, "", "Address of the node under the tag wan_ipv6."),
     works("advertise_reconnect_timeout", Duration, "(each member's reconnect_timeout)",
-        "How long the other members keep this client once it has failed; at least 30s."),
+        "How long the other members keep this client once it has failed; at least 30s.")
+        .shown_as(&["AdvertiseReconnectTimeout"]),
     unneeded("ae_interval", Duration, INTERNAL),
     works("alt_domain", Text, "", "Second domain that DNS answers for."),
     ignored("atlas_acl_token", Text, ATLAS),
@@ -100,18 +104,22 @@ pub(super) const KEYS: &[Key] = &[
     works("auto_encrypt.dns_san", TextList, "", "Names in this client's certificate, in addition to localhost."),
     works("auto_encrypt.ip_san", TextList, "", "Addresses in this client's certificate, besides 127.0.0.1 and ::1."),
     works("auto_encrypt.tls", Bool, "false", "Lets this client get its certificate from the servers; needs ca_file."),
-    works("auto_reload_config", Bool, "false", "Reloads the configuration when one of its files or certificates changes."),
-    works("autopilot.cleanup_dead_servers", Bool, "true", "Removes dead servers from the Raft configuration."),
-    unneeded("autopilot.disable_upgrade_migration", Bool, NO_AUTOPILOT),
+    works("auto_reload_config", Bool, "false", "Reloads the configuration when one of its files or certificates changes.")
+        .shown_as(&["AutoReloadConfig"]),
+    works("autopilot.cleanup_dead_servers", Bool, "true", "Removes dead servers from the Raft configuration.")
+        .shown_as(&["AutopilotCleanupDeadServers"]),
+    unneeded("autopilot.disable_upgrade_migration", Bool, NO_AUTOPILOT).shown_as(&["AutopilotDisableUpgradeMigration"]),
     works("autopilot.last_contact_threshold", Duration, "200ms",
-        "Time without contact after which a server is unhealthy; at least three heartbeats, 300ms by default."),
+        "Time without contact after which a server is unhealthy; at least three heartbeats, 300ms by default.")
+        .shown_as(&["AutopilotLastContactThreshold"]),
     works("autopilot.max_trailing_logs", Int, "250",
-        "Maximum log entries that a healthy server may be behind the leader."),
+        "Maximum log entries that a healthy server may be behind the leader.").shown_as(&["AutopilotMaxTrailingLogs"]),
     works("autopilot.min_quorum", Uint, "0", "Dead servers are removed only while this many voters remain."),
-    unneeded("autopilot.redundancy_zone_tag", Text, NO_AUTOPILOT),
+    unneeded("autopilot.redundancy_zone_tag", Text, NO_AUTOPILOT).shown_as(&["AutopilotRedundancyZoneTag"]),
     works("autopilot.server_stabilization_time", Duration, "10s",
-        "How long a new server must be healthy before it becomes a voter."),
-    unneeded("autopilot.upgrade_version_tag", Text, NO_AUTOPILOT),
+        "How long a new server must be healthy before it becomes a voter.")
+        .shown_as(&["AutopilotServerStabilizationTime"]),
+    unneeded("autopilot.upgrade_version_tag", Text, NO_AUTOPILOT).shown_as(&["AutopilotUpgradeVersionTag"]),
     works("backup.command", Text, "", "Shell command that ships each backup, whose path is in QUORATE_FILE."),
     works("backup.command_timeout", Duration, "5m", "How long backup.command may run."),
     works("backup.directory", Text, "", "Directory in which this server saves backups while it is the leader."),
@@ -136,10 +144,12 @@ pub(super) const KEYS: &[Key] = &[
     works("cert_file", Text, "", "Certificate of this agent in PEM, followed by intermediate ones.").reloadable(),
     works("check", Block, "", "A health check; see check definitions.").reloadable(),
     unneeded("check_deregister_interval_min", Duration, INTERNAL),
-    works("check_output_max_size", Int, "4096", "Maximum bytes of check output to keep."),
+    works("check_output_max_size", Int, "4096", "Maximum bytes of check output to keep.")
+        .shown_as(&["CheckOutputMaxSize"]),
     unneeded("check_reap_interval", Duration, INTERNAL),
     works("check_update_interval", Duration, "5m",
-        "How long a change in check output alone may wait before it is sent to the catalog."),
+        "How long a change in check output alone may wait before it is sent to the catalog.")
+        .shown_as(&["CheckUpdateInterval"]),
     works("checks", Block, "", "Several health checks.").reloadable(),
     works("client_addr", Addresses, "127.0.0.1", "Addresses to serve HTTP and DNS on."),
     ignored("cloud", Block, "HashiCorp Cloud is not supported"),
@@ -157,67 +167,86 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("consul.raft.heartbeat_timeout", Duration, INTERNAL),
     unneeded("consul.raft.leader_lease_timeout", Duration, INTERNAL),
     unneeded("consul.server.health_interval", Duration, INTERNAL),
-    works("data_dir", Text, "(required without -dev)", "Directory for the agent's state."),
+    works("data_dir", Text, "(required without -dev)", "Directory for the agent's state.")
+        .shown_as(&["DataDir", "ACLTokens.DataDir"]),
     works("datacenter", Text, "dc1", "Datacenter of this agent."),
-    unneeded("default_intention_policy", Text, NO_MESH),
-    works("default_query_time", Duration, "5m", "How long a blocking query waits if the request sets no time."),
+    unneeded("default_intention_policy", Text, NO_MESH).shown_as(&["DefaultIntentionPolicy"]),
+    works("default_query_time", Duration, "5m", "How long a blocking query waits if the request sets no time.")
+        .shown_as(&["DefaultQueryTime"]),
     unneeded("disable_anonymous_signature", Bool, "the agent never sends usage data")
-        .default("false").dev_default("true"),
-    works("disable_coordinates", Bool, "false", "Stops the agent from sending and receiving network coordinates."),
-    works("disable_host_node_id", Bool, "true", "A new node ID is random; false derives it from the ID of a Linux host."),
+        .default("false").dev_default("true").shown_as(&["DisableAnonymousSignature"]),
+    works("disable_coordinates", Bool, "false", "Stops the agent from sending and receiving network coordinates.")
+        .shown_as(&["DisableCoordinates"]),
+    works("disable_host_node_id", Bool, "true", "A new node ID is random; false derives it from the ID of a Linux host.")
+        .shown_as(&["DisableHostNodeID"]),
     works("disable_http_unprintable_char_filter", Bool, "false",
-        "Accepts unprintable characters in the path of an HTTP request."),
-    works("disable_keyring_file", Bool, "false", "Keeps gossip encryption keys in memory only.").dev_default("true"),
+        "Accepts unprintable characters in the path of an HTTP request.")
+        .shown_as(&["DisableHTTPUnprintableCharFilter"]),
+    works("disable_keyring_file", Bool, "false", "Keeps gossip encryption keys in memory only.").dev_default("true")
+        .shown_as(&["DisableKeyringFile"]),
     works("disable_kv_key_validation", Bool, "true",
-        "Accepts keys with a space at either end or an escaped .. segment, and in /v1/txn with a leading / or a .. segment."),
+        "Accepts keys with a space at either end or an escaped .. segment, and in /v1/txn with a leading / or a .. segment.")
+        .shown_as(&["DisableKVKeyValidation"]),
     works("disable_remote_exec", Bool, "true",
-        "Ignores the command exec; false lets everyone with access to the API run programs on this host."),
-    unneeded("disable_update_check", Bool, "the agent never sends usage data"),
-    works("discard_check_output", Bool, "false", "Does not store the output of checks.").reloadable(),
+        "Ignores the command exec; false lets everyone with access to the API run programs on this host.")
+        .shown_as(&["DisableRemoteExec"]),
+    unneeded("disable_update_check", Bool, "the agent never sends usage data").shown_as(&["DisableUpdateCheck"]),
+    works("discard_check_output", Bool, "false", "Does not store the output of checks.").reloadable()
+        .shown_as(&["DiscardCheckOutput"]),
     works("discovery_max_stale", Duration, "0s",
-        "Lets any server answer reads of catalog and health, if its state is no older than this."),
+        "Lets any server answer reads of catalog and health, if its state is no older than this.")
+        .shown_as(&["DiscoveryMaxStale"]),
     works("dns_config.a_record_limit", Int, "0",
-        "Maximum A or AAAA records in an answer; 0 for no limit.").reloadable(),
+        "Maximum A or AAAA records in an answer; 0 for no limit.").reloadable().shown_as(&["DNSARecordLimit"]),
     works("dns_config.allow_stale", Bool, "true",
-        "Lets any server answer DNS queries, not only the leader.").reloadable(),
+        "Lets any server answer DNS queries, not only the leader.").reloadable().shown_as(&["DNSAllowStale"]),
     works("dns_config.cache_max_age", Duration, "0s",
-        "With use_cache, how long the result of a prepared query is reused while servers answer.").reloadable(),
-    works("dns_config.disable_compression", Bool, "false", "Does not compress names in DNS answers.").reloadable(),
+        "With use_cache, how long the result of a prepared query is reused while servers answer.").reloadable()
+        .shown_as(&["DNSCacheMaxAge"]),
+    works("dns_config.disable_compression", Bool, "false", "Does not compress names in DNS answers.").reloadable()
+        .shown_as(&["DNSDisableCompression"]),
     works("dns_config.enable_additional_node_meta_txt", Bool, "true",
-        "Adds node metadata as TXT records to answers about nodes.").reloadable(),
+        "Adds node metadata as TXT records to answers about nodes.").reloadable().shown_as(&["DNSNodeMetaTXT"]),
     works("dns_config.enable_truncate", Bool, "false",
-        "Sets the truncated flag when records are left out.").reloadable(),
+        "Sets the truncated flag when records are left out.").reloadable().shown_as(&["DNSEnableTruncate"]),
     works("dns_config.max_stale", Duration, "87600h",
-        "Maximum age of the server state that a DNS answer may come from.").reloadable(),
-    works("dns_config.node_ttl", Duration, "0s", "TTL of answers about nodes.").reloadable(),
-    works("dns_config.only_passing", Bool, "false", "Leaves out services with a check in warning state.").reloadable(),
+        "Maximum age of the server state that a DNS answer may come from.").reloadable().shown_as(&["DNSMaxStale"]),
+    works("dns_config.node_ttl", Duration, "0s", "TTL of answers about nodes.").reloadable().shown_as(&["DNSNodeTTL"]),
+    works("dns_config.only_passing", Bool, "false", "Leaves out services with a check in warning state.").reloadable()
+        .shown_as(&["DNSOnlyPassing"]),
     enterprise("dns_config.prefer_namespace", Bool),
     works("dns_config.recursor_strategy", Text, "sequential",
         "Order in which recursors are asked: sequential or random.").reloadable(),
-    works("dns_config.recursor_timeout", Duration, "2s", "How long to wait for a recursor.").reloadable(),
+    works("dns_config.recursor_timeout", Duration, "2s", "How long to wait for a recursor.").reloadable()
+        .shown_as(&["DNSRecursorTimeout"]),
     works("dns_config.service_ttl", TextMap, "", "TTL by service name; `*` and `prefix*` match several.").reloadable(),
     works("dns_config.soa.expire", Uint32, "86400", "Expire time of the SOA record, in seconds.").reloadable(),
     works("dns_config.soa.min_ttl", Uint32, "0", "Minimum TTL of the SOA record, in seconds.").reloadable(),
     works("dns_config.soa.refresh", Uint32, "3600", "Refresh time of the SOA record, in seconds.").reloadable(),
     works("dns_config.soa.retry", Uint32, "600", "Retry time of the SOA record, in seconds.").reloadable(),
     works("dns_config.udp_answer_limit", Int, "3",
-        "Maximum records in an answer over UDP to a client without EDNS.").reloadable(),
+        "Maximum records in an answer over UDP to a client without EDNS.").reloadable()
+        .shown_as(&["DNSUDPAnswerLimit"]),
     works("dns_config.use_cache", Bool, "false",
         "Lets a client answer for services, nodes and prepared queries from the agent cache. Implies allow_stale.")
-        .reloadable(),
+        .reloadable().shown_as(&["DNSUseCache"]),
     works("domain", Text, "consul", "Domain that DNS answers for."),
     works("enable_acl_replication", Bool, "false", "Old name of acl.enable_token_replication."),
     works("enable_agent_tls_for_checks", Bool, "false",
         "Lets checks present the agent's certificate, and trust its CAs instead of the system's.").reloadable(),
     unneeded("enable_central_service_config", Bool, NO_MESH),
-    unneeded("enable_debug", Bool, "there is no profiler").default("false").dev_default("true"),
+    unneeded("enable_debug", Bool, "there is no profiler").default("false").dev_default("true")
+        .shown_as(&["EnableDebug"]),
     works("enable_local_script_checks", Bool, "(same as enable_script_checks)",
         "Allows script checks that configuration files define.").reloadable(),
-    works("enable_script_checks", Bool, "false", "Allows script checks from files and from the HTTP API."),
+    works("enable_script_checks", Bool, "false", "Allows script checks from files and from the HTTP API.")
+        .shown_as(&["EnableRemoteScriptChecks"]),
     works("enable_syslog", Bool, "false", "Sends the log to syslog too."),
     works("encrypt", Text, "", "Gossip encryption key: 16, 24 or 32 bytes in base64."),
-    works("encrypt_verify_incoming", Bool, "true", "Rejects unencrypted gossip messages."),
-    works("encrypt_verify_outgoing", Bool, "true", "Encrypts outgoing gossip messages."),
+    works("encrypt_verify_incoming", Bool, "true", "Rejects unencrypted gossip messages.")
+        .shown_as(&["EncryptVerifyIncoming", "StaticRuntimeConfig.EncryptVerifyIncoming"]),
+    works("encrypt_verify_outgoing", Bool, "true", "Encrypts outgoing gossip messages.")
+        .shown_as(&["EncryptVerifyOutgoing", "StaticRuntimeConfig.EncryptVerifyOutgoing"]),
     unneeded("experiments", Block, "Consul's experiments are not supported"),
     unneeded("feature_gates", Block, "Consul's experiments are not supported"),
     unneeded("federation_state_anti_entropy_sync_interval", Duration, NO_MESH),
@@ -239,14 +268,16 @@ pub(super) const KEYS: &[Key] = &[
         "Factor for how long a silent member stays suspect before it is failed.").dev_default("3"),
     works("http_config.allow_write_http_from", TextList, "",
         "Networks in CIDR notation that may send write requests; empty for all."),
-    works("http_config.block_endpoints", TextList, "", "Path prefixes of the HTTP API that are answered with 403."),
+    works("http_config.block_endpoints", TextList, "", "Path prefixes of the HTTP API that are answered with 403.")
+        .shown_as(&["HTTPBlockEndpoints"]),
     works("http_config.idle_timeout", Duration, "1h", "How long an HTTP/1 connection may wait for its next request."),
     works("http_config.max_header_bytes", Int, "262144", "Maximum bytes in the head of a request; 4096 more are tolerated."),
     works("http_config.read_header_timeout", Duration, "10s",
         "Time limit for receiving the head of an HTTP/1 request."),
     works("http_config.read_timeout", Duration, "10m", "Time limit for receiving the body of a request, except a snapshot."),
     works("http_config.response_headers", TextMap, "", "Headers to add to each HTTP response."),
-    works("http_config.use_cache", Bool, "true", "Answers requests with `?cached` from the agent cache."),
+    works("http_config.use_cache", Bool, "true", "Answers requests with `?cached` from the agent cache.")
+        .shown_as(&["HTTPUseCache"]),
     works("http_config.write_timeout", Duration, "(no limit)",
         "On Linux, closes a TCP connection whose client reads nothing of a response for this long."),
     works("key_file", Text, "", "Private key of cert_file, in PEM.").reloadable(),
@@ -262,7 +293,8 @@ pub(super) const KEYS: &[Key] = &[
     works("limits.http_max_conns_per_client", Int, "200",
         "Maximum HTTP connections from one address; 0 for no limit.").reloadable(),
     enterprise("limits.http_max_request_body_size", Int),
-    works("limits.https_handshake_timeout", Duration, "5s", "Time limit for the TLS handshake of an HTTPS client."),
+    works("limits.https_handshake_timeout", Duration, "5s", "Time limit for the TLS handshake of an HTTPS client.")
+        .shown_as(&["HTTPSHandshakeTimeout"]),
     works("limits.kv_max_value_size", Uint64, "524288", "Maximum bytes in the value of a key, up to 66060288."),
     works("limits.request_limits.mode", Text, "disabled",
         "For requests beyond read_rate or write_rate: permissive counts them, enforcing refuses them.").reloadable(),
@@ -291,9 +323,10 @@ pub(super) const KEYS: &[Key] = &[
     works("log_rotate_duration", Duration, "0s", "Age from which a new log file is started; 0 for a day."),
     works("log_rotate_max_files", Int, "0", "Older log files to keep; 0 for all, -1 for none."),
     unneeded("log_sublevels", Block, "log_level applies to the whole agent"),
-    works("max_query_time", Duration, "10m", "Longest wait that a blocking query may ask for."),
+    works("max_query_time", Duration, "10m", "Longest wait that a blocking query may ask for.")
+        .shown_as(&["MaxQueryTime"]),
     works("node_id", Text, "(random, kept in data_dir)", "ID of this node, a UUID."),
-    works("node_meta", TextMap, "", "Metadata of this node.").reloadable(),
+    works("node_meta", TextMap, "", "Metadata of this node.").reloadable().shown_as(&["NodeMeta"]),
     works("node_name", Text, "(host name)", "Name of this node, unique in the cluster."),
     enterprise("non_voting_server", Bool),
     enterprise("partition", Text),
@@ -301,16 +334,19 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("performance.enable_xds_load_balancing", Bool, NO_MESH),
     works("performance.grpc_keepalive_interval", Duration, "30s", "Time between two pings of a connection to a gRPC port."),
     works("performance.grpc_keepalive_timeout", Duration, "20s", "How long a gRPC ping may go unanswered."),
-    works("performance.leave_drain_time", Duration, "0s", "How long a server keeps its ports open after it has left."),
+    works("performance.leave_drain_time", Duration, "0s", "How long a server keeps its ports open after it has left.")
+        .shown_as(&["LeaveDrainTime"]),
     works("performance.raft_multiplier", Int, "1", "Factor for the Raft timeouts, from 1 to 10."),
-    works("performance.rpc_hold_timeout", Duration, "7s", "How long a request waits for a leader."),
-    works("pid_file", Text, "", "File to write the process ID to."),
+    works("performance.rpc_hold_timeout", Duration, "7s", "How long a request waits for a leader.")
+        .shown_as(&["RPCHoldTimeout"]),
+    works("pid_file", Text, "", "File to write the process ID to.").shown_as(&["PidFile"]),
     works("ports.dns", Int, "8600", "Port for DNS; -1 to disable."),
     works("ports.dns_https", Int, "-1", "Port for DNS over HTTPS, for example 443; -1 disables it."),
     works("ports.dns_tls", Int, "-1", "Port for DNS over TLS, for example 853; -1 disables it."),
     unneeded("ports.expose_max_port", Int, NO_MESH),
     unneeded("ports.expose_min_port", Int, NO_MESH),
-    works("ports.grpc", Int, "-1", "Port of a server's gRPC API, for logins and server discovery; -1 disables it."),
+    works("ports.grpc", Int, "-1", "Port of a server's gRPC API, for logins and server discovery; -1 disables it.")
+        .dev_default("8502"),
     works("ports.grpc_tls", Int, "-1", "Port of a server's gRPC API over TLS; -1 disables it."),
     works("ports.http", Int, "8500", "Port for the HTTP API; -1 to disable."),
     works("ports.https", Int, "-1", "Port of the HTTP API over TLS; -1 disables it."),
@@ -337,13 +373,18 @@ pub(super) const KEYS: &[Key] = &[
     works("raft_trailing_logs", Int, "10240",
         "Log entries to keep after a snapshot.").reloadable(),
     enterprise("read_replica", Bool),
-    works("reconnect_timeout", Duration, "(72h)", "How long a failed member of the LAN pool is kept."),
-    works("reconnect_timeout_wan", Duration, "(72h)", "How long a failed member of the WAN pool is kept."),
+    works("reconnect_timeout", Duration, "(72h)", "How long a failed member of the LAN pool is kept.")
+        .shown_as(&["ReconnectTimeoutLAN"]),
+    works("reconnect_timeout_wan", Duration, "(72h)", "How long a failed member of the WAN pool is kept.")
+        .shown_as(&["ReconnectTimeoutWAN"]),
     works("recursors", Hosts, "", "DNS servers to ask for names outside the domain.").reloadable(),
-    works("rejoin_after_leave", Bool, "false", "Joins the previous cluster again on start after a leave."),
+    works("rejoin_after_leave", Bool, "false", "Joins the previous cluster again on start after a leave.")
+        .shown_as(&["RejoinAfterLeave"]),
     enterprise("reporting", Block),
-    works("retry_interval", Duration, "30s", "Longest pause between two attempts of retry_join."),
-    works("retry_interval_wan", Duration, "30s", "Longest pause between two attempts of retry_join_wan."),
+    works("retry_interval", Duration, "30s", "Longest pause between two attempts of retry_join.")
+        .shown_as(&["RetryJoinIntervalLAN"]),
+    works("retry_interval_wan", Duration, "30s", "Longest pause between two attempts of retry_join_wan.")
+        .shown_as(&["RetryJoinIntervalWAN"]),
     works("retry_join", Hosts, "", "Members to join until one answers: on start, and if a client has no server."),
     works("retry_join_wan", Hosts, "", "Servers of other datacenters to join on start, retried until one answers."),
     works("retry_max", Int, "0", "Maximum attempts of retry_join; 0 for no limit."),
@@ -360,12 +401,14 @@ pub(super) const KEYS: &[Key] = &[
     works("serf_wan", Address, "(same as bind_addr)", "Address to bind for WAN gossip."),
     works("serf_wan_allowed_cidrs", TextList, "",
         "Networks in CIDR notation whose nodes may be members of the WAN pool; empty for all."),
-    works("server", Bool, "false", "Runs this agent as a server.").dev_default("true"),
-    unneeded("server_name", Text, OWN_NAMES),
-    works("server_rejoin_age_max", Duration, "(no limit)", "Downtime after which a server refuses to start."),
+    works("server", Bool, "false", "Runs this agent as a server.").dev_default("true")
+        .shown_as(&["ServerMode", "TLS.ServerMode"]),
+    unneeded("server_name", Text, OWN_NAMES).shown_as(&["ServerName", "TLS.ServerName"]),
+    works("server_rejoin_age_max", Duration, "(no limit)", "Downtime after which a server refuses to start.")
+        .shown_as(&["ServerRejoinAgeMax"]),
     works("service", Block, "", "A service to register; see service definitions.").reloadable(),
     works("services", Block, "", "Several services to register.").reloadable(),
-    works("session_ttl_min", Duration, "10s", "Shortest TTL of a session."),
+    works("session_ttl_min", Duration, "10s", "Shortest TTL of a session.").shown_as(&["SessionTTLMin"]),
     works("skip_leave_on_interrupt", Bool, "(true for a server that has others and no terminal)",
         "Stops on SIGINT without leaving the cluster.").reloadable(),
     enterprise("snapshot_agent", Block),
@@ -392,21 +435,31 @@ pub(super) const KEYS: &[Key] = &[
     works("telemetry.disable_compat_1.9", Bool, "false", "Drops the metrics `consul.http.*`; `consul.api.http` has the same.")
         .reloadable(),
     works("telemetry.disable_hostname", Bool, "false",
-        "Omits the host name that gauge names contain while metrics are sent to a server."),
-    unneeded("telemetry.disable_per_tenancy_usage_metrics", Bool, "there are no namespaces and partitions"),
+        "Omits the host name that gauge names contain while metrics are sent to a server.")
+        .shown_as(&["Telemetry.DisableHostname"]),
+    unneeded("telemetry.disable_per_tenancy_usage_metrics", Bool, "there are no namespaces and partitions")
+        .shown_as(&["Telemetry.DisablePerTenancyUsageMetrics"]),
     works("telemetry.dogstatsd_addr", Text, "",
-        "Address to send metrics to in the format of DogStatsD, as `host:port` or `unix:///path`."),
-    works("telemetry.dogstatsd_tags", TextList, "", "Tags of all metrics for DogStatsD, as `name:value`."),
-    works("telemetry.enable_host_metrics", Bool, "false", "Adds the metrics `consul.host.*`: CPUs, memory, disk and uptime."),
-    works("telemetry.filter_default", Bool, "true", "Keeps the metrics that no rule of prefix_filter matches."),
-    works("telemetry.metrics_prefix", Text, "consul", "Replaces `consul` in the names of metrics."),
+        "Address to send metrics to in the format of DogStatsD, as `host:port` or `unix:///path`.")
+        .shown_as(&["Telemetry.DogstatsdAddr"]),
+    works("telemetry.dogstatsd_tags", TextList, "", "Tags of all metrics for DogStatsD, as `name:value`.")
+        .shown_as(&["Telemetry.DogstatsdTags"]),
+    works("telemetry.enable_host_metrics", Bool, "false", "Adds the metrics `consul.host.*`: CPUs, memory, disk and uptime.")
+        .shown_as(&["Telemetry.EnableHostMetrics"]),
+    works("telemetry.filter_default", Bool, "true", "Keeps the metrics that no rule of prefix_filter matches.")
+        .shown_as(&["Telemetry.FilterDefault"]),
+    works("telemetry.metrics_prefix", Text, "consul", "Replaces `consul` in the names of metrics.")
+        .shown_as(&["Telemetry.MetricsPrefix", "Telemetry.PrometheusOpts.Name"]),
     works("telemetry.prefix_filter", TextList, "",
         "Keeps metrics whose names start with a text after `+`, and drops those after `-`; the longest match counts.")
         .reloadable(),
-    unneeded("telemetry.prometheus_retention_time", Duration, "Prometheus' format is always served, and no series expires"),
+    unneeded("telemetry.prometheus_retention_time", Duration, "Prometheus' format is always served, and no series expires")
+        .shown_as(&["Telemetry.PrometheusRetentionTime", "Telemetry.PrometheusOpts.Expiration"]),
     unneeded("telemetry.retry_failed_connection", Bool, "a server for metrics is always tried again"),
-    works("telemetry.statsd_address", Text, "", "Address to send metrics to in the format of statsd, as `host:port`."),
-    works("telemetry.statsite_address", Text, "", "As statsd_address, over TCP, for statsite."),
+    works("telemetry.statsd_address", Text, "", "Address to send metrics to in the format of statsd, as `host:port`.")
+        .shown_as(&["Telemetry.StatsdAddr"]),
+    works("telemetry.statsite_address", Text, "", "As statsd_address, over TCP, for statsite.")
+        .shown_as(&["Telemetry.StatsiteAddr"]),
     works("tls.defaults.ca_file", Text, "", "Replaces ca_file.").reloadable(),
     works("tls.defaults.ca_path", Text, "", "Replaces ca_path.").reloadable(),
     works("tls.defaults.cert_file", Text, "", "Replaces cert_file.").reloadable(),
@@ -455,7 +508,8 @@ pub(super) const KEYS: &[Key] = &[
     works("tls_min_version", Text, "tls12", "Lowest permitted version: tls12 or tls13.").reloadable(),
     unneeded("tls_prefer_server_cipher_suites", Bool, SUITE_ORDER),
     unneeded("token_dirs", Text, "the built-in CA reads no credentials from files"),
-    works("translate_wan_addrs", Bool, "false", "Shows nodes and services of other datacenters with their WAN addresses."),
+    works("translate_wan_addrs", Bool, "false", "Shows nodes and services of other datacenters with their WAN addresses.")
+        .shown_as(&["TranslateWANAddrs"]),
     works("ui", Bool, "false", "Serves the web UI.").dev_default("true"),
     works("ui_config.content_path", Text, "(same as ui_content_path)", "Path of the web UI."),
     unneeded("ui_config.dashboard_url_templates", Block, NO_CHARTS),
@@ -467,11 +521,15 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("ui_config.metrics_proxy", Block, NO_CHARTS),
     works("ui_content_path", Text, "/ui/", "Path of the web UI."),
     unneeded("ui_dir", Text, NO_OWN_PAGES),
-    works("unix_sockets.group", Text, "(group of the agent)", "Group of the agent's Unix sockets, a name or an ID."),
-    works("unix_sockets.mode", Text, "(by the umask)", "Mode of the agent's Unix sockets, in octal digits."),
-    works("unix_sockets.user", Text, "(user of the agent)", "Owner of the agent's Unix sockets, a name or an ID."),
+    works("unix_sockets.group", Text, "(group of the agent)", "Group of the agent's Unix sockets, a name or an ID.")
+        .shown_as(&["UnixSocketGroup"]),
+    works("unix_sockets.mode", Text, "(by the umask)", "Mode of the agent's Unix sockets, in octal digits.")
+        .shown_as(&["UnixSocketMode"]),
+    works("unix_sockets.user", Text, "(user of the agent)", "Owner of the agent's Unix sockets, a name or an ID.")
+        .shown_as(&["UnixSocketUser"]),
     works("use_streaming_backend", Bool, "true",
-        "Lets a client answer blocking and cached health queries from a subscription."),
+        "Lets a client answer blocking and cached health queries from a subscription.")
+        .shown_as(&["UseStreamingBackend"]),
     works("verify_incoming", Bool, "false",
         "Requires a client certificate on port 8300 and on the HTTPS port.").reloadable(),
     works("verify_incoming_https", Bool, "false", "Requires a client certificate on the HTTPS port.").reloadable(),

@@ -22,17 +22,41 @@ const NOT_FORWARDED: &str = "0.0.0.0/8 127.0.0.0/8 169.254.0.0/16 192.0.0.0/24 1
                              203.0.113.0/24 240.0.0.0/4 ::1/128 ::/128 ::ffff:0:0/96 2001:db8::/32 2001:10::/28 \
                              fe80::/10";
 
-/// The networks of each RFC for `include "rfc"`.
+const RFC_3330: &str = "0.0.0.0/8 10.0.0.0/8 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.2.0/24 192.88.99.0/24 \
+                        192.168.0.0/16 198.18.0.0/15 224.0.0.0/4 240.0.0.0/4";
+
+/// The networks of each RFC for `include "rfc"`. Consul: they are go-sockaddr's even where the RFC has others, and the
+/// last number is no RFC.
 const RFCS: &[(&str, &str)] = &[
+    ("919", "255.255.255.255/32"),
+    ("1112", "224.0.0.0/4"),
     ("1122", "0.0.0.0/8 127.0.0.0/8"),
     ("1918", "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16"),
     ("2544", "198.18.0.0/15"),
+    ("2765", "::ffff:0:0/96"),
+    ("2928", "2001::/16"),
+    ("3056", "2002::/16"),
+    ("3068", "192.88.99.0/24 2002:c058:6301::/120"),
+    ("3171", "224.0.0.0/4"),
+    ("3330", RFC_3330),
     ("3849", "2001:db8::/32"),
     ("3927", "169.254.0.0/16"),
+    ("4038", "::ffff:0:0/96"),
     ("4193", "fc00::/7"),
+    ("4291", "::/96 ::ffff:0:0/96 fe80::/10 fec0::/10 ff00::/8"),
+    ("4380", "2001::/32"),
+    ("4773", "2001::/23"),
+    ("4843", "2001:10::/28"),
+    ("5180", "2001:200::/48"),
+    ("5735", "192.0.2.0/24 198.18.0.0/15 198.51.100.0/24 203.0.113.0/24"),
     ("5737", "192.0.2.0/24 198.51.100.0/24 203.0.113.0/24"),
+    ("6052", "64:ff9b::/96"),
+    ("6333", "192.0.0.0/29"),
     ("6598", "100.64.0.0/10"),
+    ("6666", "100::/64"),
     ("6890", RFC_6890),
+    ("7335", "192.0.0.0/29"),
+    ("4294967295", NOT_FORWARDED),
 ];
 
 /// Interface flags of `netdevice(7)`, in the order in which `attr "flags"` prints them.
@@ -48,9 +72,9 @@ pub(super) fn is_forwardable(addr: IpAddr) -> bool {
     !is_in(NOT_FORWARDED, addr)
 }
 
-/// The addresses of the interface with the default route.
+/// The addresses of the interface with the default route, even with one that Consul does not recognise and fails for.
 pub(super) fn default(host: &Host) -> Vec<Interface> {
-    host.interfaces.iter().filter(|one| one.has_default_route).cloned().collect()
+    host.interfaces.iter().filter(|one| one.default_route.is_some()).cloned().collect()
 }
 
 pub(super) fn private(host: &Host) -> Vec<Interface> {
@@ -65,7 +89,7 @@ pub(super) fn public(host: &Host) -> Vec<Interface> {
 /// `GetPrivateInterfaces`, but not for `GetPrivateIPs`.
 fn up(mut list: Vec<Interface>) -> Vec<Interface> {
     list.retain(Interface::is_up);
-    list.sort_by_key(|one| !one.has_default_route);
+    list.sort_by_key(|one| !one.is_preferred());
     list
 }
 
@@ -101,7 +125,7 @@ pub(super) fn sort(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>,
             // Addresses and prefix lengths are only comparable within one address family.
             "address" => |a, b| a.addr.cmp(&b.addr),
             "size" => |a, b| a.prefix.cmp(&b.prefix),
-            "default" => |a, b| b.has_default_route.cmp(&a.has_default_route),
+            "default" => |a, b| b.is_preferred().cmp(&a.is_preferred()),
             "name" => |a, b| a.name.cmp(&b.name),
             "port" => |_, _| Ordering::Equal,
             "private" => |a, b| is_in(RFC_6890, b.addr).cmp(&is_in(RFC_6890, a.addr)),

@@ -1,7 +1,7 @@
 //! Tests of address templates. The expected results are those of Consul 1.8.7 on a host with the same interfaces.
 
 use super::expand;
-use crate::{Host, Interface};
+use crate::{DefaultRoute, Host, Interface};
 
 fn host() -> Host {
     let of = Interface::for_tests;
@@ -18,7 +18,7 @@ fn host() -> Host {
         of("ll0", "169.254.3.3/16"),
         of("docker0", "172.17.0.1/16"),
     ];
-    interfaces[6].has_default_route = true;
+    interfaces[6].default_route = Some(DefaultRoute::Plain);
     interfaces[10].flags = 0x1002;
     Host { hostname: "h".to_owned(), interfaces }
 }
@@ -96,6 +96,25 @@ fn lists_are_filtered_by_every_selector() {
     check_filter("include \"network\" \"fd00::/8|9.9.9.9\"", "fd00:1::5 9.9.9.9");
     check_filter("include \"type\" \"IPv4\" | offset -2", "169.254.3.3 172.17.0.1");
     check_filter("unique \"name\" | limit 3", "127.0.0.1 10.1.1.5 10.2.0.9");
+}
+
+#[test]
+fn every_rfc_of_go_sockaddr_selects_its_networks() {
+    let members = "919=255.255.255.255 1112=224.0.0.1 1122=127.0.0.1 1918=172.31.0.1 2544=198.19.0.1 \
+        2765=::ffff:1.2.3.4 2928=2001:ffff::1 3056=2002::1 3068=192.88.99.1 3171=239.0.0.1 3330=169.254.0.1 \
+        3849=2001:db8::1 3927=169.254.0.1 4038=::ffff:1.2.3.4 4193=fd00::1 4291=fe80::1 4291=::1 4380=2001::1 \
+        4773=2001:1ff::1 4843=2001:1f::1 5180=2001:200::1 5735=198.18.0.1 5737=203.0.113.1 6052=64:ff9b::1 \
+        6333=192.0.0.7 6598=100.127.0.1 6666=100::1 6890=10.0.0.1 7335=192.0.0.1 4294967295=127.0.0.1";
+    for (rfc, member) in members.split(' ').filter_map(|pair| pair.split_once('=')) {
+        let prefix = if member.contains(':') { 128 } else { 32 };
+        let addresses = ["9.9.9.9/24", &format!("{member}/{prefix}"), "2600::7/48"];
+        let interfaces = addresses.map(|address| Interface::for_tests("eth0", address)).into();
+        let host = Host { hostname: "h".to_owned(), interfaces };
+        let left = |verb: &str| expand(&format!(r#"{{{{ . | {verb} "rfc" "{rfc}" | join "address" " " }}}}"#), &host);
+        assert_eq!(left("include").expect(rfc), member, "{rfc}");
+        assert_eq!(left("exclude").expect(rfc), "9.9.9.9 2600::7", "{rfc}");
+    }
+    refused("{{ . | include \"rfc\" \"1\" | attr \"name\" }}", "unsupported RFC 1");
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl LogLine {
             ("@level", format!("{:?}", self.level).to_lowercase()),
             ("@message", self.message[..self.plain_len].to_owned()),
             ("@module", self.logger.clone()),
-            ("@timestamp", self.at.to_string()),
+            ("@timestamp", local_time(self.at, "%.6f", "%:z")),
         ];
         let own = own.into_iter().map(|(name, text)| (name, Value::String(text)));
         let all: BTreeMap<&str, Value> = self.fields.clone().into_iter().chain(own).collect();
@@ -128,7 +128,7 @@ impl fmt::Display for LogLine {
             Level::Warn => "[WARN]",
             Level::Error => "[ERROR]",
         };
-        write!(f, "{} {level:<8}{}: {}", local_time(self.at), self.logger, self.message)
+        write!(f, "{} {level:<8}{}: {}", local_time(self.at, "%.3f", "%z"), self.logger, self.message)
     }
 }
 
@@ -140,14 +140,11 @@ fn zoned(at: WallTime) -> jiff::Zoned {
     stamp.to_zoned(zone.clone())
 }
 
-/// Local time in Go's format `2006-01-02T15:04:05.000Z0700`, which ends in `Z` for UTC.
-fn local_time(at: WallTime) -> String {
+/// Local time in RFC 3339, with these formats for the fraction and the offset. Go: the offset of UTC is `Z`.
+fn local_time(at: WallTime, fraction: &str, offset: &str) -> String {
     let zoned = zoned(at);
-    if zoned.offset().is_zero() {
-        zoned.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string()
-    } else {
-        zoned.strftime("%Y-%m-%dT%H:%M:%S%.3f%z").to_string()
-    }
+    let offset = if zoned.offset().is_zero() { "Z" } else { offset };
+    zoned.strftime(&format!("%Y-%m-%dT%H:%M:%S{fraction}{offset}")).to_string()
 }
 
 /// The sending side of a [`Subscription`].
@@ -593,7 +590,7 @@ mod tests {
         let json = tail.queue.try_recv().expect("a line").to_json();
         let (start, end) = json.split_once("\"@timestamp\":\"").expect("a time");
         assert_eq!(start, r#"{"@level":"info","@message":"New leader","@module":"agent","#);
-        assert!(end.ends_with(r#"Z","leader":"a \u003cb\u003e","term":2}"#), "{end}");
+        assert!(end.ends_with(r#"","leader":"a \u003cb\u003e","term":2}"#), "{end}");
     }
 
     #[test]
