@@ -409,7 +409,7 @@ fn start_workers(
     if let Some(wan) = wan {
         workers.spawn("wan servers", servers::log_changes(wan.members(), LogStyle::ServerWan, workers.token()));
     }
-    expiry::start(lan.clone(), backend.clone(), workers);
+    expiry::start(workers);
     if !config.server && !config.disable_coordinates {
         let lan = lan.clone();
         let backend = backend.clone();
@@ -533,7 +533,7 @@ pub(super) fn backend(
     let backend = match raft {
         Some(raft) => {
             let backend = Backend::server(raft.clone(), watches, servers, backend_options(config), access);
-            config.data_dir.iter().fold(backend, |backend, path| backend.with_data_dir(path))
+            config.cluster_dir().iter().fold(backend, |backend, path| backend.with_data_dir(path))
         }
         None => Backend::client(servers, backend_options(config), access),
     };

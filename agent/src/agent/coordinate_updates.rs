@@ -27,7 +27,7 @@ pub(super) async fn run(lan: Gossip, backend: Backend, node: String, end: Cancel
         let coordinates = lan.coordinates().await.members;
         if let Some((_, coordinate)) = coordinates.into_iter().find(|(name, _)| *name == node)
             && !is_passive()
-            && let Err(error) = backend.with_agent_token().send_coordinate(&node, &coordinate).await
+            && let Err(error) = backend.with_agent_token().send_own_coordinate(coordinate).await
         {
             tracing::warn!(target: "agent.client", %error, "failed to send the network coordinate to a server");
         }

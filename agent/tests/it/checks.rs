@@ -87,3 +87,22 @@ fn aliases_that_share_a_node_each_follow_their_own_service() {
         await_result(&agent, &alias("b"), "warning", "failing: slow");
     }
 }
+
+#[test]
+fn aliases_that_name_their_own_node_recover() {
+    simulate!();
+    let dir = scratch();
+    let agent = server(dir.path(), &[]);
+    let put = |path: &str, body: Value| assert_eq!(agent.put(path, &body.to_string()).status, 200, "{path}");
+    register(&agent, "db", &json!({"TTL": "1h"}), "");
+    for (name, node) in [("first", "one"), ("second", "ONE")] {
+        put("/v1/agent/check/register", json!({"Name": name, "AliasNode": node, "AliasService": "db"}));
+    }
+    for status in ["passing", "critical", "passing"] {
+        put("/v1/agent/check/update/service:db", json!({"Status": status}));
+        let checks = || agent.get("/v1/agent/checks").json();
+        eventually(status, checks, |checks| {
+            checks["first"]["Status"] == status && checks["second"]["Status"] == status
+        });
+    }
+}

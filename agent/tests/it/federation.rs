@@ -1,6 +1,7 @@
 //! Two datacenters with ACLs and TLS, of which either may be HashiCorp's.
 
 use std::path::Path;
+use std::time::Duration;
 
 use agent_commands::{COMMANDS, Entry, Target};
 use rustix::process::Signal;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use crate::dns::{lines, questions};
 use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, scratch, simulate};
+use crate::support::{Agent, eventually, scratch, simulate, within};
 use crate::tls::{STRICT, run, settings, start_client, succeeds};
 
 const NONE: &Value = &Value::Null;
@@ -237,6 +238,28 @@ fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
     eventually("no lag", || (status(), newest()), |(replicated, newest)| newest.is_some() && replicated >= newest);
     let page = secondary.get("/ui/dc2/datacenters").body;
     assert!(page.contains("replicates dc1") && page.contains(&format!("leader {}:8300", primary.address)), "{page}");
+}
+
+#[test]
+fn the_only_server_of_a_new_secondary_registers_itself_soon_after_it_reaches_the_primary() {
+    simulate!();
+    let dir = scratch();
+    let primary = ours(dir.path(), "dc1", None);
+    let home = dir.path().join("dc2");
+    std::fs::create_dir(&home).unwrap();
+    let own = format!(r#"-hcl=acl {{ tokens {{ agent = "{ROOT}" }} }} service {{ name = "web" token = "{ROOT}" }}"#);
+    let mut more = arguments(dir.path(), "dc2", Some(&primary.address));
+    more.retain(|argument| !argument.starts_with("-retry-join-wan"));
+    more.extend(["-server", "-bootstrap", "-node=one", &own].map(String::from));
+    more.push(format!("-data-dir={}", home.join("data").display()));
+    let secondary = Agent::start(&home, &more.iter().map(String::as_str).collect::<Vec<_>>());
+    secondary.wait_for_leader();
+    // The first syncs find no token.
+    std::thread::sleep(Duration::from_secs(2));
+    as_root(&primary.http(), &format!("PUT /v1/agent/join/{}?wan=1", secondary.address), NONE);
+    let node = || ask(&secondary.http(), ROOT, "GET /v1/catalog/node/one", NONE).1;
+    let is_whole = |it: &Value| it["Services"]["web"].is_object() && it["Node"]["TaggedAddresses"]["wan"].is_string();
+    within(Duration::from_secs(5), "its service and addresses", node, is_whole);
 }
 
 #[test]

@@ -195,3 +195,35 @@ fn later_commands_and_flags_work() {
         assert!(metrics.contains(series), "{series}: {metrics}");
     }
 }
+
+#[test]
+fn the_ai_block_of_a_service_is_kept_from_a_file_and_from_requests() {
+    simulate!();
+    let dir = scratch();
+    let block = r#"ai { role = "ai-agent" agent { inference { specialization = ["code"] vendor = "" }
+        rate_limits { tool_calls_per_minute = 5 } mcp { hitl { approval_timeout = "1m" } } } }"#;
+    let agent = server(dir.path(), &[&format!("-hcl=service {{ name = \"file\" {block} }}")]);
+    let ai = json!({"Role": "ai-agent", "Agent": {
+        "Inference": {"Specialization": ["code"]},
+        "RateLimits": {"ToolCallsPerMinute": 5},
+        "MCP": {"HITL": {"ApprovalTimeout": "1m"}},
+    }});
+    let put = |path: &str, body: serde_json::Value| agent.put(path, &body.to_string()).status;
+    assert_eq!(put("/v1/agent/service/register", json!({"Name": "agent", "AI": ai})), 200);
+    let external = json!({"Node": "ext", "Address": "10.0.0.9", "Service": {"Service": "catalog", "AI": ai}});
+    assert_eq!(put("/v1/catalog/register", external), 200);
+    assert_eq!(put("/v1/agent/service/register", json!({"Name": "typo", "AI": {"Rolle": "x"}})), 400);
+    for name in ["file", "agent", "catalog"] {
+        let kept = || agent.get(&format!("/v1/health/service/{name}")).json()[0]["Service"]["AI"].clone();
+        eventually(name, kept, |kept| *kept == ai);
+    }
+    assert_eq!(agent.get("/v1/agent/service/file").json()["AI"], ai);
+}
+
+#[test]
+fn the_configuration_of_an_agent_has_its_bind_address() {
+    simulate!();
+    let dir = scratch();
+    let agent = server(dir.path(), &[]);
+    assert_eq!(agent.get("/v1/agent/self").json()["Config"]["BindAddr"], agent.address);
+}

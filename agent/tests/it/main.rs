@@ -31,6 +31,7 @@ mod dns_hostile;
 mod dns_recursors;
 mod docker_checks;
 mod events;
+mod external_nodes;
 mod federation;
 mod full_disk;
 mod grpc;

@@ -10,9 +10,9 @@ use crate::mark::Mark;
 pub enum Health {
     Critical,
     Warning,
-    Passing,
-    /// An unknown status, displayed as received.
+    /// Any other status, displayed as received. It neither passes nor takes an instance out of DNS.
     Other,
+    Passing,
 }
 
 impl Health {
@@ -30,7 +30,7 @@ impl Health {
             Self::Critical => "critical",
             Self::Warning => "warning",
             Self::Passing => "passing",
-            Self::Other => "?",
+            Self::Other => "unknown",
         }
     }
 }

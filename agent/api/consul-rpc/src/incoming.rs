@@ -235,7 +235,7 @@ impl Incoming {
     /// Sorts rows by the distance of their nodes from the source of the call, if it names one.
     pub(crate) async fn sort<T>(&self, rows: &mut [T], node: fn(&T) -> &str) {
         if !self.args.source.node.is_empty()
-            && let Some(distances) = self.lan.distances_from(&self.args.source.node).await
+            && let Some(distances) = self.backend.distances_from(&self.lan, &self.args.source.node).await
         {
             distances.sort(rows, node);
         }

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
 use agent_backend::operations::session::RenewSession;
-use agent_backend::topology;
 use agent_backend::{ReadOptions, id};
 use agent_definitions::{catalog, txn};
 use agent_filter::INSTANCE;
+use agent_gossip::is_valid_coordinate;
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_rpc::msgpack::{EMPTY, Json, encode};
 use agent_store::command::{Command, PreparedQueryCommand, SessionCommand, TxnOp, TxnRead};
@@ -250,14 +250,14 @@ struct CoordinateUpdate {
 pub(super) async fn update_coordinate(context: &Context, mut incoming: Incoming) -> Answered {
     let CoordinateUpdate { node, coord, segment } = incoming.take_arguments()?;
     incoming.require(Resource::Node, &node, Access::Write).await?;
-    // A coordinate for a network segment gets an empty node name, so that it is ignored without an error. Consul stores
-    // such coordinates.
-    let node = if segment.is_empty() { node } else { String::new() };
-    if context.lan.set_coordinate(node, coord).await {
-        Ok(EMPTY.to_vec())
-    } else {
-        Err(MethodError::rejected("invalid coordinate"))
+    if !is_valid_coordinate(&coord) {
+        return Err(MethodError::rejected("invalid coordinate"));
     }
+    // A coordinate for a network segment is ignored without an error. Consul stores it.
+    if segment.is_empty() {
+        incoming.backend.set_coordinate(&context.lan, &node, coord).await?;
+    }
+    Ok(EMPTY.to_vec())
 }
 
 pub(super) async fn server_coordinates(context: &Context, _: Incoming) -> Answered {
@@ -271,17 +271,15 @@ pub(super) async fn node_coordinates(context: &Context, mut incoming: Incoming) 
 
 /// The coordinates of one node, or of all.
 pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Option<String>) -> Answered {
-    let ReadOptions { min_index, wait, .. } = incoming.args.options();
-    if min_index > 0 {
-        context.lan.coordinates_after(min_index, incoming.backend.options().wait(wait)).await;
-    }
-    let (index, mut entries) = topology::node_coordinates(&context.lan, &context.backend).await;
+    let coordinates = context.backend.node_coordinates(&context.lan, incoming.args.options()).await;
+    let index = coordinates.index();
+    let mut entries = coordinates.entries;
     let token = incoming.backend.authorizer().await?;
     entries.retain(|entry| node.as_ref().is_none_or(|node| agent_store::is_same_name(&entry.node, node)));
     let token = ReadFilter::new(&token);
     entries.retain(|entry| token.reads(Resource::Node, &entry.node));
     let known_leader = !context.backend.status().leader.is_empty();
-    Ok(Meta { known_leader, is_filtered: token.is_filtered(), ..Meta::at(index.max(1)) }.with("Coordinates", &entries))
+    Ok(Meta { known_leader, is_filtered: token.is_filtered(), ..Meta::at(index) }.with("Coordinates", &entries))
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use agent_config::metadata_error;
+use agent_config::service_ai::options_of_request;
 use agent_config::service_definition::{validate_ports, validate_weights};
 use agent_store::command::{
     CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields,
 };
 use shared_api::normal_form::CHECK_DEFINITION;
-use shared_api::service_options::{Locality, ServiceOptions, is_kept};
+use shared_api::service_options::{Locality, is_kept};
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 
 use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, LOCALITY, MESH, PEERING};
@@ -177,7 +178,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
     let unknown = fields.as_map().iter().filter(|(name, _)| CATALOG_SERVICE.fields.iter().all(|it| it.name != *name));
     let unknown =
         unknown.filter(|(name, value)| is_kept(name, value)).map(|(name, value)| (name.clone(), value.clone()));
-    let unknown = unknown.collect();
+    let mut options = options_of_request(fields);
+    options.unknown.extend(unknown);
     let mut service = ServiceFields {
         has_empty_tags: tags.as_ref().is_some_and(Vec::is_empty),
         has_empty_meta: meta.as_ref().is_some_and(BTreeMap::is_empty),
@@ -186,7 +188,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
         meta: meta.unwrap_or_default(),
         port: fields.number("Port"),
         weights: weights.unwrap_or((1, 1)),
-        options: ServiceOptions { unknown, ..ServiceOptions::from_consul(fields.as_map()) },
+        options,
         id,
         name,
         address,
@@ -220,15 +222,7 @@ pub(super) fn check(fields: &Fields, node: &str) -> Result<CheckFields, Definiti
             "failed inserting check: failed inserting check: object missing primary index on node {node:?}"
         ));
     }
-    let status = match &*fields.text("Status") {
-        "passing" => CheckStatus::Passing,
-        "warning" => CheckStatus::Warning,
-        "critical" | "" => CheckStatus::Critical,
-        other => {
-            let reason = format!("invalid status {other:?} of check {id:?}: use passing, warning or critical");
-            return Err(DefinitionError::Malformed(reason));
-        }
-    };
+    let (status, other_status) = CheckStatus::of_catalog(fields.str("Status"));
     let parsed = check::normalize(fields.object("Definition").as_ref());
     let kind = fields.text("Type").replace('\0', "");
     Ok(CheckFields {
@@ -242,6 +236,7 @@ pub(super) fn check(fields: &Fields, node: &str) -> Result<CheckFields, Definiti
         id,
         name,
         status,
+        other_status,
     })
 }
 

@@ -1,6 +1,7 @@
 //! The Go structs into which Consul decodes the services of requests, with the checks of an agent's services.
 
 use agent_config::check_definition::FIELDS;
+use agent_config::service_ai;
 use shared_go::unmarshal::{Decoding, Field, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, aliased, field};
 
 use super::mesh::{CONNECT, PROXY};
@@ -49,6 +50,7 @@ pub(super) static CATALOG_SERVICE: Struct = Struct {
         field("Ports", PORTS),
         aliased("SocketPath", &["socket_path"], TEXT),
         field("Locality", GoType::Struct(&LOCALITY)),
+        service_ai::FIELD,
         field("Namespace", ENTERPRISE),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
@@ -158,6 +160,7 @@ pub static AGENT_SERVICE: Struct = Struct {
         field("Ports", PORTS),
         aliased("SocketPath", &["socket_path"], TEXT),
         field("Locality", GoType::Struct(&LOCALITY)),
+        service_ai::FIELD,
         field("Namespace", ENTERPRISE),
         field("Partition", ENTERPRISE),
     ],

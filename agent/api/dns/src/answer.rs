@@ -552,6 +552,10 @@ enum InstanceAddress<'a> {
 }
 
 fn weight(instance: &InstanceHealth) -> u16 {
+    // Consul: a status that is none of the three has no weight of its own.
+    if instance.checks.iter().any(|check| check.fields.other_status.is_some()) {
+        return 1;
+    }
     let is = |status| instance.checks.iter().any(|check| check.fields.status == status);
     let (passing, warning) = instance.service.fields.weights;
     let weight = match (is(CheckStatus::Critical), is(CheckStatus::Warning)) {

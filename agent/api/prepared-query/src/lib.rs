@@ -11,7 +11,7 @@ use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::prepared_query::QueryResolve;
 use agent_backend::{Backend, ExecutedQuery, QueryExecution, ReadOptions, Reply};
 use agent_cache::{AgentCache, CacheControl, Cached, Execution as Kept};
-use agent_gossip::Gossip;
+use agent_gossip::{Distances, Gossip};
 use agent_query_rules::{move_to_front, render, select};
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
@@ -226,9 +226,21 @@ impl PreparedQueries {
         instances.shuffle(&mut SmallRng::from_os_rng());
         let near = if execution.near.is_empty() { service.near.as_str() } else { execution.near };
         if let Some(node) = self.node_near(near, execution).await? {
-            if let Some(lan) = &self.lan
-                && let Some(distances) = lan.distances_from(&node).await
-            {
+            let distances = match &self.lan {
+                None => None,
+                Some(lan) if self.backend.is_server() => self.backend.distances_from(lan, &node).await,
+                Some(lan) => {
+                    let has_all = |known: &Distances| instances.iter().all(|it| known.has(&it.node.fields.name));
+                    let known = Distances::from_node(&node, lan.coordinates().await.members).filter(has_all);
+                    // The servers have the coordinates of external nodes, which only the query's token may be allowed
+                    // to read.
+                    if known.is_none() && instances.len() > 1 {
+                        return self.execute_elsewhere(execution).await;
+                    }
+                    known
+                }
+            };
+            if let Some(distances) = distances {
                 distances.sort(&mut instances, |instance| &instance.node.fields.name);
             }
             move_to_front(&mut instances, &node);

@@ -16,10 +16,8 @@ use agent_runtime::tasks::Tasks;
 use agent_swim::codec::kind;
 use agent_swim::identity::Identity;
 use agent_swim::key_query::KeyAction;
-use agent_swim::name::Name;
 use agent_swim::query::ReplyTo;
 use agent_swim::{Input, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
-use shared_api::coordinate::Coordinate;
 use shared_events::{MemberEvent, MemberState, RaftState};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -329,13 +327,9 @@ impl Driver {
 }
 
 fn coordinates(swim: &Swim) -> PoolCoordinates {
-    let list = |coordinates: &mut dyn Iterator<Item = (&Name, Coordinate)>| {
-        coordinates.map(|(name, coordinate)| (name.to_string(), coordinate)).collect()
-    };
     PoolCoordinates {
         index: swim.stats().coordinate_index,
         own: swim.coordinate(),
-        members: list(&mut swim.coordinates()),
-        non_members: list(&mut swim.non_member_coordinates()),
+        members: swim.coordinates().map(|(name, coordinate)| (name.to_string(), coordinate)).collect(),
     }
 }

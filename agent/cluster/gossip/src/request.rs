@@ -23,7 +23,6 @@ pub(super) enum Request {
     Query { params: QueryParams, reply: Reply<Result<QueryResult, QueryRefusal>> },
     Coordinates { reply: Reply<PoolCoordinates> },
     SetCoordinate { name: String, coordinate: Coordinate },
-    ForgetCoordinate { name: String },
 }
 
 /// Network coordinates of a pool at one moment.
@@ -35,8 +34,6 @@ pub struct PoolCoordinates {
     pub own: Option<Coordinate>,
     /// Members whose coordinate is known, ourselves included, by name.
     pub members: Vec<(String, Coordinate)>,
-    /// Nodes outside the pool whose coordinate was set over the API, by name.
-    pub non_members: Vec<(String, Coordinate)>,
 }
 
 /// Reply channels of operations that the state machine has not finished.
@@ -96,7 +93,6 @@ impl PendingReplies {
                 return None;
             }
             Request::SetCoordinate { name, coordinate } => Operation::SetCoordinate { name, coordinate },
-            Request::ForgetCoordinate { name } => Operation::ForgetCoordinate { name },
         })
     }
 

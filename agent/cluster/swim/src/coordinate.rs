@@ -6,7 +6,6 @@
 //!
 //! `probe` passes the acks on. A member's coordinate is part of its record and is removed with it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::Rng;
@@ -37,8 +36,6 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 /// Limit on each component: ten times [`ROUND_TRIP_MAX`]. Serf has no limit, so one forged ack can distort the
 /// coordinates of the whole pool.
 const COMPONENT_MAX: f64 = 100.0;
-/// Limit on nodes outside the pool that have a coordinate. Beyond it, the one with the oldest update loses its own.
-pub const NON_MEMBERS_MAX: usize = 16_384;
 /// Minimum time between two index changes that wake blocking queries. Consul's servers write coordinates in batches of
 /// this interval.
 const INDEX_INTERVAL: Duration = Duration::from_secs(5);
@@ -58,9 +55,6 @@ pub(super) struct Vivaldi {
     pub(super) own: Coordinate,
     adjustment_samples: [f64; ADJUSTMENT_WINDOW_SIZE],
     next_adjustment_sample: usize,
-    /// Coordinates of nodes outside the pool, each with the index of its last update.
-    non_members: BTreeMap<Name, (u64, Coordinate)>,
-    non_members_by_update: BTreeMap<u64, Name>,
     pub(super) resets: u64,
     pub(super) rejected: u64,
     /// The index of the coordinates. Blocking queries wake when it grows.
@@ -74,8 +68,6 @@ impl Default for Vivaldi {
             own: ORIGIN,
             adjustment_samples: [0.0; ADJUSTMENT_WINDOW_SIZE],
             next_adjustment_sample: 0,
-            non_members: BTreeMap::new(),
-            non_members_by_update: BTreeMap::new(),
             resets: 0,
             rejected: 0,
             index: 1,
@@ -120,13 +112,6 @@ impl Vivaldi {
     /// Removes the coordinate of a member that left or was reaped.
     pub(super) fn forget(&mut self, peer: &mut Option<Box<PeerCoordinate>>) {
         if peer.take().is_some() {
-            self.index += 1;
-        }
-    }
-
-    pub(super) fn forget_non_member(&mut self, name: &str) {
-        if let Some((updated_at, _)) = self.non_members.remove(name) {
-            self.non_members_by_update.remove(&updated_at);
             self.index += 1;
         }
     }
@@ -245,24 +230,11 @@ impl Swim {
         self.vivaldi.advance_index(now);
     }
 
-    /// Sets the coordinate of a node from an external measurement. For a member it holds until its next ack.
+    /// Sets the coordinate of a member from an external measurement. It holds until the member's next ack.
     pub(super) fn set_coordinate(&mut self, name: &str, coordinate: Coordinate) {
-        self.vivaldi.forget_non_member(name);
-        if let Some(member) = self.members.get_mut(name) {
-            let round_trips = member.coordinate.take().map(|peer| peer.round_trips).unwrap_or_default();
-            member.coordinate = Some(Box::new(PeerCoordinate { coordinate, round_trips }));
-        } else {
-            let Vivaldi { non_members, non_members_by_update, index, .. } = &mut self.vivaldi;
-            if non_members.len() >= NON_MEMBERS_MAX
-                && let Some((_, oldest)) = non_members_by_update.pop_first()
-            {
-                non_members.remove(&oldest);
-                self.counters.refused += 1;
-            }
-            let name = Name::from(name);
-            non_members_by_update.insert(*index, Name::clone(&name));
-            non_members.insert(name, (*index, coordinate));
-        }
+        let Some(member) = self.members.get_mut(name) else { return };
+        let round_trips = member.coordinate.take().map(|peer| peer.round_trips).unwrap_or_default();
+        member.coordinate = Some(Box::new(PeerCoordinate { coordinate, round_trips }));
         self.vivaldi.index += 1;
     }
 
@@ -281,10 +253,5 @@ impl Swim {
             };
             coordinate.map(|coordinate| (&member.name, coordinate))
         })
-    }
-
-    /// Nodes outside the pool whose coordinate was set with [`Swim::set_coordinate`].
-    pub fn non_member_coordinates(&self) -> impl Iterator<Item = (&Name, Coordinate)> {
-        self.vivaldi.non_members.iter().map(|(name, (_, coordinate))| (name, *coordinate))
     }
 }

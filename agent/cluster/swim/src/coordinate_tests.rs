@@ -7,7 +7,7 @@ use rand::rngs::SmallRng;
 use shared_api::coordinate::Coordinate;
 
 use super::codec::{Message, kind};
-use super::coordinate::{NON_MEMBERS_MAX, ORIGIN, Vivaldi, read, write};
+use super::coordinate::{ORIGIN, Vivaldi, read, write};
 use super::tests::{Subject, alive, dead};
 use super::{Input, Operation, packet};
 
@@ -201,20 +201,10 @@ fn disabled_coordinates_are_neither_sent_nor_used() {
 }
 
 #[test]
-fn the_non_member_with_the_oldest_update_makes_room() {
+fn only_a_member_gets_a_coordinate_from_outside() {
     let mut subject = Subject::among(&["a"]);
-    let set = |subject: &mut Subject, name: String| {
+    for name in ["a", "external"].map(str::to_owned) {
         subject.handle(Input::Operation(Operation::SetCoordinate { name, coordinate: at(0.5) }));
-    };
-    set(&mut subject, "a".to_owned());
-    assert_eq!(subject.coordinate_names(), ["a", "me"]);
-    for number in (0..NON_MEMBERS_MAX).chain([0, NON_MEMBERS_MAX]) {
-        set(&mut subject, format!("x{number}"));
     }
-    let has = |subject: &Subject, name: &str| subject.swim.non_member_coordinates().any(|(known, _)| **known == *name);
-    assert_eq!(["x0", "x1", &format!("x{NON_MEMBERS_MAX}")].map(|name| has(&subject, name)), [true, false, true]);
-    subject.handle(Input::Operation(Operation::ForgetCoordinate { name: "x0".to_owned() }));
-    set(&mut subject, "x1".to_owned());
-    assert_eq!(["x0", "x1", "x2"].map(|name| has(&subject, name)), [false, true, true]);
-    assert_eq!(subject.swim.stats().counters.refused, 1);
+    assert_eq!(subject.coordinate_names(), ["a", "me"]);
 }

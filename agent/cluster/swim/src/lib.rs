@@ -156,10 +156,8 @@ pub enum Operation {
     EndJoinRound { addresses: Vec<SocketAddr>, have_all_answered: bool },
     /// Ends in [`Notice::Left`] when the leave has spread, or at once in a pool of one.
     Leave,
-    /// Sets the network coordinate of a node from an external measurement. Has no reply.
+    /// Sets the network coordinate of a member from an external measurement. Has no reply.
     SetCoordinate { name: String, coordinate: Coordinate },
-    /// Removes the coordinate of a node outside the pool. Has no reply.
-    ForgetCoordinate { name: String },
     /// Ends in [`Notice::ForceLeaveEnded`]. `unresponsive`: the member did not answer a ping just now, so it counts as
     /// failed although no probe has found that yet.
     ForceLeave { id: OperationId, name: String, prune: bool, unresponsive: bool },
@@ -587,7 +585,6 @@ impl Swim {
                 }
             }
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
-            Input::Operation(Operation::ForgetCoordinate { name }) => self.vivaldi.forget_non_member(&name),
             Input::Operation(Operation::Ping { id, name }) => self.send_test_ping(id, &name, out),
             Input::Operation(Operation::SendDirect { to, payload }) => dissemination::send_direct(to, &payload, out),
             Input::Operation(Operation::Leave) => self.start_leave(now, out),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_backend::{Backend, Error};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{CheckStatus, Secret};
+use agent_store::is_same_name;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -147,7 +148,7 @@ async fn read_local(mut local: LocalChecks, mut publisher: Publisher) {
         let joins = *publisher.joins.borrow_and_update();
         local.changes.mark_unchanged();
         if let Some(node) = (local.read)() {
-            publisher.publish(joins, Ok(Ranking::new("", node)));
+            publisher.publish(joins, Ok(Ranking::new("", true, node)));
         }
         let change = sleep(READING_INTERVAL_MIN).then(|()| local.changes.changed());
         let woken = tokio::select! {
@@ -161,6 +162,7 @@ async fn read_local(mut local: LocalChecks, mut publisher: Publisher) {
 }
 
 async fn read_catalog(node: String, backend: Backend, mut publisher: Publisher) {
+    let is_this_node = is_same_name(&node, backend.node_name());
     let mut rng = SmallRng::from_os_rng();
     // The index that the next read waits beyond. With 0 it returns at once.
     let mut index = 0;
@@ -184,7 +186,7 @@ async fn read_catalog(node: String, backend: Backend, mut publisher: Publisher) 
             Ok((new_index, checks)) => {
                 index = new_index.max(1);
                 has_failed = false;
-                publisher.publish(joins, Ok(Ranking::new(&node, checks)));
+                publisher.publish(joins, Ok(Ranking::new(&node, is_this_node, checks)));
             }
             Err(problem) => {
                 debug!(target: "agent", %node, error = %problem, "failed to read the aliased service, trying again");

@@ -364,6 +364,7 @@ impl Check {
             definition: String::new(),
             timing: CheckTiming::new(shown(self.interval), shown(self.timeout)),
             follows_session: false,
+            other_status: None,
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
 use serde_json::{Value, json};
 use shared_go::duration::to_nanos;
-use shared_go::unmarshal::is_zero;
+use shared_go::unmarshal::{JsonError, is_zero};
 
 use super::definition_schema::{CHECK, CHECKS, SERVICES};
 use super::errors::Form;
@@ -16,7 +16,7 @@ use super::key::{Key, Kind, Support};
 use super::table::NO_MESH;
 use super::validate::{MetadataError, metadata_error};
 use super::values::Values;
-use super::{Checks, Notice, definition_repair};
+use super::{Checks, Notice, definition_repair, service_ai};
 use crate::check_definition::{Check, CheckError, FIELDS, assign_to_service};
 use crate::service_definition::{
     PortsError, ServiceDefinition, WeightError, validate_ports, validate_weights, with_ip_family_tags,
@@ -38,6 +38,8 @@ enum DefinitionError {
     Weights { service: String, cause: WeightError },
     #[error("service {service}: {cause}")]
     Options { service: String, cause: serde_json::Error },
+    #[error("service {service}: ai: {cause}")]
+    Ai { service: String, cause: JsonError },
     #[error("Failed to validate checks for service {service:?}: {cause}")]
     ServiceCheck { service: String, cause: CheckError },
     #[error("Failed to register service {service:?}: {NO_LOCAL_SCRIPTS}")]
@@ -143,7 +145,7 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
     for (tag, entry) in value["tagged_addresses"].as_object().into_iter().flatten() {
         tagged.insert(tag.clone(), (text(entry, "address"), self::port(&entry["port"])));
     }
-    let fields = ServiceFields {
+    let mut fields = ServiceFields {
         id: Some(text(value, "id")).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone()),
         tags: texts(&value["tags"]),
         tagged_addresses: with_ip_family_tags(tagged, &address, port),
@@ -158,6 +160,8 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
         name,
         ..ServiceFields::default()
     };
+    service_ai::read_block(&value["ai"], &mut fields.options)
+        .map_err(|cause| DefinitionError::Ai { service: fields.name.clone(), cause })?;
     validate_ports(&fields).map_err(|cause| DefinitionError::Ports { service: fields.name.clone(), cause })?;
     let checks = service_checks(value, &fields, scripts)?;
     let token = Secret::from(text(value, "token"));

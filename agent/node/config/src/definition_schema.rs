@@ -22,6 +22,7 @@ pub(super) const CHECKS: &str = "checks";
 #[rustfmt::skip]
 pub(super) const SERVICE: &[Key] = &[
     works("address", Text, "(the node's address)", "Address of the service."),
+    works("ai", Block, "", "The service's role as a model, MCP server or AI agent, for its clients."),
     works("check", Block, "", "A health check of the service."),
     works("checks", Block, "", "Several health checks of the service."),
     ignored("connect", Block, NO_MESH),

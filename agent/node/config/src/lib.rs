@@ -36,6 +36,7 @@ mod real_world_tests;
 mod reference_tests;
 mod review;
 mod sections;
+pub mod service_ai;
 pub mod service_definition;
 mod settings;
 mod sockaddr;
@@ -255,6 +256,12 @@ pub struct Listen {
 }
 
 impl Config {
+    /// The data directory, for Raft's data and for the members and the ID of the cluster. Consul: `-dev` keeps these in
+    /// memory, and only the node's own ID and registrations in a data directory.
+    pub fn cluster_dir(&self) -> Option<PathBuf> {
+        self.data_dir.clone().filter(|_| !self.dev)
+    }
+
     /// Whether this server starts an election without waiting for other servers.
     pub fn elects_itself(&self) -> bool {
         self.server && (self.bootstrap || self.dev)

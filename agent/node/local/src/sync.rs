@@ -415,7 +415,9 @@ impl Syncer {
         if is_transient {
             LEADERLESS_RETRY_INTERVAL
         } else if is_expected {
-            start_left
+            // The token may appear at any moment, as when a secondary datacenter reaches its primary. The pauses grow,
+            // because it may also never come.
+            (failing_for / 2).max(LEADERLESS_RETRY_INTERVAL).min(start_left)
         } else {
             self.stagger(RETRY_INTERVAL)
         }

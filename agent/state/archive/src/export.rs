@@ -12,6 +12,7 @@ use agent_store::{Store, Topic};
 use bytes::Bytes;
 use shared_api::ca::Authority;
 use shared_api::catalog::{Node, Registration};
+use shared_api::coordinate::CoordinateEntry;
 use shared_api::login::{AuthMethod, BindingRule};
 
 use super::{access_control, ca};
@@ -30,6 +31,7 @@ const CA_TABLES: [&str; 3] = ["connect-ca-builtin", "connect-ca-config", "connec
 pub struct Export {
     last_index: u64,
     nodes: Vec<NodeHealth>,
+    coordinates: Vec<CoordinateEntry>,
     sessions: Vec<Arc<Session>>,
     keys: Vec<Arc<KvEntry>>,
     history: Vec<HistoryRecord>,
@@ -50,6 +52,7 @@ impl Export {
         let all_keys = Topic::KvPrefix(String::new());
         let topics = [
             Topic::Catalog,
+            Topic::Coordinates,
             Topic::Sessions,
             all_keys,
             Topic::KvHistory,
@@ -71,6 +74,7 @@ impl Export {
         Self {
             last_index: topics.iter().map(|topic| view.index_of(topic)).fold(0, u64::max),
             nodes: view.node_dump(),
+            coordinates: view.coordinates(),
             sessions: view.sessions(),
             keys: view.kv_entries(""),
             // The index record of the key history is left out, since a restore gives every answer a new index anyway.
@@ -107,6 +111,9 @@ impl Export {
             for check in checks {
                 out.write(&with(None, Some((&**check).into())))?;
             }
+        }
+        for batch in self.coordinates.chunks(1) {
+            out.write(&Record::Other(kind::COORDINATES, agent_codec::encode(batch).into()))?;
         }
         let unused = |is_index: bool| {
             let records = self.unused.iter().filter(move |(kind, _)| (*kind == kind::TABLE_INDEX) == is_index);

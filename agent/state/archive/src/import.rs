@@ -1,18 +1,19 @@
 //! Converts the state of an archive into the pieces of a restore.
 //!
-//! [`convert`] runs twice: first to check every record before anything changes, then to send the pieces. Coordinates
-//! and tombstones are left out, because agents measure the former and a restore raises all indexes anyway.
+//! [`convert`] runs twice: first to check every record before anything changes, then to send the pieces. Tombstones
+//! and the coordinates of members are left out, because a restore raises all indexes anyway and agents measure the latter.
 
 use std::collections::HashSet;
 use std::io::Read;
 
 use agent_state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
-use agent_store::command::{HISTORY_FORMAT, TIMELINE_FORMAT};
+use agent_store::command::{COORDINATE_FORMAT, HISTORY_FORMAT, OTHER_STATUS_FORMAT, TIMELINE_FORMAT};
 use agent_store::history::HistoryRecord;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
-use agent_store::{InvalidRecord, PieceWriter};
+use agent_store::{InvalidRecord, PieceWriter, SERF_HEALTH};
 use bytes::Bytes;
 use shared_api::catalog::Registration;
+use shared_api::coordinate::CoordinateEntry;
 use shared_api::encoding::ByteString;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
@@ -109,7 +110,8 @@ pub fn convert(
     let mut input = Counted { input, length: 0 };
     let mut reader = StateReader::new(&mut input)?;
     let contents = Contents { last_index: reader.last_index(), format_max: known.format_max, ..Contents::default() };
-    let mut import = Import { known, contents, nodes: HashSet::new(), pieces: PieceWriter::default() };
+    let mut import =
+        Import { known, contents, nodes: HashSet::new(), members: HashSet::new(), pieces: PieceWriter::default() };
     while let Some(record) = reader.next_record()? {
         import.add(record, reader.value()).map_err(|refusal| reader.error(RecordError::Invalid(refusal.into())))?;
         if import.pieces.length() > PIECE_BYTES {
@@ -152,6 +154,8 @@ struct Import<'a> {
     contents: Contents,
     /// The names of the nodes added so far. Each node occurs in several records.
     nodes: HashSet<String>,
+    /// The names of the nodes that have an agent.
+    members: HashSet<String>,
     pieces: PieceWriter,
 }
 
@@ -232,7 +236,8 @@ impl Import<'_> {
             Record::AclToken(_) => self.keep(kind::ACL_TOKEN, value),
             Record::AclPolicy(_) => self.keep(kind::ACL_POLICY, value),
             Record::TableIndex(_) => self.keep(kind::TABLE_INDEX, value),
-            Record::Tombstone(_) | Record::Other(kind::COORDINATES | kind::UNFINISHED_WRITES, _) => {}
+            Record::Other(kind::COORDINATES, _) => self.add_coordinates(value),
+            Record::Tombstone(_) | Record::Other(kind::UNFINISHED_WRITES, _) => {}
             Record::Other(kind, _) => self.keep(kind, value),
         }
         Ok(())
@@ -281,6 +286,17 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Adds the coordinates of external nodes. Consul: they follow the nodes, and invalid ones are skipped.
+    fn add_coordinates(&mut self, value: &[u8]) {
+        for entry in agent_codec::decode::<Vec<CoordinateEntry>>(value).unwrap_or_default() {
+            let node = entry.node.to_lowercase();
+            let is_external = self.nodes.contains(&node) && !self.members.contains(&node);
+            if is_external && entry.segment.is_empty() && self.use_format(COORDINATE_FORMAT) {
+                self.pieces.coordinate(&entry);
+            }
+        }
+    }
+
     fn register(&mut self, registration: Registration) -> Result<(), Refusal> {
         self.see(registration.create_index, registration.modify_index);
         let name = &registration.node;
@@ -303,6 +319,12 @@ impl Import<'_> {
             self.see(check.create_index, check.modify_index);
             let mut check = Check::from(HealthCheck { node: name.clone(), ..check });
             check.fields.follows_session = check.fields.follows_session && self.use_format(5);
+            if check.fields.other_status.is_some() && !self.use_format(OTHER_STATUS_FORMAT) {
+                check.fields.other_status = None;
+            }
+            if check.fields.id == SERF_HEALTH {
+                self.members.insert(name.to_lowercase());
+            }
             self.pieces.check(&check);
         }
         Ok(())

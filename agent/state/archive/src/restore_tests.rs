@@ -7,6 +7,7 @@ use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, Restor
 use agent_store::{PieceWriter, Store, Topic};
 use shared_api::acl::Token;
 use shared_api::catalog::Registration;
+use shared_api::coordinate::{Coordinate, CoordinateEntry};
 use shared_api::encoding::Time;
 use shared_api::registration::UNREGISTERED_META;
 use shared_snapshot::{Metadata, read, write};
@@ -273,5 +274,25 @@ fn fields_of_format_5_are_restored_only_for_servers_that_read_them() {
         let has_query = !server.store.prepared_queries().is_empty();
         let kept = [found.node.fields.locality.is_some(), found.checks[0].fields.follows_session, has_query];
         assert_eq!(kept, [read == 5; 3]);
+    }
+}
+
+#[test]
+fn any_status_and_the_coordinates_of_external_nodes_are_restored_for_servers_that_read_them() {
+    let mut server = Server { store: Store::default(), index: 5 };
+    let coord = Coordinate { vec: [0.1; 8], error: 1.5, adjustment: 0.0, height: 0.001 };
+    let entry = |node: &str| CoordinateEntry { node: node.into(), segment: String::new(), coord };
+    for (name, check_id) in [("ext", "c"), ("member", agent_store::SERF_HEALTH)] {
+        let node = command::NodeFields { name: name.into(), ..Default::default() };
+        let (status, other_status) = command::CheckStatus::of_catalog("unknown");
+        let check = command::CheckFields { id: check_id.into(), status, other_status, ..Default::default() };
+        server.apply(command::Registration { node, checks: vec![check], ..Default::default() }.into());
+        server.apply(entry(name).into());
+    }
+    let archive = server.save();
+    for (read, needed, status, coordinates) in [(7, 7, "unknown", vec![entry("ext")]), (6, 0, "warning", Vec::new())] {
+        assert_eq!(server.restore_for(read, &archive).format, needed);
+        assert_eq!(server.store.node_checks("ext")[0].fields.status_text(), status);
+        assert_eq!(server.store.coordinates(), coordinates);
     }
 }

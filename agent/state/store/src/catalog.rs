@@ -10,7 +10,10 @@ use shared_api::changes::{Action, Kind, Object};
 
 use super::address_index::AddressIndex;
 use super::changes::{Changes, Topic};
-use super::command::{CheckFields, CheckStatus, Deregistration, NodeFields, Registration, ServiceFields};
+use super::command::{
+    CheckFields, CheckStatus, Deregistration, NodeFields, REDEFINITION_FORMAT, Registration, ServiceFields,
+};
+use super::coordinates::Coordinates;
 use super::log_position::LogPosition;
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold, is_same};
@@ -46,6 +49,7 @@ pub(super) struct Catalog {
     /// Node names by node ID, both folded.
     pub(super) node_ids: OrdMap<Name, Name>,
     pub(super) addresses: AddressIndex,
+    pub(super) coordinates: Coordinates,
     pub(super) indexes: TableIndexes,
     pub(super) status_changes: StatusChanges,
 }
@@ -63,13 +67,14 @@ impl Catalog {
     pub(super) fn register(
         &mut self,
         index: u64,
+        format: u32,
         registration: Registration,
         changes: &mut Changes,
     ) -> Result<Vec<Lost>, Refusal> {
         self.validate(&registration)?;
         let Registration { node, skip_node_update, service, checks } = registration;
         let name: Name = fold(&node.name).into();
-        let mut txn = self.write(index, changes);
+        let mut txn = self.write(index, format, changes);
         if !(skip_node_update && txn.catalog.nodes.contains_key(&*name)) {
             txn.put_node(&name, node);
         }
@@ -82,8 +87,14 @@ impl Catalog {
         Ok(txn.lost)
     }
 
-    pub(super) fn deregister(&mut self, index: u64, what: &Deregistration, changes: &mut Changes) -> Vec<Lost> {
-        let mut txn = self.write(index, changes);
+    pub(super) fn deregister(
+        &mut self,
+        index: u64,
+        format: u32,
+        what: &Deregistration,
+        changes: &mut Changes,
+    ) -> Vec<Lost> {
+        let mut txn = self.write(index, format, changes);
         match what {
             Deregistration::Node { node } => txn.remove_node(&fold(node).into()),
             Deregistration::Service { node, service_id } => {
@@ -94,8 +105,8 @@ impl Catalog {
         txn.lost
     }
 
-    pub(super) fn write<'a>(&'a mut self, index: u64, changes: &'a mut Changes) -> WriteTxn<'a> {
-        WriteTxn { catalog: self, changes, index, lost: Vec::new() }
+    pub(super) fn write<'a>(&'a mut self, index: u64, format: u32, changes: &'a mut Changes) -> WriteTxn<'a> {
+        WriteTxn { catalog: self, changes, index, format, lost: Vec::new() }
     }
 
     fn validate(&self, registration: &Registration) -> Result<(), Refusal> {
@@ -141,6 +152,8 @@ pub(super) struct WriteTxn<'a> {
     catalog: &'a mut Catalog,
     changes: &'a mut Changes,
     index: u64,
+    /// The format of the state.
+    format: u32,
     pub(super) lost: Vec<Lost>,
 }
 
@@ -191,6 +204,7 @@ impl WriteTxn<'_> {
         self.touch_node(name);
         for service in self.services_on(name) {
             self.touch_instances(&service);
+            self.touch_redefined(name, &service);
         }
     }
 
@@ -203,6 +217,7 @@ impl WriteTxn<'_> {
         }
         let changes_service_names =
             old.as_ref().is_none_or(|old| old.fields.tags != fields.tags || old.fields.name != fields.name);
+        let is_redefined = old.is_some();
         let is_renamed = old.as_ref().is_some_and(|old| *fold(&old.fields.name) != *service);
         if is_renamed && let Some(old) = &old {
             self.remove_instance(&fold(&old.fields.name).into(), node, &id);
@@ -226,8 +241,12 @@ impl WriteTxn<'_> {
         }
         self.touch_node_services(node);
         self.touch_instances(&service);
-        if changes_service_names {
+        // Consul: any change of an instance wakes the list of services, by which programs follow the catalog.
+        if changes_service_names || self.format >= REDEFINITION_FORMAT {
             self.touch_service_names();
+        }
+        if is_redefined {
+            self.touch_redefined(node, &service);
         }
         if is_renamed {
             self.rename_checks(node, &id);
@@ -268,7 +287,7 @@ impl WriteTxn<'_> {
         if let Some(row) = self.catalog.nodes.get_mut(&**node) {
             Arc::make_mut(row).checks.insert(Arc::clone(&id), Arc::clone(&check));
         }
-        self.catalog.status_changes.record(node, &id, old.as_ref().map(|old| old.fields.status), &check);
+        self.catalog.status_changes.record(node, &id, old.as_ref().map(|old| old.fields.status_text()), &check);
         if let Some(old) = old {
             self.touch_check(node, &old);
         } else {
@@ -293,6 +312,7 @@ impl WriteTxn<'_> {
             self.remove_check(name, id);
         }
         self.catalog.nodes.remove(&**name);
+        self.catalog.coordinates.remove(self.index, name, self.changes);
         self.record(Object::node(&row.node.fields.name), Action::Deleted);
         self.catalog.addresses.move_node(name, row.node.ip(), None);
         let id = fold(&row.node.fields.id);
@@ -408,6 +428,28 @@ impl WriteTxn<'_> {
     fn touch_service_names(&mut self) {
         self.catalog.indexes.services = self.index;
         self.changes.touch(Topic::Services);
+    }
+
+    /// Raises the indexes of the lists of checks after an existing instance, or its node, changed. The lists stay the
+    /// same, but programs such as Fabio watch only them, and then read the addresses from the catalog.
+    fn touch_redefined(&mut self, node: &Name, service: &Name) {
+        if self.format < REDEFINITION_FORMAT {
+            return;
+        }
+        self.catalog.indexes.checks = self.index;
+        self.changes.touch(Topic::Checks(None));
+        for status in [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical] {
+            *self.catalog.indexes.state(status) = self.index;
+            self.changes.touch(Topic::Checks(Some(status)));
+        }
+        if let Some(row) = self.catalog.nodes.get_mut(&**node) {
+            Arc::make_mut(row).indexes.checks = self.index;
+        }
+        self.changes.touch(Topic::NodeChecks(node.to_string()));
+        if let Some(row) = self.catalog.services.get_mut(&**service) {
+            Arc::make_mut(row).indexes.checks = self.index;
+        }
+        self.changes.touch(Topic::ServiceChecks(service.to_string()));
     }
 
     fn touch_check(&mut self, node: &Name, check: &Check) {

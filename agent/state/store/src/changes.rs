@@ -43,6 +43,8 @@ pub enum Topic {
     /// Any change of tokens, policies, roles, auth methods or binding rules.
     Acl,
     Ca,
+    /// The coordinates of external nodes.
+    Coordinates,
 }
 
 impl Store {
@@ -74,6 +76,7 @@ impl Store {
             Topic::PreparedQueries => self.prepared_queries.index(),
             Topic::Acl => self.acl.index(),
             Topic::Ca => self.authority().0,
+            Topic::Coordinates => self.catalog.coordinates.index,
         };
         index.max(self.index_min())
     }

@@ -91,12 +91,14 @@ fn table(record: &Record<'_>) -> &'static str {
         Record::Tables(_)
         | Record::ServiceIndexes(..)
         | Record::KvIndexes { .. }
+        | Record::CoordinateIndex(_)
         | Record::SessionIndex(_)
         | Record::PreparedQueryIndex(_)
         | Record::AclIndexes { .. } => "indexes",
         Record::Node(..) => "nodes",
         Record::Service(_) => "services",
         Record::Check(_) => "checks",
+        Record::Coordinate(_) => "coordinates",
         Record::Kv(_) => "kv",
         Record::Tombstone { .. } => "tombstones",
         Record::History(_) => "kv-history",

@@ -12,6 +12,7 @@ mod catalog;
 mod catalog_query;
 mod changes;
 pub mod command;
+mod coordinates;
 mod digest;
 mod expansion;
 pub mod history;
@@ -144,15 +145,17 @@ impl Store {
     fn execute(&mut self, at: LogPosition, command: Command, changes: &mut Changes) -> Outcome {
         let index = at.index;
         match command {
-            Command::Register(registration) => match self.catalog.register(index, *registration, changes) {
-                Ok(lost) => {
-                    self.end_sessions_of(at, lost, changes);
-                    Outcome::Done
+            Command::Register(registration) => {
+                match self.catalog.register(index, self.format.0, *registration, changes) {
+                    Ok(lost) => {
+                        self.end_sessions_of(at, lost, changes);
+                        Outcome::Done
+                    }
+                    Err(reason) => Outcome::refused(&reason),
                 }
-                Err(reason) => Outcome::refused(&reason),
-            },
+            }
             Command::Deregister(what) => {
-                let lost = self.catalog.deregister(index, &what, changes);
+                let lost = self.catalog.deregister(index, self.format.0, &what, changes);
                 self.end_sessions_of(at, lost, changes);
                 Outcome::Done
             }
@@ -180,6 +183,10 @@ impl Store {
                 self.kv.history.author = None;
                 changes.objects.iter_mut().for_each(|change| change.author = Some(Arc::clone(&authored.author)));
                 outcome
+            }
+            Command::Coordinate(command) => {
+                self.set_coordinate(index, command.0, changes);
+                Outcome::Done
             }
             Command::Once(id, command) => self.write_results.recall(id).unwrap_or_else(|| {
                 let outcome = self.execute(at, *command, changes);

@@ -189,10 +189,13 @@ impl Store {
         let node = fold(&session.node);
         let checks = self.catalog.nodes.get(&*node).map(|row| row.checks.of_session(&session.name));
         let state = if status == CheckStatus::Passing { "in force" } else { "is invalid" };
-        let mut txn = self.catalog.write(at.index, changes);
+        let mut txn = self.catalog.write(at.index, self.format.0, changes);
         for check in checks.into_iter().flatten() {
             let output = format!("Session '{}' {state}", session.id);
-            txn.put_check(&Name::from(&*node), CheckFields { status, output, ..check.fields.clone() });
+            txn.put_check(
+                &Name::from(&*node),
+                CheckFields { status, other_status: None, output, ..check.fields.clone() },
+            );
         }
         txn.lost
     }

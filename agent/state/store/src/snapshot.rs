@@ -11,6 +11,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use shared_api::ca::Authority;
+use shared_api::coordinate::CoordinateEntry;
 use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
@@ -139,6 +140,9 @@ pub(super) enum Record<'a> {
     Writer(u64, LastWrite),
     /// The detailed outcome of a recent write. It is no part of a digest.
     WriteOutcome(Cow<'a, Detail>),
+    /// The index of the table of coordinates.
+    CoordinateIndex(u64),
+    Coordinate(Cow<'a, CoordinateEntry>),
 }
 
 #[derive(Default)]
@@ -212,6 +216,12 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     }
     for (name, row) in &catalog.services {
         write(&Record::ServiceIndexes(Borrowed(name), row.indexes))?;
+    }
+    if catalog.coordinates.index > 0 {
+        write(&Record::CoordinateIndex(catalog.coordinates.index))?;
+    }
+    for entry in catalog.coordinates.by_node.values() {
+        write(&Record::Coordinate(Borrowed(entry)))?;
     }
     let (index, dropped_index) = kv.indexes();
     let has_past_deletions = *format >= PAST_DELETIONS_FORMAT && !kv.past_deletions.is_anywhere(dropped_index);
@@ -396,6 +406,8 @@ impl Store {
             Record::ClusterId(id) => self.cluster_id = Some(id),
             Record::Writer(writer, last) => self.write_results.insert_writer(writer, last),
             Record::WriteOutcome(detail) => self.write_results.insert_detail(detail.into_owned()),
+            Record::CoordinateIndex(index) => self.catalog.coordinates.index = index,
+            Record::Coordinate(entry) => self.catalog.coordinates.insert(entry.into_owned()),
             Record::End { .. } | Record::Staged(_) => return Err(Damage::Misplaced),
         }
         Ok(())
@@ -464,6 +476,10 @@ impl PieceWriter {
 
     pub fn check(&mut self, check: &Check) {
         self.write(&Record::Check(Borrowed(check)));
+    }
+
+    pub fn coordinate(&mut self, entry: &CoordinateEntry) {
+        self.write(&Record::Coordinate(Borrowed(entry)));
     }
 
     pub fn key(&mut self, entry: &KvEntry) {

@@ -12,7 +12,7 @@ use shared_time::WallTime;
 use super::catalog::Catalog;
 use super::list::{CheckAge, CheckAges, CheckHistory};
 use super::name::{Name, fold};
-use super::record::{Check, CheckStatus};
+use super::record::Check;
 
 /// The most status changes that are kept. The oldest are dropped first.
 const CHANGES_MAX: usize = 4_096;
@@ -56,8 +56,8 @@ impl StatusChanges {
     }
 
     /// Records a change of a check's status, and does nothing if it still is `old`. `old` is `None` for a new check.
-    pub(super) fn record(&mut self, node: &Name, id: &Name, old: Option<CheckStatus>, check: &Check) {
-        if old == Some(check.fields.status) {
+    pub(super) fn record(&mut self, node: &Name, id: &Name, old: Option<&str>, check: &Check) {
+        if old == Some(check.fields.status_text()) {
             return;
         }
         if self.changes.len() == CHANGES_MAX {
@@ -91,7 +91,7 @@ impl StatusChanges {
             is_visible(check).then(|| CheckAge {
                 node: check.node.clone(),
                 check_id: check.fields.id.clone(),
-                status: check.fields.status.as_str().to_owned(),
+                status: check.fields.status_text().to_owned(),
                 time: WallTime::from_micros(change.at),
             })
         };
@@ -118,15 +118,15 @@ impl StatusChanges {
     }
 }
 
-fn transition(at: i64, old: CheckStatus, check: &Check) -> HealthChange {
+fn transition(at: i64, old: &str, check: &Check) -> HealthChange {
     let output = check.fields.output.lines().next().unwrap_or_default();
     HealthChange {
         time: WallTime::from_micros(at),
         node: check.node.clone(),
         check_id: check.fields.id.clone(),
         service_name: check.service_name.clone(),
-        from: old.as_str().to_owned(),
-        status: check.fields.status.as_str().to_owned(),
+        from: old.to_owned(),
+        status: check.fields.status_text().to_owned(),
         output: output[..output.floor_char_boundary(OUTPUT_BYTES_MAX)].to_owned(),
     }
 }

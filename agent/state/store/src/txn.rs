@@ -206,7 +206,7 @@ impl Store {
         }
         self.catalog.validate_node_name(&node, &name)?;
         let read = TxnRead::Node { id: node.id.clone(), name: node.name.clone() };
-        let mut txn = self.catalog.write(at.index, changes);
+        let mut txn = self.catalog.write(at.index, self.format.0, changes);
         txn.put_node(&name, node);
         let lost = txn.lost;
         self.end_sessions_of(at, lost, changes);
@@ -228,7 +228,7 @@ impl Store {
             return Err(OpError::StaleSet(Subject::Service { node: node.to_owned(), id: service.id }));
         }
         let read = TxnRead::Service { node: node.to_owned(), id: service.id.clone() };
-        self.catalog.write(at.index, changes).put_service(&name, service);
+        self.catalog.write(at.index, self.format.0, changes).put_service(&name, service);
         self.read_op(&read)
     }
 
@@ -250,7 +250,7 @@ impl Store {
             return Err(OpError::MissingService);
         }
         let read = TxnRead::Check { node: node.to_owned(), id: check.id.clone() };
-        let mut txn = self.catalog.write(at.index, changes);
+        let mut txn = self.catalog.write(at.index, self.format.0, changes);
         txn.put_check(&name, check);
         let lost = txn.lost;
         self.end_sessions_of(at, lost, changes);
@@ -288,7 +288,7 @@ impl Store {
                 return Err(OpError::StaleDelete(subject));
             }
         }
-        let lost = self.catalog.deregister(at.index, what, changes);
+        let lost = self.catalog.deregister(at.index, self.format.0, what, changes);
         self.end_sessions_of(at, lost, changes);
         Ok(Vec::new())
     }

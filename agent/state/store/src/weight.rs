@@ -33,6 +33,7 @@ impl Store {
                 let instances: usize = self.catalog.services.values().map(|row| row.instances.len()).sum();
                 (self.catalog.nodes.len() + instances) * ROW_WEIGHT
             }
+            Topic::Coordinates => self.catalog.coordinates.by_node.len() * KEY_WEIGHT,
             Topic::Sessions => self.sessions.count() * ROW_WEIGHT,
             _ => 0,
         }

@@ -53,9 +53,9 @@ pub(crate) async fn checks_in_state(_: &Context, mut incoming: Incoming) -> Answ
     let state = CheckStatus::parse(&name);
     let filter = incoming.filter(&CHECK)?;
     let (meta, mut checks) = incoming.read(ChecksInState { state, node_meta: incoming.args.node_meta() }).await?;
-    // Consul: an unknown state matches no checks.
+    // Any text can be a status, so its checks are picked from all.
     if state.is_none() && name != "any" {
-        checks.clear();
+        checks.retain(|check| check.fields.status_text() == name);
     }
     Ok(encode_checks(&incoming, &filter, meta, checks, &[]).await)
 }

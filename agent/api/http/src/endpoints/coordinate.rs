@@ -1,13 +1,10 @@
 //! `/v1/coordinate/…` and `?near=`: network coordinates of nodes, and sorting by distance.
-//!
-//! The gossip pools of this agent provide the coordinates, since members exchange them while probing. Nodes outside the
-//! pool have the coordinates that clients set here.
 
 use std::time::Duration;
 
-use agent_backend::Consistency;
-use agent_backend::topology;
-use agent_gossip::Distances;
+use agent_backend::calls::coordinate::ListCoordinates;
+use agent_backend::{Consistency, ReadOptions};
+use agent_gossip::{Distances, is_valid_coordinate};
 use axum::http::StatusCode;
 use axum::response::Response;
 use shared_acl::{Access, ReadFilter, Resource};
@@ -26,27 +23,24 @@ fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
     if request.context.discovery.coordinates { Ok(()) } else { Err(Error::CoordinatesDisabled) }
 }
 
-/// Waits as the blocking parameters ask, then returns the coordinates of all nodes, and whether the ACLs of another
-/// datacenter left any out.
+/// Waits as the blocking parameters ask, then returns the coordinates of all nodes, and whether the ACLs of a server
+/// left any out.
 async fn entries(request: &ApiRequest, params: ReadParams) -> Result<(QueryMeta, Vec<CoordinateEntry>, bool), Error> {
     if request.backend.is_remote() {
-        let reading = request.stop.run_until_cancelled(request.backend.remote_coordinates(params.to_options()));
+        let reading = request.stop.run_until_cancelled(request.backend.call(ListCoordinates, params.to_options()));
         let reply = reading.await.ok_or(Error::ShuttingDown)??;
         return Ok((QueryMeta::of_gossip(reply.index, reply.known_leader), reply.answer, reply.is_filtered));
     }
     let lan = &request.context.lan;
-    if params.index > 0 {
-        let wait = request.backend.options().wait(params.wait);
-        tokio::select! {
-            () = lan.coordinates_after(params.index, wait) => {}
-            () = request.stop.cancelled() => {}
-        }
-    }
-    let (index, entries) = topology::node_coordinates(lan, &request.backend).await;
+    let reading = request.stop.run_until_cancelled(request.backend.node_coordinates(lan, params.to_options()));
+    let coordinates = match reading.await {
+        Some(coordinates) => coordinates,
+        None => request.backend.node_coordinates(lan, ReadOptions::STALE).await,
+    };
     let within = request.backend.widen(LEADER_TIME_MAX);
     let peers = tokio::time::timeout(within, request.backend.raft_peers(Consistency::Stale)).await;
-    let has_leader = matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
-    Ok((QueryMeta::of_gossip(index, has_leader), entries, false))
+    let has_leader = coordinates.is_complete && matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
+    Ok((QueryMeta::of_gossip(coordinates.index(), has_leader), coordinates.entries, coordinates.is_filtered))
 }
 
 /// Whether `?segment=` names another segment than the only one, whose name is empty.
@@ -137,17 +131,16 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
     let coordinate = update.object("Coord").ok_or(Error::InvalidCoordinate("invalid coordinate"));
     let coordinate = coordinate.and_then(|fields| to_coordinate(&fields));
     let coordinate = coordinate.map_err(|error| request.as_leader_error(error))?;
-    // Updates for a segment are ignored without an error. Consul stores them.
-    require_node(&request, update.str("Node"), Access::Write).await?;
-    let node = if update.text("Segment").is_empty() { update.text("Node") } else { String::new() };
-    if request.backend.is_remote() {
-        request.backend.send_coordinate(&node, &coordinate).await?;
-        Ok(response::empty())
-    } else if request.context.lan.set_coordinate(node, coordinate).await {
-        Ok(response::empty())
-    } else {
-        Err(Error::InvalidCoordinate("invalid coordinate").into())
+    let node = update.str("Node");
+    require_node(&request, node, Access::Write).await?;
+    if !is_valid_coordinate(&coordinate) {
+        return Err(Error::InvalidCoordinate("invalid coordinate").into());
     }
+    // An update for a segment is ignored without an error. Consul stores it.
+    if update.str("Segment").is_empty() {
+        request.backend.set_coordinate(&request.context.lan, node, coordinate).await?;
+    }
+    Ok(response::empty())
 }
 
 /// Distances from the node that `?near=` names. None without the parameter, or if the node has no coordinate.
@@ -159,5 +152,5 @@ pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
         "_agent" => &request.context.node.name,
         name => name,
     };
-    request.context.lan.distances_from(name).await
+    request.backend.distances_from(&request.context.lan, name).await
 }

@@ -70,6 +70,7 @@ async fn node_outside_the_pool_has_a_coordinate_while_it_is_registered() {
     assert_eq!(server.put("/v1/coordinate/update", &update("ext", 0.5)).await, "");
     assert_eq!(names(&server, "/v1/coordinate/nodes").await, ["one"], "not in the catalog yet");
     register(&server, "Ext").await;
+    server.put("/v1/coordinate/update", &update("ext", 0.5)).await;
     assert_eq!(names(&server, "/v1/coordinate/nodes").await, ["ext", "one"]);
     assert!(server.request("GET /v1/coordinate/node/ext").await.body.contains("[0.5,0,0,0,0,0,0,0]"));
     let gone = Command::Deregister(Deregistration::Node { node: "ext".to_owned() });
@@ -104,6 +105,17 @@ async fn blocking_query_returns_on_an_update() {
     let update = update("one", 0.5);
     let (response, _) = tokio::join!(blocking_query, server.put("/v1/coordinate/update", &update));
     assert!(response.status == 200 && response.header("x-consul-index") == "2", "{response:?}");
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn blocking_query_returns_on_an_update_of_an_external_node() {
+    let server = TestServer::new().await;
+    register(&server, "ext").await;
+    let blocking_query = server.request("GET /v1/coordinate/nodes?index=1&wait=10m");
+    let update = update("ext", 0.5);
+    let (response, _) = tokio::join!(blocking_query, server.put("/v1/coordinate/update", &update));
+    assert!(response.body.contains("ext") && response.header("x-consul-index") != "1", "{response:?}");
     server.shut_down().await;
 }
 

@@ -257,7 +257,7 @@ fn concerns(
             id: &check.fields.id,
             service: &check.service_name,
             service_id: &check.fields.service_id,
-            health: Health::parse(check.fields.status.as_str()),
+            health: Health::parse(check.fields.status_text()),
             output,
             since: history.map(|history| WallTime::from_micros(history.changed_at)),
             is_dated_by_sight: false,

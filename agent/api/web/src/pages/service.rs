@@ -95,7 +95,7 @@ fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory])
 pub(super) fn deciding_check(checks: &[Arc<Check>]) -> Option<&Arc<Check>> {
     checks.iter().min_by_key(|check| {
         let fields = &check.fields;
-        (Health::parse(fields.status.as_str()), !is_maintenance(&fields.id), fields.service_id.is_empty())
+        (Health::parse(fields.status_text()), !is_maintenance(&fields.id), fields.service_id.is_empty())
     })
 }
 
@@ -108,7 +108,7 @@ fn instance_status(checks: &[Arc<Check>]) -> Markup {
 }
 
 pub(super) fn check_status(check: &Check) -> Markup {
-    let status = check.fields.status.as_str();
+    let status = check.fields.status_text();
     let word = if is_maintenance(&check.fields.id) { "maint" } else { status };
     marked(wording::check_mark(&check.fields.id, Health::parse(status)), word)
 }

@@ -2,6 +2,7 @@
 //! methods of one subject.
 
 pub(crate) mod change_observer;
+pub(crate) mod coordinates;
 mod datacenters;
 mod dispatch;
 mod forwarding;
@@ -18,7 +19,7 @@ mod token_clone;
 pub(crate) mod token_expansion;
 pub(crate) mod token_offers;
 pub(crate) mod tokens;
-pub mod topology;
+mod topology;
 pub mod views;
 
 use std::path::Path;
@@ -97,6 +98,11 @@ impl Backend {
 
     fn access(&self) -> &AccessControl {
         self.router.access()
+    }
+
+    /// The name of this agent's node.
+    pub fn node_name(&self) -> &str {
+        self.access().node_name()
     }
 
     /// This agent's own server. None on a client.

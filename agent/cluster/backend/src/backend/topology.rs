@@ -1,22 +1,19 @@
-//! Datacenters and network coordinates. Consul's servers have these in their state; here they come from gossip.
+//! The datacenters, with the network coordinates of their servers in the WAN pool.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use agent_gossip::Gossip;
-use agent_rpc::msgpack::{StructWriter, decode};
+use agent_rpc::msgpack::decode;
 use futures_util::future::{BoxFuture, join_all};
-use shared_acl::Resource;
 use shared_api::coordinate::{Coordinate, CoordinateEntry, DatacenterCoordinates};
 use shared_api::operator::ServiceUsage;
 use shared_events::MemberStatus;
 use shared_events::consul_server::ConsulServer;
 
 use crate::backend::Backend;
-use crate::requests::calls::catalog::ListNodes;
 use crate::requests::calls::operator::Usage;
-use crate::requests::consul::reply;
 use crate::requests::operations::forwarded::garbage;
-use crate::requests::{Error, ReadOptions, Reply};
+use crate::requests::{Error, ReadOptions};
 
 impl Backend {
     /// Lists this agent's datacenter first, then the others by distance. A client gets the list from its server.
@@ -30,7 +27,7 @@ impl Backend {
             let Some(wan) = self.router.federation().map(|it| &it.wan) else { return Ok(vec![own.to_owned()]) };
             let distances: HashMap<_, _> = wan.coordinates().await.members.into_iter().collect();
             let members = wan.members().borrow().clone();
-            let here = distances.get(&format!("{}.{own}", self.access().node_name()));
+            let here = distances.get(&format!("{}.{own}", self.node_name()));
             let mut found: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
             for server in
                 members.iter().filter(|it| it.status != MemberStatus::Left).filter_map(ConsulServer::from_member)
@@ -83,67 +80,6 @@ impl Backend {
         let others = join_all(others.into_iter().map(read)).await;
         Ok(others.into_iter().flatten().chain([(self.datacenter().to_owned(), own)]).collect())
     }
-
-    /// Sends the coordinate of a node to servers that do not learn it by gossip: HashiCorp's servers, or those of
-    /// another datacenter. Does nothing otherwise.
-    pub async fn send_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), Error> {
-        if self.is_remote() || self.servers().asks_consul() {
-            let arguments = StructWriter::default().field("Node", node).field("Coord", coordinate);
-            self.without_retries().ask_once("Coordinate.Update", arguments).await?;
-        }
-        Ok(())
-    }
-
-    /// The coordinates of the nodes of another datacenter that the token may read.
-    pub async fn remote_coordinates(&self, options: ReadOptions) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
-        reply::field(&self.ask("Coordinate.ListNodes", options, |out| out).await?, "Coordinates").map_err(garbage)
-    }
-}
-
-/// The coordinates of all nodes, and their index.
-pub async fn node_coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<CoordinateEntry>) {
-    let coordinates = lan.coordinates().await;
-    let mut all: BTreeMap<String, Coordinate> = BTreeMap::new();
-    // Nodes outside the pool are listed only if they are in the catalog, so they are omitted if the catalog cannot be
-    // read.
-    if !coordinates.non_members.is_empty()
-        && let Some(known) = catalog_nodes(backend, ReadOptions::STALE).await
-    {
-        all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.answer.contains(&name.to_lowercase())));
-    }
-    // The members' coordinates are added last and so take precedence, since a node may have joined the pool after its
-    // coordinate was set through the API.
-    all.extend(coordinates.members);
-    let entry = |(node, coord)| CoordinateEntry { node, segment: String::new(), coord };
-    (coordinates.index, all.into_iter().map(entry).collect())
-}
-
-/// Removes the coordinates of nodes that are neither members nor in the catalog. Consul: deregistering a node removes
-/// its coordinate.
-pub async fn forget_deregistered_coordinates(lan: &Gossip, backend: &Backend) {
-    lan.forget_unregistered(all_catalog_nodes(backend)).await;
-}
-
-/// Returns the names of all nodes in the catalog, or None if the list may be outdated or filtered. A client reads it
-/// with the agent's token, which may not see all nodes.
-async fn all_catalog_nodes(backend: &Backend) -> Option<HashSet<String>> {
-    let options = if backend.is_server() {
-        // A server reads its own state without a token.
-        (!backend.defers_to_leader()).then_some(ReadOptions::STALE)?
-    } else {
-        // The token's rules are checked here, because a reply to the anonymous token does not say that it was filtered.
-        let token = backend.with_agent_token().authorizer().await.ok()?;
-        token.reads_all(Resource::Node).then(ReadOptions::default)?
-    };
-    let nodes = catalog_nodes(backend, options).await?;
-    (nodes.known_leader && !nodes.is_filtered).then_some(nodes.answer)
-}
-
-/// Returns the names of the nodes in the catalog, in lower case. A node outside the gossip pool has a coordinate only
-/// if it is among them.
-async fn catalog_nodes(backend: &Backend, options: ReadOptions) -> Option<Reply<HashSet<String>>> {
-    let nodes = backend.call(ListNodes::default(), options).await.ok()?;
-    Some(nodes.map(|nodes| nodes.iter().map(|node| node.fields.name.to_lowercase()).collect()))
 }
 
 /// The coordinates of the servers in a pool, by datacenter.

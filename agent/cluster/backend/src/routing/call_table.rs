@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 
 use crate::requests::calls::lazy_answer::LazyAnswer;
 use crate::requests::calls::{
-    AskConsul, acl, ca, catalog, health, kv, login, operator, prepared_query, replication, session, txn,
+    AskConsul, acl, ca, catalog, coordinate, health, kv, login, operator, prepared_query, replication, session, txn,
 };
 use crate::requests::wire::Response;
 use crate::requests::{Error, ReadOptions, Reply};
@@ -84,6 +84,7 @@ calls! {
     catalog::AtAddress,
     catalog::CatalogNode,
     catalog::MatchingServices,
+    coordinate::ListCoordinates,
     health::NodeChecks,
     health::ServiceChecks,
     health::ChecksInState,

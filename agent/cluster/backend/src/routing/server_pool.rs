@@ -281,7 +281,7 @@ impl ServerPool {
     }
 
     /// See [`Rotation::common_format`].
-    pub(super) fn common_format(&self) -> u32 {
+    pub(crate) fn common_format(&self) -> u32 {
         self.lock().common_format
     }
 

@@ -14,6 +14,7 @@ use agent_store::query::NodeMeta;
 use agent_store::{Store, Topic};
 use bytes::Bytes;
 use shared_api::ca::{Authority, Root};
+use shared_api::coordinate::{Coordinate, CoordinateEntry};
 use shared_api::kv_history::{Limits, View};
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_time::WallTime;
@@ -29,6 +30,7 @@ use crate::requests::calls::ca::{ConfigurationRead, RootList};
 use crate::requests::calls::catalog::{
     AtAddress, CatalogNode, ListNodes, ListServices, MatchingServices, NodeDump, NodeInfo, ServiceNodes,
 };
+use crate::requests::calls::coordinate::ListCoordinates;
 use crate::requests::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use crate::requests::calls::kv::{KvGet, KvKeys, KvList};
 use crate::requests::calls::login::{MethodList, MethodRead, RuleList, RuleRead};
@@ -86,6 +88,7 @@ fn log() -> Vec<Command> {
         ..BindingRule::default()
     };
     let authority = Box::new(Authority { roots: vec![Root::default()], ..Authority::default() });
+    let coord = Coordinate { vec: [0.1; 8], error: 1.5, adjustment: 0.0, height: 0.001 };
     vec![
         Command::Ca(CaCommand::Set { authority, index: 1 }),
         LoginCommand::SetMethod(method).into(),
@@ -95,6 +98,7 @@ fn log() -> Vec<Command> {
         Registration { checks: checks(CheckStatus::Critical), ..registration.clone() }.into(),
         Registration { checks: checks(CheckStatus::Warning), ..registration }.into(),
         Registration { node: node(zone("y")), ..Registration::default() }.into(),
+        CoordinateEntry { node: text("n"), segment: String::new(), coord }.into(),
         HistoryCommand::Enable { prefix: text("a"), limits: Limits::DEFAULT }.into(),
         set("a/b", "1"),
         Command::Session(SessionCommand::Create(Box::new(session))),
@@ -118,7 +122,7 @@ macro_rules! for_each_call {
             MatchingServices { node_meta: zone("y"), filter: text("t in ServiceTags") },
             CatalogNode { node: text("N") }, NodeInfo { node: text("N") }, NodeDump,
             ServiceNodes { service: text("Web"), tag: Some(text("t")), node_meta: zone("y") },
-            AtAddress { address: [10, 0, 0, 1].into() },
+            AtAddress { address: [10, 0, 0, 1].into() }, ListCoordinates,
             NodeChecks { node: text("N") },
             ServiceChecks { service: text("Web"), node_meta: NodeMeta::new() },
             ServiceChecks { service: text("Web"), node_meta: zone("y") },
@@ -181,7 +185,7 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
             let request = reading.request(format).expect("a request");
             // The released formats lack these calls, so they may need a newer format than the one under test.
             let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
-                || call.topic() == Topic::KvHistory
+                || matches!(call.topic(), Topic::KvHistory | Topic::Coordinates)
                 || ["ACL.AuthMethod", "ACL.BindingRule", "ConnectCA."].iter().any(|it| C::METHOD.starts_with(it));
             assert!(request.format() <= format || is_new, "{call:?}");
             let request: Request = payload::decode(&payload::encode(&request)).expect("a request");

@@ -22,8 +22,10 @@ pub struct NodeChecks {
 
 /// A node's checks, arranged so that no alias has to visit them all.
 pub(crate) struct Ranking {
-    /// The node's name; empty for this node.
+    /// The node's name; empty if the alias names none.
     name: String,
+    /// Whether the aliases themselves are among the checks.
+    is_this_node: bool,
     /// The checks are sorted by status, with the worst last.
     node: NodeChecks,
     /// The positions of each service's checks, in ascending order. Those of the node have the empty ID.
@@ -31,18 +33,22 @@ pub(crate) struct Ranking {
 }
 
 impl Ranking {
-    pub(crate) fn new(name: &str, mut node: NodeChecks) -> Self {
+    pub(crate) fn new(name: &str, is_this_node: bool, mut node: NodeChecks) -> Self {
+        // Consul: only `warning` and `critical` fail an alias.
+        for check in node.checks.iter_mut().filter(|check| check.other_status.is_some()) {
+            check.status = CheckStatus::Passing;
+        }
         node.checks.sort_by_key(|check| check.status);
         let mut positions: HashMap<String, Vec<usize>> = HashMap::new();
         for (position, check) in node.checks.iter().enumerate() {
             // Aliases that depend on each other would never recover. One that is a check of this node fails all of its
             // services anyway.
-            let is_alias_of_this_node = name.is_empty() && check.service_id.is_empty() && check.kind == "alias";
+            let is_alias_of_this_node = is_this_node && check.service_id.is_empty() && check.kind == "alias";
             if !is_alias_of_this_node {
                 positions.entry(check.service_id.clone()).or_default().push(position);
             }
         }
-        Self { name: name.to_owned(), node, positions }
+        Self { name: name.to_owned(), is_this_node, node, positions }
     }
 
     /// Whether the health of the service and of its node is known.
@@ -53,7 +59,7 @@ impl Ranking {
     /// Returns the status and output of the alias check `alias_id`, which follows `service`. With an empty `service`,
     /// only the checks of the node itself count.
     pub(crate) fn status(&self, alias_id: &str, service: &str) -> (CheckStatus, String) {
-        let Self { name, node: NodeChecks { services, checks, .. }, positions } = self;
+        let Self { name, is_this_node, node: NodeChecks { services, checks, .. }, positions } = self;
         if service.is_empty() && services.is_empty() && checks.is_empty() {
             return (
                 CheckStatus::Critical,
@@ -63,7 +69,7 @@ impl Ranking {
         if !service.is_empty() && !services.contains(service) {
             return (CheckStatus::Critical, format!("Service {service} could not be found on node {name}"));
         }
-        let is_this_alias = |position: usize| name.is_empty() && checks[position].id == alias_id;
+        let is_this_alias = |position: usize| *is_this_node && checks[position].id == alias_id;
         let worst_of = |owner: &str| positions.get(owner)?.iter().copied().rfind(|position| !is_this_alias(*position));
         match worst_of(service).max(worst_of("")).map(|position| &checks[position]) {
             None => (CheckStatus::Passing, "No checks found.".to_owned()),
@@ -98,7 +104,7 @@ mod tests {
     }
 
     fn status(alias_id: &str, name: &str, service: &str, node: &NodeChecks) -> (CheckStatus, String) {
-        Ranking::new(name, node.clone()).status(alias_id, service)
+        Ranking::new(name, name.is_empty(), node.clone()).status(alias_id, service)
     }
 
     #[track_caller]

@@ -86,6 +86,7 @@ const SERVICE: Shape = Object(&[
     ("TaggedAddresses", Optional),
     ("Weights", Object(&[("Passing", Number), ("Warning", Number)])),
     ("", ServiceOptions),
+    ("AI", Optional),
     ("CreateIndex", Optional),
     ("ModifyIndex", Optional),
     ("Proxy", PROXY),

@@ -11,6 +11,7 @@ mod txn;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_api::ca::Authority;
+use shared_api::coordinate::CoordinateEntry;
 use shared_api::kv_history::RestorePlan;
 use shared_api::service_options::ServiceOptions;
 use uuid::Uuid;
@@ -52,6 +53,7 @@ pub enum Command {
     AssignClusterId(AssignClusterId),
     /// A command that is executed once, however often it is in the log with this ID. Only the leader makes one.
     Once(WriteId, Box<Self>),
+    Coordinate(Box<SetCoordinate>),
 }
 
 /// Identifies a write through all its repetitions. It is in every entry of the log, so its fields have no names there.
@@ -89,11 +91,21 @@ impl From<WriteId> for (u64, u64) {
 ///    Tokens that have a name or last more than a day, policies with a slash, and roles with long names.
 ///    The history of keys.
 /// 6. The cluster ID, the timelines of histories, and deletions of large trees without tombstones.
-/// 7. The IDs of writes, and their results.
+/// 7. The IDs of writes, and their results. Any text as a check's status, and the coordinates of external nodes.
+///    A changed instance raises the indexes of its checks and of the list of services.
 pub const FORMAT: u32 = 7;
 
 /// The format with the IDs of writes.
 pub const WRITE_ID_FORMAT: u32 = 7;
+
+/// The format with [`CheckFields::other_status`].
+pub const OTHER_STATUS_FORMAT: u32 = 7;
+
+/// The format with the coordinates of external nodes.
+pub const COORDINATE_FORMAT: u32 = 7;
+
+/// The format from which on a changed instance raises the indexes of its checks and of the list of services.
+pub(crate) const REDEFINITION_FORMAT: u32 = 7;
 
 /// The format with the cluster ID.
 pub const CLUSTER_ID_FORMAT: u32 = 6;
@@ -141,6 +153,7 @@ impl Command {
             Self::AssignClusterId(_) => CLUSTER_ID_FORMAT,
             Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),
             Self::Once(_, command) => command.format().max(WRITE_ID_FORMAT),
+            Self::Coordinate(_) => COORDINATE_FORMAT,
         }
     }
 
@@ -191,6 +204,9 @@ fn drop_from_node(node: &mut NodeFields, format: u32) {
 }
 
 fn drop_from_check(check: &mut CheckFields, format: u32) {
+    if format < OTHER_STATUS_FORMAT {
+        check.other_status = None;
+    }
     if format < 5 {
         check.follows_session = false;
     }
@@ -204,7 +220,9 @@ fn of_node(node: &NodeFields) -> u32 {
 }
 
 fn of_check(check: &CheckFields) -> u32 {
-    if check.follows_session {
+    if check.other_status.is_some() {
+        OTHER_STATUS_FORMAT
+    } else if check.follows_session {
         5
     } else if check.timing.is_some() {
         4
@@ -409,6 +427,19 @@ pub enum CaCommand {
 /// Gives the cluster its ID; the leader proposes it. Changes nothing if the cluster has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignClusterId(pub Uuid);
+
+/// Sets the network coordinate of a node outside the gossip pool. Changes nothing unless the node is in the catalog.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SetCoordinate(pub CoordinateEntry);
+
+// A valid coordinate has no NaN.
+impl Eq for SetCoordinate {}
+
+impl From<CoordinateEntry> for Command {
+    fn from(entry: CoordinateEntry) -> Self {
+        Self::Coordinate(Box::new(SetCoordinate(entry)))
+    }
+}
 
 /// The result of a command, equal on every server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -40,7 +40,7 @@ fn check_field(check: &Check, field: Option<&str>, test: &dyn Fn(&str) -> bool) 
         None => test(&check.node) || test(&check.service_name) || name() || test(&fields.output),
         Some("service") => test(&check.service_name),
         Some("check") => name(),
-        Some("status") => test(fields.status.as_str()),
+        Some("status") => test(fields.status_text()),
         Some("output") => test(&fields.output),
         Some(_) => false,
     }

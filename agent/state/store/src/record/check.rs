@@ -23,6 +23,15 @@ impl CheckStatus {
         [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|status| status.as_str() == text)
     }
 
+    /// Reads a status of the catalog, which can be any text. Returns `status` and `other_status` of [`CheckFields`].
+    pub fn of_catalog(text: &str) -> (Self, Option<Box<str>>) {
+        match Self::parse(text) {
+            Some(status) => (status, None),
+            None if text.is_empty() => (Self::Critical, None),
+            None => (Self::Warning, Some(text.into())),
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
@@ -54,11 +63,20 @@ pub struct CheckFields {
     /// checks of the kind `session` had no effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_session: bool,
+    /// The status as it was registered, if it is none of the three, such as `unknown`. `status` then is `Warning`,
+    /// which neither passes nor takes an instance out of DNS, as in Consul. Earlier releases see only that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub other_status: Option<Box<str>>,
 }
 
 impl CheckFields {
     /// The `kind` of a check that follows the sessions with the `SessionName` of its definition.
     pub const SESSION_KIND: &str = "session";
+
+    /// The status as the API shows it.
+    pub fn status_text(&self) -> &str {
+        self.other_status.as_deref().unwrap_or(self.status.as_str())
+    }
 
     pub(crate) fn session_name(&self) -> String {
         let definition: Value = serde_json::from_str(&self.definition).unwrap_or_default();
@@ -110,7 +128,7 @@ impl From<&Check> for HealthCheck {
             node: check.node.clone(),
             check_id: fields.id.clone(),
             name: fields.name.clone(),
-            status: fields.status.as_str().to_owned(),
+            status: fields.status_text().to_owned(),
             notes: fields.notes.clone(),
             output: fields.output.clone(),
             service_id: fields.service_id.clone(),
@@ -127,12 +145,13 @@ impl From<&Check> for HealthCheck {
 }
 
 impl From<HealthCheck> for Check {
-    /// Consul stores any text as a status. An unknown one is critical here.
     fn from(check: HealthCheck) -> Self {
+        let (status, other_status) = CheckStatus::of_catalog(&check.status);
         let fields = CheckFields {
             id: check.check_id,
             name: check.name,
-            status: CheckStatus::parse(&check.status).unwrap_or_default(),
+            status,
+            other_status,
             notes: check.notes,
             output: check.output,
             service_id: check.service_id,

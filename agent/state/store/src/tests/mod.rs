@@ -3,6 +3,7 @@
 mod acl;
 mod acl_formats;
 mod changed_objects;
+mod coordinates;
 mod digest;
 mod expansion;
 mod formats;
@@ -17,6 +18,7 @@ mod past_deletions;
 mod prepared_queries;
 mod properties;
 mod reads;
+mod redefinitions;
 mod scenarios;
 mod sessions;
 mod transactions;

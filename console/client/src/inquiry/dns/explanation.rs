@@ -90,7 +90,7 @@ impl Criteria {
                 return Some((Mark::Quiet, t!("the prepared query does not select it").to_owned()));
             }
             if self.only_passing
-                && let Some(check) = with(Health::Warning)
+                && let Some(check) = with(Health::Warning).or_else(|| with(Health::Other))
             {
                 return Some((
                     Mark::Warning,

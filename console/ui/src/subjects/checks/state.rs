@@ -355,12 +355,10 @@ impl Checks {
     }
 
     fn find_worst(&mut self) {
-        // Passing is the default, so passing checks are skipped, unless some check has an unknown status. An instance
-        // with both kinds counts as passing, which then needs an entry.
-        let has_unknown = self.count(Health::Other) > 0;
+        // Passing is the default, so passing checks are skipped.
         let mut worst: HashMap<String, HashMap<String, Health>> = HashMap::new();
         // Rows are sorted, so the first check of a service is the worst.
-        for check in self.rows.iter().take_while(|check| check.health != Health::Passing || has_unknown) {
+        for check in self.rows.iter().take_while(|check| check.health != Health::Passing) {
             worst.entry(check.node.clone()).or_default().entry(check.service_id.clone()).or_insert(check.health);
         }
         self.worst = Arc::new(worst);
@@ -403,7 +401,7 @@ mod tests {
         assert_eq!(checks.diff(&next[1..]), (next[4..].to_vec(), vec![("a".into(), "serfHealth".into())]));
         checks.replace(next, WallTime::from_micros(2));
         let shared: Vec<_> = checks.rows().iter().zip(before.rows()).map(|(a, b)| Arc::ptr_eq(a, b)).collect();
-        assert_eq!(shared, [true, true, true, false, true]);
+        assert_eq!(shared, [true, true, true, true, false]);
     }
 
     #[test]
@@ -432,7 +430,7 @@ mod tests {
         assert_eq!(checks.of_instance("b", "db"), Health::Passing);
         let rows = vec![of("0", "", "odd"), of("1", "web", "passing"), of("2", "web", "odd"), of("3", "db", "odd")];
         checks.replace(rows, WallTime::from_micros(2));
-        assert_eq!(["web", "db"].map(|service| checks.of_instance("a", service)), [Health::Passing, Health::Other]);
+        assert_eq!(["web", "db"].map(|service| checks.of_instance("a", service)), [Health::Other; 2]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use shared_i18n::t;
 
 use super::kind::SERVICES;
 use super::layout;
+use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::msg::{PollError, Source};
 use crate::subjects::checks::kind::CHECKS;
@@ -98,13 +99,19 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
         pieces.push(piece("  ?", theme.part(Part::Text)));
         return pieces;
     }
-    for health in [Health::Passing, Health::Warning, Health::Critical] {
+    for health in counted_healths(model) {
         let count = model.cluster.checks.count(health);
         let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { theme.part(Part::Faint) };
         pieces.push(piece("  ", theme.part(Part::Text)));
         pieces.push(piece(format!("{count} {}", health.word()), style));
     }
     pieces
+}
+
+/// The statuses whose checks are counted in titles: the usual three, and the others only if a check has one.
+fn counted_healths(model: &Model) -> impl Iterator<Item = Health> {
+    let other = (model.cluster.checks.count(Health::Other) > 0).then_some(Health::Other);
+    [Health::Passing, Health::Warning, Health::Critical].into_iter().chain(other)
 }
 
 fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -152,13 +159,11 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if is_hidden || model.cluster.is_catalog_frozen() {
         title.push(piece("  ?", text));
     } else if model.cluster.checks.known && !is_filtered {
-        for (health, word) in
-            [(Health::Passing, "passing"), (Health::Warning, "warning"), (Health::Critical, "critical")]
-        {
+        for health in counted_healths(model) {
             let count = model.cluster.checks.count(health);
             let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { faint };
             title.push(piece("  ", text));
-            title.push(piece(format!("{count} {word}"), style));
+            title.push(piece(format!("{count} {}", health.word()), style));
         }
     }
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);

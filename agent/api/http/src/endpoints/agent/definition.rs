@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use agent_config::check_definition::{Check, assign_to_service};
 use agent_config::metadata_error;
+use agent_config::service_ai::options_of_request;
 use agent_config::service_definition::{ServiceDefinition, validate_ports, validate_weights, with_ip_family_tags};
 use agent_definitions::mesh;
 use agent_store::command::{CheckStatus, ServiceFields};
-use shared_api::service_options::ServiceOptions;
 use shared_go::unmarshal::Fields;
 
 use crate::handler::error::Error;
@@ -61,7 +61,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         meta: meta.unwrap_or_default(),
         port,
         weights,
-        options: ServiceOptions::from_consul(fields.as_map()),
+        options: options_of_request(fields),
         ..ServiceFields::default()
     };
     service.drop_repeated_port();

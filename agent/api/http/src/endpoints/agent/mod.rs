@@ -52,6 +52,7 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
             "Server": context.node.is_server,
             "Version": context.info.version,
             "BuildDate": BUILD_DATE,
+            "BindAddr": debug_config["BindAddr"],
         },
         "DebugConfig": debug_config,
         "Coord": context.lan.coordinates().await.own,

@@ -131,6 +131,7 @@ impl<'a> ServiceSummary<'a> {
     fn add_checks(&mut self, checks: &'a [Arc<Check>]) {
         for check in checks.iter().filter(|check| self.counted.insert((&check.node, &check.fields.id))) {
             match check.fields.status {
+                _ if check.fields.other_status.is_some() => {}
                 CheckStatus::Passing => self.checks_passing += 1,
                 CheckStatus::Warning => self.checks_warning += 1,
                 CheckStatus::Critical => self.checks_critical += 1,

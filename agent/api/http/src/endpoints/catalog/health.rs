@@ -21,11 +21,12 @@ async fn checks_of(
     call: impl Call<Reply = Vec<Arc<Check>>>,
     params: ReadParams,
 ) -> Result<Response, ErrorResponse> {
-    let render = |mut checks: Vec<Arc<Check>>, renderer: &RowRenderer| {
-        renderer.sort(&mut checks, |check| &check.node);
-        renderer.shared_rows(checks, |check| convert::check(check))
-    };
-    request.read_rows(params, CatalogRead { view: "checks", call, schema: Some(&CHECK), render: &render }).await
+    request.read_rows(params, CatalogRead { view: "checks", call, schema: Some(&CHECK), render: &render_checks }).await
+}
+
+fn render_checks(mut checks: Vec<Arc<Check>>, renderer: &RowRenderer) -> Result<Encoded, Error> {
+    renderer.sort(&mut checks, |check| &check.node);
+    renderer.shared_rows(checks, |check| convert::check(check))
 }
 
 pub(crate) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -42,20 +43,17 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
 pub(crate) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.discovery_params()?;
     let name = request.require_tail("check state")?;
-    let state = match name.as_str() {
-        "any" => None,
-        "passing" => Some(CheckStatus::Passing),
-        "warning" => Some(CheckStatus::Warning),
-        "critical" => Some(CheckStatus::Critical),
-        // Consul: an unknown state matches no checks. The index is that of all checks.
-        _ => {
-            let call = ChecksInState::default();
-            let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
-            let read = CatalogRead { view: "no checks", call, schema: Some(&CHECK), render: &render };
-            return request.read_rows(params, read).await;
-        }
+    let call = ChecksInState { state: CheckStatus::parse(&name), node_meta: request.node_meta() };
+    if call.state.is_some() || name == "any" {
+        return checks_of(&request, call, params).await;
+    }
+    // Any text can be a status, so its checks are picked from all.
+    let render = |mut checks: Vec<Arc<Check>>, renderer: &RowRenderer| {
+        checks.retain(|check| check.fields.status_text() == name);
+        render_checks(checks, renderer)
     };
-    checks_of(&request, ChecksInState { state, node_meta: request.node_meta() }, params).await
+    let view = format!("checks {name:?}");
+    request.read_rows(params, CatalogRead { view: &view, call, schema: Some(&CHECK), render: &render }).await
 }
 
 pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {

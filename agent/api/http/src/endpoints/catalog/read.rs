@@ -29,7 +29,7 @@ use crate::handler::response::{self, QueryMeta};
 /// How the response to a read of the catalog is rendered.
 pub(super) struct CatalogRead<'a, C: Call> {
     /// Distinguishes the endpoints that render the same call differently. Part of the cache key.
-    pub(super) view: &'static str,
+    pub(super) view: &'a str,
     pub(super) call: C,
     /// The schema of the rows that `?filter` applies to; `None` if the endpoint has no filter.
     pub(super) schema: Option<&'static Schema>,

@@ -11,6 +11,7 @@
 pub mod acl;
 pub mod ca;
 pub mod catalog;
+pub mod coordinate;
 pub mod health;
 pub mod kv;
 pub(crate) mod kv_history;

@@ -60,6 +60,8 @@ impl SentChange {
 
 pub(crate) fn of_command(command: &Command) -> Option<MethodCall> {
     Some(match command {
+        // A coordinate is a measurement, and no change that anybody decided.
+        Command::Coordinate(_) => return None,
         Command::Restore(RestoreCommand::Piece { .. } | RestoreCommand::Abort { .. }) => return None,
         Command::Restore(RestoreCommand::Begin { .. } | RestoreCommand::BeginFormat { .. }) => bare("Snapshot.Begin"),
         Command::Restore(_) => bare("Snapshot.Restore"),

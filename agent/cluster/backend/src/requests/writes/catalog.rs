@@ -1,7 +1,7 @@
-//! Registrations and deregistrations.
+//! Registrations, deregistrations, and the coordinates of external nodes.
 
 use agent_rpc::msgpack::encode;
-use agent_store::command::{Deregistration, NodeFields, Outcome, Registration, ServiceFields};
+use agent_store::command::{Deregistration, NodeFields, Outcome, Registration, ServiceFields, SetCoordinate};
 use agent_store::query::NodeHealth;
 use agent_store::{SERF_HEALTH, Store, is_same_name};
 use shared_acl::{Access, Authorizer, Denial, Resource};
@@ -110,6 +110,21 @@ impl Change for Deregistration {
     /// Counts the deregistration of an unknown service or check as done. With ACLs, Consul refuses it.
     fn outcome_for_error(&self, text: &str) -> Option<Outcome> {
         crate::requests::names_unknown_entry(text).then_some(Outcome::Done)
+    }
+}
+
+impl Change for SetCoordinate {
+    fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
+        writes_on_node(Resource::Node, &self.0.node, view, token).into()
+    }
+
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
+        let arguments = caller.arguments().field("Node", &self.0.node).field("Coord", &self.0.coord);
+        Ok(MethodCall::new("Coordinate.Update", arguments))
+    }
+
+    fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Done)
     }
 }
 

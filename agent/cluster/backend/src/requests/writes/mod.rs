@@ -100,6 +100,7 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::Ca(command) => command,
         Command::AssignClusterId(command) => command,
         Command::History(command) => &**command,
+        Command::Coordinate(command) => &**command,
         Command::Authored(_) | Command::Once(..) => change(command.bare()),
     }
 }

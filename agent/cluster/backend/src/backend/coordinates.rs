@@ -1,0 +1,151 @@
+//! The network coordinates of nodes. Those of members come from this agent's gossip, which spares the Raft log their
+//! constant changes. Those of external nodes are in the replicated state.
+
+use std::collections::{BTreeMap, HashSet};
+use std::future::pending;
+use std::time::Duration;
+
+use agent_gossip::{Distances, Gossip};
+use agent_rpc::msgpack::StructWriter;
+use agent_store::command::COORDINATE_FORMAT;
+use agent_store::{Topic, fold_name, is_same_name};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use shared_api::coordinate::{Coordinate, CoordinateEntry};
+use shared_events::MemberStatus;
+use tokio::time::timeout;
+
+use crate::backend::Backend;
+use crate::requests::calls::coordinate::ListCoordinates;
+use crate::requests::{Error, ReadOptions, Reply};
+
+/// How long a client waits for the stored coordinates. Those of members are of use without any server.
+const STORED_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The coordinates of this datacenter's nodes. The caller hides those that its token may not read.
+pub struct NodeCoordinates {
+    /// The coordinates, by the name of their node.
+    pub entries: Vec<CoordinateEntry>,
+    /// Whether a server has answered. Otherwise the external nodes are missing.
+    pub is_complete: bool,
+    /// Whether the server's ACLs have left out a node.
+    pub is_filtered: bool,
+    gossip_index: u64,
+    stored_index: u64,
+}
+
+impl NodeCoordinates {
+    /// Grows with the index of either source. Each of them starts at 1.
+    pub fn index(&self) -> u64 {
+        (self.gossip_index + self.stored_index).saturating_sub(1).max(1)
+    }
+}
+
+impl Backend {
+    /// Reads the coordinates of all nodes, and blocks as `options` ask.
+    pub fn node_coordinates<'a>(&'a self, lan: &'a Gossip, options: ReadOptions) -> BoxFuture<'a, NodeCoordinates> {
+        async move {
+            let known = self.current_coordinates(lan).await;
+            if known.index() > options.min_index {
+                return known;
+            }
+            let NodeCoordinates { gossip_index, stored_index, .. } = known;
+            drop(known);
+            let wait = self.options().wait(options.wait);
+            let stored_change = async {
+                let options = ReadOptions { min_index: stored_index, wait, ..ReadOptions::STALE };
+                if !self.servers_store_coordinates() || self.call(ListCoordinates, options).await.is_err() {
+                    pending::<()>().await;
+                }
+            };
+            tokio::select! {
+                () = lan.coordinates_after(gossip_index, wait) => {}
+                () = stored_change => {}
+            }
+            self.current_coordinates(lan).await
+        }
+        .boxed()
+    }
+
+    /// The distances of all nodes from this one. `None` if the node has no coordinate.
+    pub async fn distances_from(&self, lan: &Gossip, node: &str) -> Option<Distances> {
+        let entries = self.node_coordinates(lan, ReadOptions::STALE).await.entries;
+        Distances::from_node(node, entries.into_iter().map(|entry| (entry.node, entry.coord)))
+    }
+
+    /// Sets the valid coordinate of a node. The caller has checked that the token may write the node.
+    pub async fn set_coordinate(&self, lan: &Gossip, node: &str, coordinate: Coordinate) -> Result<(), Error> {
+        let member = {
+            let members = lan.members().borrow().clone();
+            let present = members.iter().find(|it| it.status != MemberStatus::Left && is_same_name(&it.name, node));
+            present.map(|member| member.name.clone()).filter(|_| !self.is_remote())
+        };
+        match member {
+            Some(name) => lan.set_coordinate(name, coordinate).await,
+            None if self.is_remote() || self.servers_store_coordinates() => {
+                self.write(entry(node.to_owned(), coordinate).into()).await?;
+            }
+            // Monitors repeat their updates, so one that the servers cannot store yet is dropped.
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Sends this client's coordinate to HashiCorp's servers. Does nothing for ours, which learn it by gossip.
+    pub async fn send_own_coordinate(&self, coordinate: Coordinate) -> Result<(), Error> {
+        if self.servers().asks_consul() {
+            let arguments = StructWriter::default().field("Node", self.node_name()).field("Coord", &coordinate);
+            self.without_retries().ask_once("Coordinate.Update", arguments).await?;
+        }
+        Ok(())
+    }
+
+    async fn current_coordinates(&self, lan: &Gossip) -> NodeCoordinates {
+        let stored = self.stored_coordinates().await;
+        let is_complete = stored.is_some();
+        let stored = stored.unwrap_or_else(|| Reply::without_index(Vec::new()));
+        let mut all: BTreeMap<String, CoordinateEntry> =
+            stored.answer.into_iter().map(|entry| (fold_name(&entry.node), entry)).collect();
+        let pool = lan.coordinates().await;
+        let members = lan.members().borrow().clone();
+        let left: HashSet<&str> =
+            members.iter().filter(|it| it.status == MemberStatus::Left).map(|it| it.name.as_str()).collect();
+        // A node may have got an agent after its coordinate was stored, or have become external after its agent left.
+        for (node, coordinate) in pool.members {
+            let key = fold_name(&node);
+            if !(left.contains(node.as_str()) && all.contains_key(&key)) {
+                all.insert(key, entry(node, coordinate));
+            }
+        }
+        NodeCoordinates {
+            entries: all.into_values().collect(),
+            is_complete,
+            is_filtered: stored.is_filtered,
+            gossip_index: pool.index,
+            stored_index: stored.index.max(1),
+        }
+    }
+
+    /// Reads the coordinates that the servers store. `None` if no server answers.
+    async fn stored_coordinates(&self) -> Option<Reply<Vec<CoordinateEntry>>> {
+        if let Some(server) = self.local_server() {
+            let store = server.store();
+            return Some(Reply {
+                index: store.index_of(&Topic::Coordinates),
+                ..Reply::without_index(store.coordinates())
+            });
+        }
+        if !self.servers_store_coordinates() {
+            return Some(Reply::without_index(Vec::new()));
+        }
+        timeout(self.widen(STORED_TIME_MAX), self.call(ListCoordinates, ReadOptions::STALE)).await.ok()?.ok()
+    }
+
+    fn servers_store_coordinates(&self) -> bool {
+        self.servers().asks_consul() || self.servers().common_format() >= COORDINATE_FORMAT
+    }
+}
+
+fn entry(node: String, coord: Coordinate) -> CoordinateEntry {
+    CoordinateEntry { node, segment: String::new(), coord }
+}

@@ -1,0 +1,42 @@
+//! The reads that wake when an instance is registered again with another definition.
+
+use super::{Replica, check, node, service};
+use crate::Topic;
+use crate::command::{CheckStatus, Command, Registration, ServiceFields, WriteId};
+
+fn web(node_address: &str, port: u16) -> Command {
+    let service = Some(ServiceFields { port, ..service("w", "web", &[]) });
+    Registration { service, checks: vec![check("c", "w", CheckStatus::Passing)], ..node("n", node_address) }.into()
+}
+
+/// Tells for the lists of checks, and last for the list of services, whether the command wakes them.
+fn woken(command: Command) -> [bool; 5] {
+    let mut replica = Replica::at(2);
+    replica.apply(web("10.0.0.1", 80));
+    let (_, changes) = replica.apply(command);
+    let topics = [
+        Topic::Checks(None),
+        Topic::Checks(Some(CheckStatus::Passing)),
+        Topic::NodeChecks("n".to_owned()),
+        Topic::ServiceChecks("web".to_owned()),
+        Topic::Services,
+    ];
+    topics.map(|topic| {
+        let is_raised = replica.store.index_of(&topic) == replica.index;
+        assert_eq!(changes.topics.contains(&topic), is_raised, "{topic:?}");
+        is_raised
+    })
+}
+
+#[test]
+fn another_port_or_address_wakes_the_lists_of_checks() {
+    let id = WriteId { writer: 1, number: 1 };
+    assert_eq!(woken(web("10.0.0.1", 80).with_id(id)), [false; 5]);
+    assert_eq!(woken(web("10.0.0.1", 81).with_id(id)), [true; 5]);
+    assert_eq!(woken(web("10.0.0.2", 80).with_id(id)), [true, true, true, true, false]);
+}
+
+#[test]
+fn a_log_that_earlier_servers_share_keeps_their_indexes() {
+    assert_eq!(woken(web("10.0.0.2", 81)), [false; 5]);
+}
