@@ -224,14 +224,39 @@ impl AnswerBuilder<'_> {
         self.transport == Transport::Udp && wire::size_limit(self.request, self.transport) == UDP_SIZE_MIN
     }
 
-    /// Returns how many of `units`, each an answer with its additional records, fit into the response. Consul: once the
-    /// limit on the number of answers has cut a response, its size is measured as if names were not compressed.
-    fn fitting<'r>(&self, units: impl Iterator<Item = (&'r Record, &'r [Record])>, is_truncated: bool) -> usize {
+    /// Returns how many of `answers` fit into the response, but at least one. `additionals` returns the additional
+    /// records for a number of answers. Consul: once the limit on the number of answers has cut a response, its size is
+    /// measured as if names were not compressed.
+    fn fitting<'r>(
+        &self,
+        answers: &[Record],
+        additionals: impl Fn(usize) -> &'r [Record],
+        is_truncated: bool,
+    ) -> usize {
         let limit = wire::size_limit(self.request, self.transport);
-        if is_truncated && self.is_limited_by_number() {
-            return wire::fitting_plain(self.request, units, limit - NUMBER_LIMIT_SPARE);
+        let is_measured_plain = is_truncated && self.is_limited_by_number();
+        let fits = |count: usize| {
+            let answers = &answers[..count];
+            let additionals = additionals(count);
+            let plain_size = wire::plain_size_with(self.request, answers, additionals);
+            if is_measured_plain && plain_size > limit - NUMBER_LIMIT_SPARE {
+                return false;
+            }
+            plain_size + wire::edns_size(self.request) <= limit
+                || wire::size_with(self.request, answers, additionals, self.config.compress) <= limit
+        };
+        // A binary search, because the compressed size of a record depends on its position in the message.
+        let mut low = answers.len().min(1);
+        let mut high = answers.len();
+        while low < high {
+            let middle = (low + high).div_ceil(2);
+            if fits(middle) {
+                low = middle;
+            } else {
+                high = middle - 1;
+            }
         }
-        wire::fitting(self.request, units, limit, self.config.compress)
+        low
     }
 
     /// Whether all of `response` fits.
@@ -293,8 +318,7 @@ impl AnswerBuilder<'_> {
             response.answers = alias;
         }
         if is_truncated || !self.fits(response) {
-            let units = response.answers.iter().map(|record| (record, &[][..]));
-            let count = self.fitting(units, is_truncated);
+            let count = self.fitting(&response.answers, |_| &[], is_truncated);
             is_truncated |= count < response.answers.len();
             response.answers.truncate(count);
         }
@@ -332,29 +356,29 @@ impl AnswerBuilder<'_> {
         }
         let mut is_over_size = false;
         if is_truncated || !self.fits(response) {
-            // As in Consul, each SRV target keeps only one address in a truncated response.
             is_over_size = self.truncate_srv(&ends, is_truncated, response);
         }
         response.is_partial = is_truncated || is_over_size;
         response.truncated = response.is_partial && self.config.enable_truncate;
     }
 
-    /// Drops the SRV answers that do not fit. Each remaining answer keeps its additional records only up to the first
-    /// address. Returns whether any answer was dropped.
+    /// Drops the SRV answers that do not fit, and returns whether there were any. As in Consul, each target keeps its
+    /// additional records only up to the first address, and only once for all the instances that share it.
     fn truncate_srv(&self, ends: &[usize], is_truncated: bool, response: &mut Response) -> bool {
-        let begins = std::iter::once(&0).chain(ends);
-        let Response { answers, additionals, .. } = response;
-        let first = begins.zip(ends).map(|(&begin, &end)| {
-            let aliases = additionals[begin..end].iter().take_while(|record| matches!(record.data, Data::Cname(_)));
-            let after = begin + aliases.count();
-            let is_address = |record: &Record| matches!(record.data, Data::A(_) | Data::Aaaa(_));
-            begin..after + usize::from(additionals[after..end].first().is_some_and(is_address))
-        });
-        let units = answers.iter().zip(first.clone()).map(|(answer, one)| (answer, &additionals[one]));
-        let count = self.fitting(units, is_truncated);
-        let is_over_size = count < answers.len();
-        *additionals = first.take(count).flatten().map(|at| additionals[at].clone()).collect();
-        answers.truncate(count);
+        let mut kept: Vec<Record> = Vec::with_capacity(ends.len());
+        let mut owners = BTreeSet::new();
+        // For each number of answers, the length of `kept` that they need.
+        let mut lengths = vec![0];
+        for (&begin, &end) in std::iter::once(&0).chain(ends).zip(ends) {
+            let records = up_to_first_address(&response.additionals[begin..end]);
+            kept.extend(records.iter().filter(|record| owners.insert(record.owner.to_lowercase())).cloned());
+            lengths.push(kept.len());
+        }
+        let count = self.fitting(&response.answers, |count| &kept[..lengths[count]], is_truncated);
+        let is_over_size = count < response.answers.len();
+        kept.truncate(lengths[count]);
+        response.answers.truncate(count);
+        response.additionals = kept;
         is_over_size
     }
 
@@ -386,11 +410,12 @@ impl AnswerBuilder<'_> {
             InstanceAddress::Node(ip) | InstanceAddress::Service(ip) if self.request.record_type != RecordType::SRV => {
                 answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::address(ip) });
             }
-            InstanceAddress::Node(ip) if !self.shows_wan_address(node) => {
-                let target = self.node_name(node, self.datacenter);
-                let second = self.second_address(node, ip);
-                let second = second.and_then(|data| Some(Record { owner: target.clone()?, ttl, data }));
-                self.push_srv(instance, ip, ttl, target, answers, additionals);
+            InstanceAddress::Node(ip)
+                if !self.shows_wan_address(node)
+                    && let Some(target) = self.node_name(node, self.datacenter) =>
+            {
+                let second = self.second_address(node, ip).map(|data| Record { owner: target.clone(), ttl, data });
+                self.push_srv(instance, ip, ttl, Some(target), answers, additionals);
                 additionals.extend(second);
             }
             InstanceAddress::Node(ip) | InstanceAddress::Service(ip) => {
@@ -515,6 +540,13 @@ impl AnswerBuilder<'_> {
 /// An authoritative response without records.
 pub(super) fn authoritative(code: ResponseCode) -> Response {
     Response { code, authoritative: true, with_edns: true, ..Response::default() }
+}
+
+/// Returns the aliases at the start of `records`, and the address that follows them.
+fn up_to_first_address(records: &[Record]) -> &[Record] {
+    let aliases = records.iter().take_while(|record| matches!(record.data, Data::Cname(_))).count();
+    let has_address = records.get(aliases).is_some_and(|record| matches!(record.data, Data::A(_) | Data::Aaaa(_)));
+    &records[..aliases + usize::from(has_address)]
 }
 
 /// Whether a query of this type is answered with a record for `ip`. Consul: A and AAAA queries get only the addresses

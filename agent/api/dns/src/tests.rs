@@ -508,6 +508,41 @@ fn a_truncated_srv_answer_keeps_one_address_for_each_target() {
 }
 
 #[test]
+fn instances_of_one_node_share_its_address_in_a_truncated_srv_answer() {
+    let on_three_nodes = |port: u16| {
+        let node = port % 3;
+        instance(&format!("node-{node}"), &format!("10.0.0.{node}"), "", port, CheckStatus::Passing)
+    };
+    let instances: Vec<_> = (1..=24).map(on_three_nodes).collect();
+    // Go's resolver announces this size.
+    let request = request("web.service.consul.", RecordType::SRV, Some(1232));
+    let config = AnswerConfig { enable_truncate: true, ..config() };
+    let message = exchange(&request, Transport::Udp, &config, |builder| builder.service("web", &instances, &mut rng()));
+    assert_eq!((message.answers.len(), message.additionals.len(), message.metadata.truncation), (24, 3, false));
+}
+
+#[test]
+fn an_instance_on_a_node_whose_name_is_no_label_has_its_address_as_target() {
+    let web = [instance(&"n".repeat(64), "10.0.0.1", "", 80, CheckStatus::Passing)];
+    let expected = [
+        "NoError aa",
+        "answer web.service.consul. 0 IN SRV 1 5 80 0a000001.addr.dc1.consul.",
+        "additional 0a000001.addr.dc1.consul. 0 IN A 10.0.0.1",
+    ];
+    check_service("web.service.consul.", RecordType::SRV, &web, &expected);
+}
+
+#[test]
+fn an_uncompressed_srv_answer_leaves_room_for_edns_and_keeps_its_addresses() {
+    let config = AnswerConfig { compress: false, udp_answer_limit: 8, ..config() };
+    for length in 1..=63 {
+        let request = request(&format!("{}.service.consul.", "s".repeat(length)), RecordType::SRV, Some(512));
+        let message = exchange(&request, Transport::Udp, &config, |builder| builder.service("s", &many(9), &mut rng()));
+        assert_eq!(message.additionals.len(), message.answers.len(), "a name of {length} letters");
+    }
+}
+
+#[test]
 fn the_a_record_limit_applies_to_every_transport() {
     let config = AnswerConfig { a_record_limit: 2, ..config() };
     for transport in [Transport::Udp, Transport::Tcp] {

@@ -1,4 +1,4 @@
-//! PURE: encodes responses with name compression, and computes how many records fit.
+//! PURE: encodes responses with name compression, and computes their sizes.
 //!
 //! hickory's encoder stops compressing after 120 names and searches them linearly, which makes responses for services
 //! with many instances larger and slower than Consul's. This one compresses all names of a message by a hash table of
@@ -93,55 +93,34 @@ pub(super) fn size(request: &Request, response: &Response, compress: bool) -> us
     write(request, response, compress).len()
 }
 
-/// How many of `units` fit into `limit`. A unit is an answer with its additional records. At least 1, if there is one.
-pub(super) fn fitting<'a>(
-    request: &Request,
-    units: impl Iterator<Item = (&'a Record, &'a [Record])>,
-    limit: usize,
-    compress: bool,
-) -> usize {
+/// The encoded size of a response with only these records.
+pub(super) fn size_with(request: &Request, answers: &[Record], additionals: &[Record], compress: bool) -> usize {
     let mut writer = Writer::new(compress);
-    writer.header(request, &Response { with_edns: true, ..Response::default() });
+    writer.header(request, &Response::default());
+    answers.iter().chain(additionals).for_each(|record| writer.record(record));
     if let Some(edns) = &request.edns {
         writer.edns(edns, false);
     }
-    let mut count = 0;
-    for (answer, additionals) in units {
-        writer.record(answer);
-        additionals.iter().for_each(|record| writer.record(record));
-        if writer.bytes.len() > limit && count > 0 {
-            break;
-        }
-        count += 1;
-    }
-    count
+    writer.bytes.len()
 }
 
-/// Like [`fitting`], for a message without EDNS and name compression, whose size is computed without encoding it.
-pub(super) fn fitting_plain<'a>(
-    request: &Request,
-    units: impl Iterator<Item = (&'a Record, &'a [Record])>,
-    limit: usize,
-) -> usize {
-    let mut size = HEADER_LENGTH + request.name.wire().len() + 4;
-    let mut count = 0;
-    for (answer, additionals) in units {
-        size += answer.size() + additionals.iter().map(Record::size).sum::<usize>();
-        if size > limit && count > 0 {
-            break;
-        }
-        count += 1;
-    }
-    count
+/// Like [`size_with`], for a message without EDNS and name compression, whose size is computed without encoding it.
+pub(super) fn plain_size_with(request: &Request, answers: &[Record], additionals: &[Record]) -> usize {
+    let records: usize = answers.iter().chain(additionals).map(Record::size).sum();
+    HEADER_LENGTH + request.name.wire().len() + 4 + records
+}
+
+/// The size of the response's EDNS record, or 0.
+pub(super) fn edns_size(request: &Request) -> usize {
+    let subnet = |edns: &Edns| edns.subnet.as_ref().map_or(0, |subnet| 4 + subnet.len());
+    request.edns.as_ref().map_or(0, |edns| 11 + subnet(edns))
 }
 
 /// An upper bound of the encoded size.
 pub(super) fn size_max(request: &Request, response: &Response) -> usize {
-    let subnet = |edns: &Edns| edns.subnet.as_ref().map_or(0, |subnet| 4 + subnet.len());
-    let edns = request.edns.as_ref().map_or(0, |edns| 11 + subnet(edns));
     let sections = [&response.answers, &response.authorities, &response.additionals];
     let records: usize = sections.into_iter().flatten().map(Record::size).sum();
-    HEADER_LENGTH + request.name.wire().len() + 4 + edns + records
+    HEADER_LENGTH + request.name.wire().len() + 4 + edns_size(request) + records
 }
 
 fn write(request: &Request, response: &Response, compress: bool) -> Vec<u8> {
