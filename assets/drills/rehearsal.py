@@ -158,11 +158,11 @@ def production(cluster: Testbed, times: int) -> Iterator[bool]:
     with writers(cluster):
         for at in list(ROUTES) * times:
             yield check(cluster, "writers of every kind", at=at)
-        # Consul stores any status and any port, so invalid ones can be planted there.
+        # Consul stores any status and any port, and so does Quorate.
         register(cluster, "planted", {"Service": "app-0"}, status="unknown")
-        yield check(cluster, "a check of status unknown", ["difference"])
+        yield check(cluster, "a check of status unknown")
         register(cluster, "planted", {"Service": "app-0", "Port": 70_000})
-        yield check(cluster, "port 70000", ["snapshot-refused"])
+        yield check(cluster, "port 70000")
         write(cluster, "catalog/deregister", {"Node": "planted"})
         write(cluster, "config", {"Kind": "proxy-defaults", "Name": "global"})
         yield check(cluster, "proxy-defaults alone")

@@ -57,5 +57,6 @@ fn to_http(request: &Request, token: Option<&str>) -> Result<HttpRequest<Body>, 
 }
 
 fn index(headers: &HeaderMap) -> u64 {
-    headers.get(query::INDEX).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
+    let number = |name: &str, radix| u64::from_str_radix(headers.get(name)?.to_str().ok()?, radix).ok();
+    number(query::INDEX, 10).or_else(|| number(query::CONTENT_HASH, 16)).unwrap_or(0)
 }

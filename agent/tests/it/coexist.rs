@@ -102,7 +102,7 @@ fn without_outputs(mut all: Value) -> Value {
     for one in all.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
         one.as_object_mut()
             .expect("an object")
-            .retain(|name, _| !["Output", "Datacenter", "Interval", "Timeout"].contains(&&**name));
+            .retain(|name, _| !["Output", "Datacenter", "Interval", "Timeout", "ExposedPort"].contains(&&**name));
     }
     all
 }

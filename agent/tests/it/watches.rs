@@ -107,6 +107,18 @@ fn handlers_get_each_new_value_and_a_reload_replaces_them() {
 }
 
 #[test]
+fn a_watch_follows_one_service_of_the_agent() {
+    let dir = scratch();
+    let file = dir.path().join("web");
+    let agent = server(dir.path(), &json!([{ "type": "agent_service", "service_id": "web", "args": keep(&file) }]));
+    for port in [80, 81] {
+        agent.put("/v1/agent/service/register", &json!({"Name": "web", "Port": port}).to_string());
+        eventually("the port", || kept(&file), |values| values.last().is_some_and(|value| value["Port"] == port));
+    }
+    assert_eq!(kept(&file).len(), 2);
+}
+
+#[test]
 fn a_running_handler_is_asked_to_end_when_the_agent_stops() {
     let dir = scratch();
     let file = dir.path().join("calls");

@@ -37,7 +37,7 @@ pub struct AgentService {
     pub service: String,
     pub tags: Vec<String>,
     pub meta: BTreeMap<String, String>,
-    pub port: u16,
+    pub port: i64,
     pub address: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub tagged_addresses: BTreeMap<String, ServiceAddress>,

@@ -69,6 +69,8 @@ pub struct NodeService {
     pub options: ServiceOptions,
     pub proxy: Proxy,
     pub connect: Connect,
+    /// The cluster that the service was imported from.
+    pub peer_name: String,
     pub create_index: u64,
     pub modify_index: u64,
 }
@@ -170,6 +172,7 @@ impl ServiceNode {
             options: self.options,
             proxy: self.service_proxy,
             connect: self.service_connect,
+            peer_name: String::new(),
             create_index,
             modify_index,
         };

@@ -25,10 +25,10 @@ pub struct HealthCheck {
     #[serde(rename = "Type")]
     pub kind: String,
     /// The check's interval in Go's notation, if the agent that runs the check has reported it.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub interval: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub timeout: String,
+    /// Always 0, since only the service mesh exposes checks.
+    pub exposed_port: i64,
     pub definition: CheckDefinition,
     pub create_index: u64,
     pub modify_index: u64,

@@ -1,6 +1,8 @@
 //! Names of the HTTP headers of Consul's API, and of Quorate's own.
 
 pub const INDEX: &str = "x-consul-index";
+/// What a blocking query for one of the agent's services has in place of an index, in hexadecimal.
+pub const CONTENT_HASH: &str = "x-consul-contenthash";
 /// `true` if ACLs left rows out of the response.
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";

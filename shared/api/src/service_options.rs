@@ -11,9 +11,10 @@ use shared_go::json::is_blank;
 use crate::encoding::{is_default, null_as_default};
 
 /// Defines the service options. Each row has a field, its name in Consul's service records, and its name in
-/// `/v1/catalog/service/…`. The row's attributes apply to those two serialized forms.
+/// `/v1/catalog/service/…`. Each name has the attributes of its serialized form.
 macro_rules! service_options {
-    ($($(#[$attribute:meta])* $field:ident: $type:ty = $name:literal, $joined_name:literal;)*) => {
+    ($($(#[$attribute:meta])* $field:ident: $type:ty = $name:literal,
+        $(#[$joined_attribute:meta])* $joined_name:literal;)*) => {
         /// Serialized as the state and configuration files have it: by the names of the fields, without defaults.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(default)]
@@ -37,7 +38,7 @@ macro_rules! service_options {
         #[derive(Serialize, Deserialize)]
         #[serde(remote = "ServiceOptions")]
         pub struct InServiceNode {
-            $($(#[$attribute])* #[serde(rename = $joined_name, default)] $field: $type,)*
+            $($(#[$joined_attribute])* #[serde(rename = $joined_name, default)] $field: $type,)*
             #[serde(skip)]
             unknown: BTreeMap<String, Value>,
         }
@@ -86,7 +87,8 @@ service_options! {
     enable_tag_override: bool = "EnableTagOverride", "ServiceEnableTagOverride";
     /// Several named ports, which a service can have instead of its single `Port`.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_default")]
-    ports: Vec<NamedPort> = "Ports", "ServicePorts";
+    ports: Vec<NamedPort> = "Ports",
+        #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_default")] "ServicePorts";
     #[serde(skip_serializing_if = "is_default")]
     socket_path: String = "SocketPath", "ServiceSocketPath";
     #[serde(skip_serializing_if = "is_default")]

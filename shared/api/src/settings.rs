@@ -31,17 +31,24 @@ pub struct CheckDefinition(pub String);
 
 impl Serialize for Proxy {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        /// Serializes like [`default_proxy`], without allocations.
+        /// Serializes like [`default_proxy`] with its mode, without allocations.
         #[derive(Serialize)]
         #[serde(rename_all = "PascalCase")]
         struct DefaultProxy {
+            mode: &'static str,
             mesh_gateway: Empty,
             expose: Empty,
         }
         if self.0.is_empty() && out.is_human_readable() {
-            return DefaultProxy { mesh_gateway: Empty {}, expose: Empty {} }.serialize(out);
+            return DefaultProxy { mode: "", mesh_gateway: Empty {}, expose: Empty {} }.serialize(out);
         }
-        serialize(&self.0, normal_form::hide_empty, out)
+        let for_json = |proxy: &mut Value| {
+            normal_form::hide_empty(proxy);
+            if let Value::Object(fields) = proxy {
+                fields.entry("Mode").or_insert_with(|| "".into());
+            }
+        };
+        serialize(&self.0, for_json, out)
     }
 }
 

@@ -112,13 +112,10 @@ fn with_progress(done: &str, error: Output) -> Output {
 fn read(files: &[String]) -> Result<(Vec<ServiceDefinition>, String), Output> {
     let (services, skipped) =
         agent_config::load_services(files).map_err(|errors| Output::failure(format!("Error: {}", errors.plain())))?;
-    let skipped = skipped.join("\n");
-    if services.is_empty() {
-        // Consul exits with 0 and prints nothing when the files define no service; an error is more helpful.
-        let text = format!("Error: no service is defined in {}\n{skipped}", files.join(", "));
-        return Err(Output::failure(text.trim_end()));
-    }
-    Ok((services, skipped))
+    // Consul: files without a service are no error, so that a script may pass all files of a directory in turn.
+    let none = services.is_empty().then(|| format!("Warning: no service is defined in {}", files.join(", ")));
+    let warnings: Vec<_> = none.into_iter().chain(skipped).collect();
+    Ok((services, warnings.join("\n")))
 }
 
 /// Splits `key=value`. The flag parser has checked the format.
@@ -140,7 +137,7 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
             Some(parts) if !is_bare_ip => parts,
             _ => (&*address, "0"),
         };
-        let Ok(port) = port.parse::<u16>() else {
+        let Ok(port) = port.parse::<i64>() else {
             return Err(Output::failure(format!("Error: the tagged address {tag:?} has no port: {address}")));
         };
         addresses.insert(tag, json!({"Address": host.trim_matches(['[', ']']), "Port": port}));
@@ -167,8 +164,9 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
 fn body(service: &ServiceDefinition) -> Value {
     let fields = &service.fields;
     let tagged = fields.tagged_addresses.iter();
-    let tagged: Map<_, _> =
-        tagged.map(|(tag, (host, port))| (tag.clone(), json!({"Address": host, "Port": port}))).collect();
+    let tagged: Map<_, _> = tagged
+        .map(|(tag, (host, port))| (tag.clone(), json!({"Address": host, "Port": fields.wide_ports.widen(*port)})))
+        .collect();
     let mut body = json!({
         "ID": fields.id,
         "Name": fields.name,
@@ -176,7 +174,7 @@ fn body(service: &ServiceDefinition) -> Value {
         "Address": fields.address,
         "TaggedAddresses": tagged,
         "Meta": fields.meta,
-        "Port": fields.port,
+        "Port": fields.wide_ports.widen(fields.port),
         "Weights": {"Passing": fields.weights.0, "Warning": fields.weights.1},
         "Checks": service.checks.iter().map(check).collect::<Vec<_>>(),
     });

@@ -71,17 +71,17 @@ fn wrong_arguments_are_refused_before_any_request() {
 }
 
 #[test]
-fn a_file_without_services_is_refused() {
+fn a_file_without_services_only_causes_a_warning() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("WEB.JSON").display().to_string();
     std::fs::write(&path, r#"{"service":{"name":"web"}}"#).expect("written");
     let dir = dir.path().display().to_string();
     for command in [&services::REGISTER, &services::DEREGISTER] {
         let err = format!(
-            "Error: no service is defined in {dir}\nskipping file {path}, extension must be .hcl or .json, or config \
+            "Warning: no service is defined in {dir}\nskipping file {path}, extension must be .hcl or .json, or config \
              format must be set"
         );
-        assert_eq!(run(command, &dir), Output::failure(err));
+        assert_eq!(run(command, &dir), Output::notice(err));
     }
 }
 

@@ -385,11 +385,11 @@ macro_rules! carries {
 
 carries!(Node, catalog::Node: id node address datacenter tagged_addresses meta locality; create_index modify_index);
 carries!(Service, NodeService: kind id service tags address tagged_addresses meta port weights proxy connect;
-    options create_index modify_index);
+    options peer_name create_index modify_index);
 // `unknown` holds fields that Quorate does not know. Their protobuf numbers are unknown too, so they cannot be sent.
 carries!(Service, ServiceOptions: enable_tag_override ports socket_path locality; unknown);
 carries!(Check, HealthCheck: node check_id name status notes output service_id service_name service_tags kind interval
-    timeout definition; create_index modify_index);
+    timeout definition; exposed_port create_index modify_index);
 
 /// Removes null fields at any depth, because protocol buffers have no null.
 fn remove_nulls(value: &mut Value) {

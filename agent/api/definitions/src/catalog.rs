@@ -8,7 +8,7 @@ use agent_config::metadata_error;
 use agent_config::service_ai::options_of_request;
 use agent_config::service_definition::{validate_ports, validate_weights};
 use agent_store::command::{
-    CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields,
+    CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields, WidePorts,
 };
 use shared_api::normal_form::CHECK_DEFINITION;
 use shared_api::service_options::{Locality, is_kept};
@@ -153,11 +153,10 @@ pub(super) fn service_name_and_id(fields: &Fields) -> Result<(String, String), D
 
 pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError> {
     let (name, id) = service_name_and_id(fields)?;
-    // Check the range of the ports. Over HTTP the decoder has done so already, but Consul clients pass invalid ports on
-    // by RPC.
-    let tagged = fields.object_map("TaggedAddresses").into_iter().map(|(_, at)| at).chain(fields.objects("Ports"));
-    let tagged = tagged.map(|at| at.number::<i64>("Port"));
-    if let Some(port) = tagged.chain([fields.number::<i64>("Port")]).find(|port| u16::try_from(*port).is_err()) {
+    // Check the range of the named ports. Over HTTP the decoder has done so already, but Consul clients pass invalid
+    // ports on by RPC.
+    let mut named_ports = fields.objects("Ports").into_iter().map(|at| at.number::<i64>("Port"));
+    if let Some(port) = named_ports.find(|port| u16::try_from(*port).is_err()) {
         return reject(format!("Invalid Port: {port} is not in the range 0 to 65535"));
     }
     let address = fields.text("Address");
@@ -170,7 +169,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
     // Like Consul's catalog, replace invalid weights by the defaults instead of refusing the registration.
     let weights =
         fields.object("Weights").and_then(|of| validate_weights(of.number("Passing"), of.number("Warning")).ok());
-    let address_of = |(tag, at): (String, Fields)| (tag, (at.text("Address"), at.number("Port")));
+    let mut wide_ports = WidePorts::default();
+    let address_of = |(tag, at): (String, Fields)| (tag, (at.text("Address"), wide_ports.narrow(at.number("Port"))));
     let tags = fields.optional_text_list("Tags");
     let meta = fields.optional_text_map("Meta");
     // Keep the fields that the schema does not know. Only Consul clients send them, by RPC; over HTTP the decoder
@@ -186,7 +186,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
         tags: tags.unwrap_or_default(),
         tagged_addresses: fields.object_map("TaggedAddresses").into_iter().map(address_of).collect(),
         meta: meta.unwrap_or_default(),
-        port: fields.number("Port"),
+        port: wide_ports.narrow(fields.number("Port")),
+        wide_ports,
         weights: weights.unwrap_or((1, 1)),
         options,
         id,

@@ -42,7 +42,7 @@ pub(super) static CATALOG_SERVICE: Struct = Struct {
         field("Address", TEXT),
         field("TaggedAddresses", GoType::Map("map[string]structs.ServiceAddress", &GoType::Struct(&CATALOG_ADDRESS))),
         field("Meta", TEXT_MAP),
-        field("Port", PORT),
+        field("Port", INT),
         field("Weights", GoType::Struct(&WEIGHTS)),
         field("EnableTagOverride", GoType::Bool),
         field("Proxy", GoType::Struct(&PROXY)),
@@ -67,7 +67,7 @@ static CATALOG_ADDRESS: Struct = Struct {
     name: "ServiceAddress",
     go_type: "structs.ServiceAddress",
     decoding: Decoding::Inline,
-    fields: &[field("Address", TEXT), field("Port", PORT)],
+    fields: &[field("Address", TEXT), field("Port", INT)],
 };
 
 static WEIGHTS: Struct = Struct {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use agent_store::command::{CheckStatus, Secret, ServiceFields};
+use agent_store::command::{CheckStatus, Secret, ServiceFields, WidePorts};
 use serde_json::{Value, json};
 use shared_go::duration::to_nanos;
 use shared_go::unmarshal::{JsonError, is_zero};
@@ -130,7 +130,9 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
     if name.is_empty() {
         return Err(DefinitionError::NoServiceName);
     }
-    let port = port(&value["port"]);
+    let mut wide_ports = WidePorts::default();
+    let mut port_of = |value: &Value| wide_ports.narrow(value["port"].as_i64().unwrap_or_default());
+    let port = port_of(value);
     let meta: BTreeMap<_, _> = (value["meta"].as_object().into_iter().flatten())
         .map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()))
         .collect();
@@ -143,7 +145,7 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
     let address = text(value, "address");
     let mut tagged = BTreeMap::new();
     for (tag, entry) in value["tagged_addresses"].as_object().into_iter().flatten() {
-        tagged.insert(tag.clone(), (text(entry, "address"), self::port(&entry["port"])));
+        tagged.insert(tag.clone(), (text(entry, "address"), port_of(entry)));
     }
     let mut fields = ServiceFields {
         id: Some(text(value, "id")).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone()),
@@ -151,6 +153,7 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
         tagged_addresses: with_ip_family_tags(tagged, &address, port),
         address,
         port,
+        wide_ports,
         meta,
         weights,
         options: serde_json::from_value(value.clone())
@@ -226,8 +229,4 @@ fn check(value: &Value) -> Result<Check, DefinitionError> {
         token: Secret::from(text(value, "token")),
         ..Check::from_request(&request.into())
     })
-}
-
-fn port(value: &Value) -> u16 {
-    value.as_i64().and_then(|port| u16::try_from(port).ok()).unwrap_or_default()
 }

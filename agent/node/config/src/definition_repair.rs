@@ -8,18 +8,11 @@ pub(super) fn service(service: &mut Value) -> Vec<String> {
     let is_mesh_gateway = service["kind"] == "mesh-gateway";
     let mut warnings = Vec::new();
     let Some(keys) = service.as_object_mut() else { return warnings };
-    keys.retain(|key, value| {
-        let invalid = match key.as_str() {
-            "port" => invalid_port(value),
-            "ports" => value.as_array().into_iter().flatten().find_map(|entry| invalid_port(&entry["port"])),
-            "tagged_addresses" => {
-                value.as_object().into_iter().flatten().find_map(|(_, entry)| invalid_port(&entry["port"]))
-            }
-            _ => None,
-        };
-        warnings.extend(invalid.map(|port| format!("{name:?} is registered without {key}: {port} is no port")));
-        invalid.is_none()
-    });
+    let mut named_ports = keys.get("ports").and_then(Value::as_array).into_iter().flatten();
+    if let Some(port) = named_ports.find_map(|entry| invalid_port(&entry["port"])) {
+        keys.shift_remove("ports");
+        warnings.push(format!("{name:?} is registered without ports: {port} is no port"));
+    }
     // Consul allows the reserved metadata key `consul-wan-federation` on a mesh gateway. It is removed without a
     // warning of its own, since the unsupported `kind` already causes one.
     if is_mesh_gateway && let Some(Value::Object(meta)) = keys.get_mut("meta") {

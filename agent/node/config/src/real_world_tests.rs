@@ -311,8 +311,9 @@ fn a_service_is_registered_without_its_unusable_values() {
     let service = |keys: &str, expected: &[&str]| {
         loads(&format!(r#"{BIND} service {{ name = "a" {keys} }}"#), expected).services.remove(0)
     };
-    assert_eq!(service("port = -1", &["without port: -1 is no port"]).fields.port, 0);
-    service(r#"tagged_addresses { wan { address = "b" port = 70000 } }"#, &["without tagged_addresses"]);
+    let wide = service(r#"port = -1 tagged_addresses { wan { address = "b" port = 70000 } }"#, &[]).fields;
+    let ports = [wide.port, wide.tagged_addresses["wan"].1];
+    assert_eq!(ports.map(|port| wide.wide_ports.widen(port)), [-1, 70_000]);
     service(r#"ports = [{ name = "b" port = 70000 default = true }]"#, &["without ports"]);
     assert_eq!(service(r#"check { ttl = "5s" status = "ok" }"#, &["starts as critical"]).checks[0].status, None);
     service(r#"kind = "mesh-gateway" meta { consul-wan-federation = "1" }"#, &["kind has no effect"]);

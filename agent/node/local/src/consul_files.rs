@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use agent_config::check_definition::{Check, Probe};
 use agent_config::service_definition::validate_weights;
-use agent_store::command::{CheckStatus, Secret, ServiceFields};
+use agent_store::command::{CheckStatus, Secret, ServiceFields, WidePorts};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use shared_api::catalog::NodeService;
 use shared_api::service_options::{InService, ServiceOptions};
 use shared_go::duration::to_nanos;
-use shared_go::json::is_empty;
+use shared_go::json::{is_blank, is_empty};
 
 use super::check_report::CheckReport;
 use super::file_error::FileError;
@@ -42,7 +42,7 @@ struct Service {
     tagged_addresses: Option<BTreeMap<String, Address>>,
     meta: Option<BTreeMap<String, String>>,
     #[serde(default)]
-    port: u16,
+    port: i64,
     weights: Option<Weights>,
     #[serde(flatten, with = "InService")]
     options: ServiceOptions,
@@ -55,7 +55,7 @@ struct Service {
 #[serde(rename_all = "PascalCase", default)]
 struct Address {
     address: String,
-    port: u16,
+    port: i64,
 }
 
 #[derive(Deserialize)]
@@ -131,8 +131,9 @@ pub(super) fn service(text: &[u8]) -> Result<StoredService, FileError> {
         Some(given) => validate_weights(given.passing, given.warning)?,
     };
     let tagged_addresses = given.tagged_addresses.unwrap_or_default();
-    let has_proxy = given.proxy.is_object() && given.proxy != json!({"MeshGateway": {}, "Expose": {}});
+    let has_proxy = given.proxy.is_object() && !is_blank(&given.proxy);
     let is_native = given.connect.is_some_and(|connect| connect.native);
+    let mut wide_ports = WidePorts::default();
     let fields = ServiceFields {
         has_empty_tags: given.tags.as_ref().is_some_and(Vec::is_empty),
         has_empty_meta: given.meta.as_ref().is_some_and(BTreeMap::is_empty),
@@ -143,9 +144,13 @@ pub(super) fn service(text: &[u8]) -> Result<StoredService, FileError> {
         name: given.service,
         tags: given.tags.unwrap_or_default(),
         address: given.address,
-        tagged_addresses: tagged_addresses.into_iter().map(|(tag, one)| (tag, (one.address, one.port))).collect(),
+        tagged_addresses: tagged_addresses
+            .into_iter()
+            .map(|(tag, one)| (tag, (one.address, wide_ports.narrow(one.port))))
+            .collect(),
         meta: given.meta.unwrap_or_default(),
-        port: given.port,
+        port: wide_ports.narrow(given.port),
+        wide_ports,
         weights,
         options: given.options,
     };
@@ -185,7 +190,12 @@ pub(super) fn report(text: &[u8]) -> Result<CheckReport, FileError> {
 }
 
 pub(super) fn to_service_file(service: &StoredService) -> Value {
-    json!({"Token": service.token, "Service": NodeService::from(&service.fields), "Source": "remote"})
+    let mut fields = json!(NodeService::from(&service.fields));
+    // Consul before 1.10 cannot read a proxy with a mode.
+    if let Value::Object(proxy) = &mut fields["Proxy"] {
+        proxy.retain(|name, value| name != "Mode" || !is_empty(value));
+    }
+    json!({"Token": service.token, "Service": fields, "Source": "remote"})
 }
 
 pub(super) fn to_check_file(check: &Check, service: Option<&ServiceFields>) -> Value {
@@ -345,8 +355,15 @@ mod tests {
     }
 
     #[test]
+    fn a_service_is_handed_back_with_any_port_and_without_later_fields_of_a_proxy() {
+        let stored = service(br#"{"Service":{"ID":"s","Service":"s","Port":70000,"Proxy":{"Mode":"","Expose":{}}}}"#);
+        let file = to_service_file(&stored.expect("a service"));
+        assert_eq!(file["Service"]["Port"], 70_000);
+        assert_eq!(file["Service"]["Proxy"], json!({"MeshGateway": {}, "Expose": {}}));
+    }
+
+    #[test]
     fn unsupported_registrations_are_refused_by_name() {
-        refused(service(br#"{"Service":{"ID":"s","Service":"s","Port":70000}}"#), "70000");
         refused(service(b"{\"Service\":{\"ID\":\"s\""), "EOF");
         let of_windows =
             br#"{"Check":{"CheckID":"c","Name":"c","Type":"os_service"},"ChkType":{"OSService":"a","Interval":5}}"#;

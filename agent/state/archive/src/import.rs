@@ -7,7 +7,9 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use agent_state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
-use agent_store::command::{COORDINATE_FORMAT, HISTORY_FORMAT, OTHER_STATUS_FORMAT, TIMELINE_FORMAT};
+use agent_store::command::{
+    COORDINATE_FORMAT, HISTORY_FORMAT, OTHER_STATUS_FORMAT, TIMELINE_FORMAT, WIDE_PORTS_FORMAT, WidePorts,
+};
 use agent_store::history::HistoryRecord;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
 use agent_store::{InvalidRecord, PieceWriter, SERF_HEALTH};
@@ -311,7 +313,10 @@ impl Import<'_> {
             self.pieces.node(&node);
         }
         if let Some(service) = registration.service {
-            let service = Service::from_consul(service, name)?;
+            let mut service = Service::from_consul(service, name)?;
+            if !service.fields.wide_ports.is_empty() && !self.use_format(WIDE_PORTS_FORMAT) {
+                service.fields.wide_ports = WidePorts::default();
+            }
             self.see(service.create_index, service.modify_index);
             self.pieces.service(&service);
         }

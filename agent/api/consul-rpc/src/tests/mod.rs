@@ -436,14 +436,11 @@ async fn the_raft_configuration_needs_the_right_to_read_as_operator() {
 }
 
 #[tokio::test]
-async fn a_port_out_of_range_is_refused() {
+async fn a_named_port_out_of_range_is_refused() {
     let fixture = Fixture::new().await;
-    for service in
-        [json!({"Service": "web", "Port": 70_000}), json!({"Service": "web", "TaggedAddresses": {"lan": {"Port": -1}}})]
-    {
-        let answer = fixture.call("Catalog.Register", json!({"Node": "n", "Address": "a", "Service": service})).await;
-        assert!(answer.expect_err("refused").starts_with("Invalid Port"));
-    }
+    let service = json!({"Service": "web", "Ports": [{"Name": "http", "Port": 70_000, "Default": true}]});
+    let answer = fixture.call("Catalog.Register", json!({"Node": "n", "Address": "a", "Service": service})).await;
+    assert!(answer.expect_err("refused").starts_with("Invalid Port"));
     fixture.server.end().await;
 }
 

@@ -33,7 +33,6 @@ async fn invalid_services_get_consuls_error() {
     rejected(r#""Port":1,"Proxy":{"Bogus":1}"#, 400, r#"Request decode failed: json: unknown field "Bogus""#).await;
     let port = "Request decode failed: json: cannot unmarshal string into Go struct field .Port of type int";
     rejected(r#""Port":"80""#, 400, port).await;
-    rejected(r#""Port":70000"#, 400, "Invalid Port: 70000 is not in the range 0 to 65535").await;
     rejected(r#""Address":"0.0.0.0""#, 400, "Invalid service address").await;
     rejected(r#""Weights":{}"#, 400, "Invalid Weights: Passing must be greater than 0").await;
     let negative = "Invalid Weights: Warning must be greater or equal than 0";

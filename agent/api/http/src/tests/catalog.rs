@@ -129,3 +129,29 @@ async fn connect_lists_the_proxies_and_native_instances_of_a_service() {
     assert_eq!(get(&server, "peerings").await, json!([]));
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn a_port_outside_16_bits_is_returned_as_it_was_registered() {
+    let server = TestServer::new().await;
+    let tagged = json!({"wan": {"Address": "a", "Port": 70_000}});
+    let service = json!({"Service": "web", "Port": -1, "TaggedAddresses": tagged});
+    put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Service": service})).await;
+    let row = &get(&server, "catalog/service/web").await[0];
+    assert_eq!((&row["ServicePort"], &row["ServiceTaggedAddresses"]), (&json!(-1), &tagged));
+
+    let local = json!({"Name": "db", "Port": -1, "TaggedAddresses": tagged});
+    assert_eq!(server.ask("PUT /v1/agent/service/register", &local).await.0, 200);
+    let local = get(&server, "agent/service/db").await;
+    assert_eq!((&local["Port"], &local["TaggedAddresses"]), (&json!(-1), &tagged));
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_row_of_the_catalog_has_the_empty_fields_that_consul_sends() {
+    let server = TestServer::new().await;
+    put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}})).await;
+    let row = &get(&server, "catalog/service/web").await[0];
+    assert_eq!(row.get("ServiceLocality"), Some(&Value::Null));
+    assert_eq!([&row["ServiceSocketPath"], &row["ServiceProxy"]["Mode"]], ["", ""]);
+    server.shut_down().await;
+}

@@ -170,10 +170,10 @@ async fn catalog_and_health_responses_are_consuls() {
     assert_eq!(response.header("x-consul-effective-consistency"), "leader");
     assert_eq!((response.header("x-consul-knownleader"), response.header("x-consul-lastcontact")), ("true", "0"));
     let service = format!(
-        r#"{{"ID":"consul","Service":"consul","Tags":["Main","two"],"Address":"","Meta":null,"Port":8300,"Weights":{{"Passing":1,"Warning":1}},"EnableTagOverride":false,"Proxy":{{"MeshGateway":{{}},"Expose":{{}}}},"Connect":{{}},"CreateIndex":{index},"ModifyIndex":{index}}}"#
+        r#"{{"ID":"consul","Service":"consul","Tags":["Main","two"],"Address":"","Meta":null,"Port":8300,"Weights":{{"Passing":1,"Warning":1}},"EnableTagOverride":false,"Proxy":{{"Mode":"","MeshGateway":{{}},"Expose":{{}}}},"Connect":{{}},"PeerName":"","CreateIndex":{index},"ModifyIndex":{index}}}"#
     );
     let check = format!(
-        r#"{{"Node":"one","CheckID":"serfHealth","Name":"Serf Health Status","Status":"passing","Notes":"","Output":"Agent alive and reachable","ServiceID":"","ServiceName":"","ServiceTags":[],"Type":"","Definition":{{}},"CreateIndex":{index},"ModifyIndex":{index}}}"#
+        r#"{{"Node":"one","CheckID":"serfHealth","Name":"Serf Health Status","Status":"passing","Notes":"","Output":"Agent alive and reachable","ServiceID":"","ServiceName":"","ServiceTags":[],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{{}},"CreateIndex":{index},"ModifyIndex":{index}}}"#
     );
     let entry = format!(r#"[{{"Node":{node},"Service":{service},"Checks":[{check}]}}]"#);
     for (line, body) in [
@@ -353,7 +353,7 @@ async fn local_services_and_checks_have_consuls_fields() {
     let hash = one.header("x-consul-contenthash").to_owned();
     assert_eq!(one.body, format!(r#"{{{service},"ContentHash":"{hash}","Datacenter":"dc1"}}"#));
     server.check("GET /v1/agent/service/nope", 404, "unknown service ID: nope").await;
-    let check = r#""Node":"one","CheckID":"service:w1","Name":"up","Status":"warning","Notes":"","Output":"hm","ServiceID":"w1","ServiceName":"web","ServiceTags":["t"],"Type":"script","Interval":"1s","Definition":{},"CreateIndex":0,"ModifyIndex":0"#;
+    let check = r#""Node":"one","CheckID":"service:w1","Name":"up","Status":"warning","Notes":"","Output":"hm","ServiceID":"w1","ServiceName":"web","ServiceTags":["t"],"Type":"script","Interval":"1s","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":0,"ModifyIndex":0"#;
     server.check("GET /v1/agent/checks", 200, &format!(r#"{{"service:w1":{{{check}}}}}"#)).await;
     server.shut_down().await;
 }

@@ -58,9 +58,6 @@ pub fn parse_all(entries: &[Value]) -> Result<Vec<Definition>, DefinitionError> 
 
 pub fn parse(entry: &Value) -> Result<Parsed, DefinitionError> {
     let skipped = |reason| Ok(Parsed { definition: None, warnings: vec![reason] });
-    if entry["type"] == "agent_service" {
-        return skipped(DefinitionWarning::AgentService);
-    }
     let mut remaining = entry.as_object().cloned().unwrap_or_default();
     let names_handler = remaining.contains_key("args") || remaining.contains_key("handler");
     let kind = remaining.remove("handler_type").unwrap_or_else(|| "script".into());
@@ -254,10 +251,9 @@ mod tests {
         let entries = [
             json!({"type": "nodes", "args": []}),
             json!({"type": "nodes", "handler": ""}),
-            json!({"type": "agent_service", "service_id": "a", "args": ["a"]}),
             json!({"type": "nodes", "args": ["a"]}),
         ];
         assert_eq!(parse_all(&entries).expect("accepted").len(), 1);
-        assert_eq!(entries.map(|entry| parse(&entry).expect("accepted").warnings.len()), [1, 1, 1, 0]);
+        assert_eq!(entries.map(|entry| parse(&entry).expect("accepted").warnings.len()), [1, 1, 0]);
     }
 }

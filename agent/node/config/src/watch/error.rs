@@ -23,8 +23,6 @@ pub enum DefinitionWarning {
     UnknownHttpKey(String),
     #[error("the watch does not run, as its handler is empty: name a program in args")]
     EmptyHandler,
-    #[error("the watch does not run, as the type agent_service is not supported: use the type service")]
-    AgentService,
 }
 
 /// An invalid parameter of a watch or of its handler.

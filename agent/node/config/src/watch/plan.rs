@@ -16,7 +16,7 @@ pub struct Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
     pub status: u16,
-    /// The header `X-Consul-Index`, or 0.
+    /// The header `X-Consul-Index`, or else the 64 bits of `X-Consul-ContentHash`, or 0.
     pub index: u64,
     pub body: Vec<u8>,
 }
@@ -61,6 +61,10 @@ impl Plan {
                 parameters.extend(text(from, "name")?.map(|name| ("name", name)));
                 ("/v1/event/list".to_owned(), &value::EVENTS)
             }
+            "agent_service" => {
+                let id = text(from, "service_id")?.unwrap_or_default();
+                (format!("/v1/agent/service/{id}"), &Shape::Any)
+            }
             "connect_roots" => ("/v1/agent/connect/ca/roots".to_owned(), &Shape::Any),
             "connect_leaf" => {
                 let service = text(from, "service")?.ok_or(ParameterError::NoSubject("service"))?;
@@ -88,7 +92,11 @@ impl Plan {
     /// Returns the request for the current value or, with an `index`, the blocking query for the next value.
     pub fn request(&self, index: Option<u64>) -> Request {
         let mut request = self.request.clone();
-        request.parameters.extend(index.map(|index| ("index", index.to_string())));
+        if self.name == "agent_service" {
+            request.parameters.extend(index.map(|hash| ("hash", format!("{hash:x}"))));
+        } else {
+            request.parameters.extend(index.map(|index| ("index", index.to_string())));
+        }
         request
     }
 
@@ -204,6 +212,7 @@ mod tests {
         check(json!({"type": "checks", "state": "critical"}), "/v1/health/state/critical?index=7");
         check(json!({"type": "checks", "service": "web", "state": ""}), "/v1/health/checks/web?index=7");
         check(json!({"type": "event", "name": "deploy"}), "/v1/event/list?name=deploy&index=7");
+        check(json!({"type": "agent_service", "service_id": "web-1"}), "/v1/agent/service/web-1?hash=7");
     }
 
     #[test]

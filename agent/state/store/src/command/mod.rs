@@ -25,7 +25,7 @@ pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 use super::history::{Authored, HistoryCommand};
 pub use super::record::{
     AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, CheckTiming, LOCK_DELAY_MAX, NodeFields,
-    PreparedQueryFields, Secret, ServiceFields, SessionBehavior, SessionFields, upper_case_spelling,
+    PreparedQueryFields, Secret, ServiceFields, SessionBehavior, SessionFields, WidePorts, upper_case_spelling,
 };
 
 /// The longest value of a key. A message between servers has 64 MiB at most, including the key and its headers.
@@ -92,7 +92,7 @@ impl From<WriteId> for (u64, u64) {
 ///    The history of keys.
 /// 6. The cluster ID, the timelines of histories, and deletions of large trees without tombstones.
 /// 7. The IDs of writes, and their results. Any text as a check's status, and the coordinates of external nodes.
-///    A changed instance raises the indexes of its checks and of the list of services.
+///    A changed instance raises the indexes of its checks and of the list of services. Ports outside 0 to 65535.
 pub const FORMAT: u32 = 7;
 
 /// The format with the IDs of writes.
@@ -100,6 +100,9 @@ pub const WRITE_ID_FORMAT: u32 = 7;
 
 /// The format with [`CheckFields::other_status`].
 pub const OTHER_STATUS_FORMAT: u32 = 7;
+
+/// The format with [`WidePorts`].
+pub const WIDE_PORTS_FORMAT: u32 = 7;
 
 /// The format with the coordinates of external nodes.
 pub const COORDINATE_FORMAT: u32 = 7;
@@ -175,10 +178,12 @@ impl Command {
         match self {
             Self::Register(registration) => {
                 drop_from_node(&mut registration.node, format);
+                registration.service.iter_mut().for_each(|service| drop_from_service(service, format));
                 registration.checks.iter_mut().for_each(|check| drop_from_check(check, format));
             }
             Self::Txn(ops) => ops.iter_mut().for_each(|op| match op {
                 TxnOp::Node { node, .. } => drop_from_node(node, format),
+                TxnOp::Service { service, .. } => drop_from_service(service, format),
                 TxnOp::Check { check, .. } => drop_from_check(check, format),
                 _ => {}
             }),
@@ -200,6 +205,12 @@ impl Command {
 fn drop_from_node(node: &mut NodeFields, format: u32) {
     if format < 5 {
         node.locality = None;
+    }
+}
+
+fn drop_from_service(service: &mut ServiceFields, format: u32) {
+    if format < WIDE_PORTS_FORMAT {
+        service.wide_ports = WidePorts::default();
     }
 }
 
@@ -232,6 +243,9 @@ fn of_check(check: &CheckFields) -> u32 {
 }
 
 fn of_service(service: &ServiceFields) -> u32 {
+    if !service.wide_ports.is_empty() {
+        return WIDE_PORTS_FORMAT;
+    }
     // The pattern has no `..`, so that a new option does not compile until it has its format here.
     let ServiceOptions { enable_tag_override: _, ports, socket_path, locality, unknown } = &service.options;
     if ports.is_empty() && socket_path.is_empty() && locality.is_none() && unknown.is_empty() { 1 } else { 4 }

@@ -137,6 +137,7 @@ impl From<&Check> for HealthCheck {
             kind: fields.kind.clone(),
             interval,
             timeout,
+            exposed_port: 0,
             definition: CheckDefinition(fields.definition.clone()),
             create_index: check.create_index,
             modify_index: check.modify_index,

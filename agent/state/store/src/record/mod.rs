@@ -32,5 +32,5 @@ pub use self::invalid::InvalidRecord;
 pub use self::kv::KvEntry;
 pub use self::node::{Node, NodeFields};
 pub use self::prepared_query::{PreparedQuery, PreparedQueryFields};
-pub use self::service::{Service, ServiceFields};
+pub use self::service::{Service, ServiceFields, WidePorts};
 pub use self::session::{LOCK_DELAY_MAX, Session, SessionBehavior, SessionFields};

@@ -1,6 +1,6 @@
 //! The record of a service on a node, and its conversion to and from Consul's form.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use agent_codec::is_default;
@@ -42,6 +42,38 @@ pub struct ServiceFields {
     /// The metadata were given as an empty map, not left out.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_empty_meta: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wide_ports: WidePorts,
+}
+
+/// A service's ports outside 0 to 65535, such as -1, which Consul stores and returns. `port` and `tagged_addresses`
+/// have their low 16 bits, as Consul's SRV records do. Earlier releases see only those.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct WidePorts(BTreeSet<i64>);
+
+impl WidePorts {
+    /// Returns the low 16 bits of `port`, and keeps the port if it has more.
+    pub fn narrow(&mut self, port: i64) -> u16 {
+        if u16::try_from(port).is_err() {
+            self.0.insert(port);
+        }
+        low_bits(port)
+    }
+
+    /// Returns the port as it was registered.
+    pub fn widen(&self, port: u16) -> i64 {
+        self.0.iter().copied().find(|wide| low_bits(*wide) == port).unwrap_or_else(|| port.into())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+fn low_bits(port: i64) -> u16 {
+    let [low, high, ..] = port.to_le_bytes();
+    u16::from_le_bytes([low, high])
 }
 
 impl ServiceFields {
@@ -93,14 +125,13 @@ impl Service {
             service: service.id.clone(),
             node: node.to_owned(),
         };
-        let port = |port: i64| u16::try_from(port).map_err(|_| out_of_range("port", port));
+        let mut wide_ports = WidePorts::default();
         let weight = |weight: i64| u32::try_from(weight).map_err(|_| out_of_range("weight", weight));
         let addresses = service.tagged_addresses.into_iter().flatten();
         let fields = ServiceFields {
-            tagged_addresses: addresses
-                .map(|(tag, at)| Ok((tag, (at.address, port(at.port)?))))
-                .collect::<Result<_, InvalidRecord>>()?,
-            port: port(service.port)?,
+            tagged_addresses: addresses.map(|(tag, at)| (tag, (at.address, wide_ports.narrow(at.port)))).collect(),
+            port: wide_ports.narrow(service.port),
+            wide_ports,
             weights: (weight(service.weights.passing)?, weight(service.weights.warning)?),
             has_empty_tags: service.tags.as_ref().is_some_and(Vec::is_empty),
             has_empty_meta: service.meta.as_ref().is_some_and(BTreeMap::is_empty),
@@ -128,7 +159,7 @@ impl Service {
 impl From<&ServiceFields> for NodeService {
     fn from(fields: &ServiceFields) -> Self {
         let address = |(tag, (address, port)): (&String, &(String, u16))| {
-            (tag.clone(), ServiceAddress { address: address.clone(), port: i64::from(*port) })
+            (tag.clone(), ServiceAddress { address: address.clone(), port: fields.wide_ports.widen(*port) })
         };
         Self {
             kind: fields.kind.clone(),
@@ -140,11 +171,12 @@ impl From<&ServiceFields> for NodeService {
             // addresses.
             tagged_addresses: Some(fields.tagged_addresses.iter().map(address).collect()),
             meta: (fields.has_empty_meta || !fields.meta.is_empty()).then(|| fields.meta.clone()),
-            port: fields.port.into(),
+            port: fields.wide_ports.widen(fields.port),
             weights: Weights { passing: fields.weights.0.into(), warning: fields.weights.1.into() },
             options: fields.options.clone(),
             proxy: Proxy(fields.proxy.clone()),
             connect: Connect(fields.connect.clone()),
+            peer_name: String::new(),
             create_index: 0,
             modify_index: 0,
         }

@@ -23,7 +23,7 @@ pub(super) fn compute(service: &AgentService) -> String {
         ("Service", text(&service.service)),
         ("Tags", service.tags.iter().fold(0, |all, tag| combine(all, text(tag)))),
         ("Meta", map_entries(&service.meta, |value| text(value))),
-        ("Port", integer(u64::from(service.port))),
+        ("Port", integer(service.port.cast_unsigned())),
         ("Address", text(&service.address)),
         ("TaggedAddresses", map_entries(&service.tagged_addresses, address)),
         ("Weights", struct_hash("AgentWeights", &weights)),

@@ -8,7 +8,7 @@ use agent_config::metadata_error;
 use agent_config::service_ai::options_of_request;
 use agent_config::service_definition::{ServiceDefinition, validate_ports, validate_weights, with_ip_family_tags};
 use agent_definitions::mesh;
-use agent_store::command::{CheckStatus, ServiceFields};
+use agent_store::command::{CheckStatus, ServiceFields, WidePorts};
 use shared_go::unmarshal::Fields;
 
 use crate::handler::error::Error;
@@ -45,10 +45,11 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
     if let Some(error) = meta.as_ref().and_then(metadata_error) {
         return Err(invalid(format!("Invalid Service Meta: {error}")));
     }
-    let port = parse_port(fields, "Port")?;
+    let mut wide_ports = WidePorts::default();
+    let port = wide_ports.narrow(fields.number("Port"));
     let mut tagged = BTreeMap::new();
     for (tag, one) in fields.object_map("TaggedAddresses") {
-        tagged.insert(tag, (one.text("Address"), parse_port(&one, "TaggedAddresses.Port")?));
+        tagged.insert(tag, (one.text("Address"), wide_ports.narrow(one.number("Port"))));
     }
     let mut service = ServiceFields {
         has_empty_tags: tags.as_ref().is_some_and(Vec::is_empty),
@@ -60,6 +61,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         address,
         meta: meta.unwrap_or_default(),
         port,
+        wide_ports,
         weights,
         options: options_of_request(fields),
         ..ServiceFields::default()
@@ -74,11 +76,6 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
     service.check_copies(checks.len()).map_err(|error| invalid(error.to_string()))?;
     let checks = assign_to_service(&service, checks);
     Ok(ServiceDefinition { fields: service, checks, ..ServiceDefinition::default() })
-}
-
-fn parse_port(fields: &Fields, name: &'static str) -> Result<u16, Error> {
-    let port: i64 = fields.number("Port");
-    u16::try_from(port).map_err(|_| invalid(format!("Invalid {name}: {port} is not in the range 0 to 65535")))
 }
 
 /// The checks of a service: `Check`, unless it is empty, then `Checks`.

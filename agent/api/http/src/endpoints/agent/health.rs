@@ -68,8 +68,7 @@ fn service_health(
     Ok((health, json!({"AggregatedStatus": health.as_str(), "Service": service, "Checks": rows})))
 }
 
-/// Converts a check to its JSON row. Consul: this endpoint omits the check's type and returns an empty definition, here
-/// with the fields of 1.8.7.
+/// Converts a check to its JSON row. Consul: this endpoint omits the check's type and returns an empty definition.
 fn check_row(request: &ApiRequest, check: &CheckFields, service: &ServiceFields) -> Value {
     let of_service = !check.service_id.is_empty();
     let tags = of_service.then_some(&service.tags).filter(|tags| !tags.is_empty());
@@ -84,6 +83,7 @@ fn check_row(request: &ApiRequest, check: &CheckFields, service: &ServiceFields)
         "ServiceName": if of_service { service.name.as_str() } else { "" },
         "ServiceTags": tags,
         "Type": "",
+        "ExposedPort": 0,
         "Definition": {
             "Interval": "0s",
             "Timeout": "0s",
@@ -92,8 +92,14 @@ fn check_row(request: &ApiRequest, check: &CheckFields, service: &ServiceFields)
             "Header": null,
             "Method": "",
             "Body": "",
+            "TLSServerName": "",
             "TLSSkipVerify": false,
             "TCP": "",
+            "TCPUseTLS": false,
+            "UDP": "",
+            "GRPC": "",
+            "OSService": "",
+            "GRPCUseTLS": false,
         },
         "CreateIndex": 0,
         "ModifyIndex": 0,

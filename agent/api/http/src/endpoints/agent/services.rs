@@ -20,7 +20,7 @@ use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
-const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
+const CONTENT_HASH: HeaderName = HeaderName::from_static(shared_api::query::CONTENT_HASH);
 
 pub(crate) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let token = request.authorizer().await?;
@@ -112,9 +112,9 @@ fn filter_checks(text: &str, checks: &mut BTreeMap<String, HealthCheck>) -> Resu
 /// Converts a service to the agent API's JSON.
 pub(super) fn agent_service(service: ServiceFields, datacenter: &str) -> AgentService {
     let (passing, warning) = service.weights;
-    let address = |(tag, (address, port))| (tag, ServiceAddress { address, port: i64::from(port) });
+    let address = |(tag, (address, port))| (tag, ServiceAddress { address, port: service.wide_ports.widen(port) });
     AgentService {
-        port: service.default_port(),
+        port: service.wide_ports.widen(service.default_port()),
         proxy: mesh::agent_proxy(&service),
         connect: serde_json::from_str(&service.connect).ok(),
         kind: service.kind,
