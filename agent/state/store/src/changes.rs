@@ -80,6 +80,17 @@ impl Store {
         };
         index.max(self.index_min())
     }
+
+    /// The topic whose changes wake a blocking query of `topic`.
+    ///
+    /// Consul: a query of a prefix without keys wakes at a change of the nearest keys. Spring Cloud Consul waits for
+    /// its prefixes in turn, most of which have no keys, and would otherwise see a change a minute later.
+    pub fn topic_to_watch(&self, topic: Topic) -> Topic {
+        match topic {
+            Topic::KvPrefix(prefix) => Topic::KvPrefix(self.kv.nearest_prefix_with_keys(&prefix).to_owned()),
+            other => other,
+        }
+    }
 }
 
 /// The topics touched by one command or a batch of them.

@@ -274,6 +274,11 @@ impl Kv {
         self.prefix_index(prefix, (live.count > 0).then_some(live.index))
     }
 
+    /// The longest prefix of `prefix` that has keys. Empty without keys.
+    pub(super) fn nearest_prefix_with_keys<'a>(&self, prefix: &'a str) -> &'a str {
+        self.entries.longest_shared_prefix(prefix)
+    }
+
     pub(super) fn keys(&self, prefix: &str, separator: &str, is_included: impl Fn(&str) -> bool) -> Vec<String> {
         let mut keys: Vec<String> = Vec::new();
         for entry in self.with_prefix(prefix).filter(|entry| is_included(&entry.key)) {

@@ -136,6 +136,14 @@ async fn a_blocking_query_is_woken_by_changes_of_its_topic_alone() {
 }
 
 #[tokio::test]
+async fn a_blocking_query_for_a_prefix_without_keys_returns_when_the_nearest_keys_change() {
+    let farther = [set("x", "1"), set("other/y", "1")];
+    check_blocking(list("x/absent/"), &farther, 0).await;
+    check_blocking(list("x/y,profile/"), &[set("x/z", "1")], 0).await;
+    check_blocking(list("absent/"), &[], 0).await;
+}
+
+#[tokio::test]
 async fn a_blocking_query_for_a_node_returns_when_the_node_is_deregistered() {
     let server = Server::alone().await;
     let node = NodeFields { name: "n".to_owned(), ..NodeFields::default() };
