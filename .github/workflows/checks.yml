@@ -119,7 +119,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [conformance, drills manual, hosts, cloud, vagrant, alerts upgrade doctor pictures bench]
+        steps: [conformance, drills manual, hosts, cloud, clients, vagrant, alerts upgrade doctor pictures bench]
     runs-on: ubuntu-latest
     container: *privileged
     timeout-minutes: 75
@@ -127,6 +127,11 @@ jobs:
       - uses: actions/checkout@v7
       - if: matrix.steps == 'cloud'
         uses: mamba-org/setup-micromamba@v2
+      - if: matrix.steps == 'clients'
+        uses: actions/setup-go@v6
+        with:
+          go-version-file: assets/stack/examples/go/go.mod
+          cache-dependency-path: assets/stack/examples/go/go.sum
       - uses: actions/download-artifact@v7
         with:
           name: programs

@@ -11,7 +11,7 @@ from pathlib import Path
 from lab import programs
 from stack import install, sandbox
 
-NAMES = [*install.PACKAGES, "go-client"]
+NAMES = [*install.PACKAGES, "go-client", *install.EXAMPLES]
 
 
 def parse() -> argparse.Namespace:

@@ -3,6 +3,7 @@
 import fcntl
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -32,13 +33,15 @@ DEBIAN_PACKAGES = [
 ]
 GO_MODULE = "github.com/hashicorp/consul"
 GO_PACKAGES = ["api", "api/watch"]
+EXAMPLES = {name: Path(__file__).with_name("examples") / name for name in ("go", "spring")}
+# The version of Spring Cloud for each version of Spring Boot.
+SPRING_LINES = {"3.5.16": "2025.0.0", "4.2.0": "2026.0.0"}
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "real-stack")
 
 
 def install(name: str) -> Path:
     """Returns the directory whose `bin` has the program. Other versions get another directory."""
-    packages = PACKAGES[name] + PIP_PACKAGES.get(name, []) if name in PACKAGES else DEBIAN_PACKAGES + GO_PACKAGES
-    prefix = CACHE / f"{name.removesuffix('-acl')}-{hashlib.sha256(repr(packages).encode()).hexdigest()[:8]}"
+    prefix = CACHE / f"{name.removesuffix('-acl')}-{hashlib.sha256(repr(inputs(name)).encode()).hexdigest()[:8]}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -49,9 +52,19 @@ def install(name: str) -> Path:
             if name in PACKAGES:
                 from_conda_forge(name, prefix)
             else:
-                build_go_tests(prefix)
+                {"go-client": build_go_tests, "go": build_go_example, "spring": build_spring_example}[name](prefix)
             (prefix / "complete").touch()
     return prefix
+
+
+def inputs(name: str) -> object:
+    """Returns all that decides what is installed for a name."""
+    if name in PACKAGES:
+        return PACKAGES[name] + PIP_PACKAGES.get(name, [])
+    if name in EXAMPLES:
+        files = sorted(path for path in EXAMPLES[name].rglob("*") if path.is_file())
+        return [path.read_bytes() for path in files], SPRING_LINES
+    return DEBIAN_PACKAGES + GO_PACKAGES
 
 
 def from_conda_forge(name: str, prefix: Path) -> None:
@@ -76,3 +89,26 @@ def build_go_tests(prefix: Path) -> None:
     shutil.rmtree(objects)
     for folder in "api", "test":
         shutil.copytree(libraries / "src" / GO_MODULE / folder, prefix / "source" / folder, symlinks=True)
+
+
+def build_go_example(prefix: Path) -> None:
+    """Builds `bin/web` and `bin/web.test`."""
+    programs.require("go")
+    for verb, binary in (["build"], "web"), (["test", "-c"], "web.test"):
+        subprocess.run(["go", *verb, "-o", str(prefix / "bin" / binary)], cwd=EXAMPLES["go"], check=True)
+
+
+def build_spring_example(prefix: Path) -> None:
+    """Builds `web-VERSION.jar` for each version of Spring Boot, from copies that differ only in the two versions."""
+    programs.require("mvn", "java", "keytool")
+    for boot, cloud in SPRING_LINES.items():
+        copy = Path(shutil.copytree(EXAMPLES["spring"], prefix / boot, ignore=shutil.ignore_patterns("target")))
+        pom = (copy / "pom.xml").read_text()
+        for before, version in (r"starter-parent</artifactId>\s*<version>", boot), ("<spring-cloud.version>", cloud):
+            pom, count = re.subn(f"({before})[^<]+", rf"\g<1>{version}", pom)
+            if count != 1:
+                sys.exit(f"cannot set the version {version}: pom.xml has {count} matches of {before}")
+        (copy / "pom.xml").write_text(pom)
+        subprocess.run(["mvn", "--batch-mode", "--quiet", "package"], cwd=copy, stdout=sys.stderr, check=True)
+        (copy / "target/web.jar").rename(prefix / f"web-{boot}.jar")
+        shutil.rmtree(copy)

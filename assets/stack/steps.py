@@ -64,7 +64,7 @@ def expect_in(text: str, part: str) -> None:
         raise StepError(f"expected {part!r} in {text!r:.600}")
 
 
-def wait(read: Callable[[], object], expected: object) -> None:
+def wait(read: Callable[[], object], expected: object, seconds: float = WAIT_SECONDS) -> None:
     """Repeats `read`, which may fail meanwhile, until it returns `expected`."""
     transient = (StepError, OSError, LookupError, ValueError)
 
@@ -76,7 +76,7 @@ def wait(read: Callable[[], object], expected: object) -> None:
             raise
         return True
 
-    wait_for("the expected answer", is_expected, WAIT_SECONDS, every_s=0.25, retry_on=transient)
+    wait_for("the expected answer", is_expected, seconds, every_s=0.25, retry_on=transient)
 
 
 def command(*words: str, code: int = 0) -> str:

@@ -1,4 +1,4 @@
-//! Runs the transcripts of the tutorial and of the README, read from the pages, in a network namespace of their own.
+//! Runs the transcripts of the tutorial, programs.md and the README, read from the pages, each in a network namespace.
 //!
 //! In a `console` block, `$ ` begins a command, `> ` continues it, and other lines are its whole output; `…` stands for
 //! any text within a line. After the command `console` they are parts of its screen, as are the lines of a `text`
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use crate::pseudo_terminal::{Console, Launch, PATIENCE};
 
 const TUTORIAL: &str = include_str!("../../../assets/docs/tutorial.md");
+const PROGRAMS: &str = include_str!("../../../assets/docs/programs.md");
 const README: &str = include_str!("../../../README.md");
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -153,6 +154,12 @@ fn tutorial_works_as_written() {
 #[ignore = "needs user namespaces and dig"]
 fn transcript_of_the_readme_works_as_written() {
     follow(README);
+}
+
+#[test]
+#[ignore = "needs user namespaces and jq"]
+fn first_program_works_as_written() {
+    follow(PROGRAMS);
 }
 
 #[test]
