@@ -6,7 +6,7 @@ use std::thread;
 use serde_json::{Value, json};
 
 use crate::dns::{lines, questions};
-use crate::support::real_consul::{RealConsul, program, run};
+use crate::support::real_consul::{RealConsul, program, run, without_later_fields};
 use crate::support::{Agent, eventually, scratch};
 use crate::tls::succeeds;
 
@@ -30,7 +30,8 @@ fn our_client_registers_reads_and_locks_on_a_genuine_server() {
     let found = eventually("its service in the server's catalog", health, |found| found[0]["Service"]["Port"] == 80);
     assert_eq!((&found[0]["Node"]["Node"], &found[0]["Service"]["Tags"]), (&json!("c1"), &json!(["a"])));
     for path in ["/v1/health/service/web", "/v1/catalog/node/c1", "/v1/catalog/services", "/v1/health/node/c1"] {
-        eventually(path, || (client.get(path).json(), json_of(&server.http(path))), |(ours, theirs)| ours == theirs);
+        let both = || (without_later_fields(client.get(path).json()), json_of(&server.http(path)));
+        eventually(path, both, |(ours, theirs)| ours == theirs);
     }
 
     for question in questions("web.service.consul A; web.service.consul SRV; c1.node.consul A; nobody.node.consul A") {

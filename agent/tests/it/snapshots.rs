@@ -125,7 +125,8 @@ fn fill(real: &RealConsul) -> String {
 /// The parts of the state that both agents show, without the agents' own nodes.
 fn shown(get: impl Fn(&str) -> String) -> Vec<Value> {
     let paths = ["/v1/kv/?recurse", "/v1/health/service/db", "/v1/catalog/node/ext", "/v1/session/list", "/v1/query"];
-    paths.iter().map(|path| serde_json::from_str(&get(path)).unwrap_or_else(|e| panic!("{path}: {e}"))).collect()
+    let read = |path: &str| serde_json::from_str(&get(path)).unwrap_or_else(|e| panic!("{path}: {e}"));
+    paths.into_iter().map(read).map(real_consul::without_later_fields).collect()
 }
 
 #[test]

@@ -86,4 +86,5 @@ def draw_service(rng: random.Random, number: int, count: int, datacenter: str, d
         return [Question(f"{rng.choice(forms)}.{domain}", kind, it) for it in rng.sample(buffers, 5)]
 
     description = f"{count} instances on {node_count} nodes, addresses: {' and '.join(kinds)}"
-    return Service(name, description, operations, [*questions("SRV"), *questions(rng.choice(["A", "A", "AAAA", "ANY"]))])
+    asked = [*questions("SRV"), *questions(rng.choice(["A", "A", "AAAA", "ANY"]))]
+    return Service(name, description, operations, asked)

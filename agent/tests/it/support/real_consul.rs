@@ -4,11 +4,28 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::{eventually, own_address};
 
 /// Returns the program in `QUORATE_REAL_CONSUL`.
 pub(crate) fn program() -> PathBuf {
     std::env::var_os("QUORATE_REAL_CONSUL").expect("QUORATE_REAL_CONSUL is the path of a real Consul").into()
+}
+
+/// Removes the empty fields of the catalog that releases after 1.8.7 have added.
+pub(crate) fn without_later_fields(value: Value) -> Value {
+    const LATER: [&str; 5] = ["Interval", "Timeout", "ExposedPort", "PeerName", "Mode"];
+    let is_later = |name: &str, value: &Value| LATER.contains(&name) && (value == "" || value == 0);
+    match value {
+        Value::Array(list) => list.into_iter().map(without_later_fields).collect(),
+        Value::Object(fields) => fields
+            .into_iter()
+            .filter(|(name, value)| !is_later(name, value))
+            .map(|(name, value)| (name, without_later_fields(value)))
+            .collect(),
+        other => other,
+    }
 }
 
 pub(crate) struct RealConsul {
