@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::probes::docker::Docker;
+use super::probes::docker::{Docker, Unfinished};
 use super::probes::{connect, grpc, http, http2, script};
 use super::status::{Decision, Thresholds, TtlTimer};
 use super::{CheckTask, alias_feed};
@@ -48,9 +48,10 @@ async fn probe_periodically(check: &Check, probe: &Probe, early_run: Option<Dura
     // Consul: a random first delay, so that checks that start together do not run together.
     let stagger = check.interval().mul_f64(SmallRng::from_os_rng().random());
     let early_run = early_run.filter(|delay| *delay < stagger);
+    let mut unfinished = Unfinished::default();
     for pause in early_run.into_iter().chain([stagger]).chain(std::iter::repeat(check.interval())) {
         sleep(pause).await;
-        let (status, output) = run_probe(check, probe, task).await;
+        let (status, output) = run_probe(check, probe, task, &mut unfinished).await;
         let decision = thresholds.decide(status);
         log_decision(&check.id, status, decision);
         match decision {
@@ -61,7 +62,12 @@ async fn probe_periodically(check: &Check, probe: &Probe, early_run: Option<Dura
     }
 }
 
-async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStatus, String) {
+async fn run_probe(
+    check: &Check,
+    probe: &Probe,
+    task: &CheckTask,
+    unfinished: &mut Unfinished,
+) -> (CheckStatus, String) {
     let limit = check.timeout();
     let clients = &task.inner.clients;
     match probe {
@@ -70,7 +76,7 @@ async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStat
         }
         Probe::Docker { container, args } => {
             let docker = Docker { host: task.inner.settings.docker_host.as_deref(), container };
-            docker.run(&check.id, args, limit, task.output_max).await
+            docker.run(&check.id, args, limit, task.output_max, unfinished).await
         }
         Probe::Http(definition) => http::run(&check.id, clients, definition, limit, task.output_max).await,
         Probe::Tcp { address, tls: None } => connect::tcp(address, limit).await,

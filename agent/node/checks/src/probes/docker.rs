@@ -2,6 +2,7 @@
 //! script's.
 //!
 //! Requests and errors are Consul's: an exec instance is created, started, which returns the output, and inspected.
+//! The API cannot stop a command, so a check starts none while that of an earlier run is still running.
 
 use std::error::Error as _;
 use std::io;
@@ -23,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use super::clients::Stream;
 use super::connect::{self, DialError};
-use super::{BODY_BYTES_MAX, script};
+use super::script;
 
 /// The address of Docker's API if `DOCKER_HOST` is not set.
 const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
@@ -35,9 +36,54 @@ const INSPECT_INTERVAL: Duration = Duration::from_millis(100);
 /// Docker's API, for one check.
 #[derive(Debug)]
 pub(crate) struct Docker<'a> {
-    /// `DOCKER_HOST`: `unix:///path` or `tcp://host:port`.
+    /// `DOCKER_HOST`.
     pub host: Option<&'a str>,
     pub container: &'a str,
+}
+
+/// The exec instance of a check whose end has not been seen. The check keeps it from one run to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Unfinished(Option<String>);
+
+/// The address in `DOCKER_HOST`.
+#[derive(Debug, PartialEq, Eq)]
+enum Endpoint<'a> {
+    Socket(&'a str),
+    /// `host:port`.
+    Tcp(String),
+}
+
+impl<'a> Endpoint<'a> {
+    fn parse(host: &'a str) -> Option<Self> {
+        match host.split_once("://") {
+            Some(("unix", path)) => Some(Self::Socket(path)),
+            Some(("tcp" | "http", rest)) => {
+                // Consul ignores a path, and the default port is HTTP's.
+                let address = rest.split_once('/').map_or(rest, |(address, _)| address);
+                let has_port = address.contains(':') && !address.ends_with(']');
+                Some(Self::Tcp(if has_port { address.to_owned() } else { format!("{address}:80") }))
+            }
+            None if host.starts_with('/') => Some(Self::Socket(host)),
+            _ => None,
+        }
+    }
+
+    fn host_header(&self) -> &str {
+        match self {
+            Self::Socket(_) => "docker",
+            Self::Tcp(address) => address,
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Stream>, RequestError> {
+        match self {
+            Self::Socket(path) => match UnixStream::connect(path).await {
+                Ok(stream) => Ok(Box::new(stream)),
+                Err(cause) => Err(RequestError::Socket { path: (*path).to_owned(), cause }),
+            },
+            Self::Tcp(address) => Ok(Box::new(connect::open(address).await?)),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -73,6 +119,11 @@ enum ExecError {
     NotRunning { container: String, host: String },
     #[error("create exec failed for container {container} at {host} with status {code}: {body}")]
     NotCreated { container: String, host: String, code: u16, body: String },
+    #[error(
+        "the command of an earlier run is still running in container {container}; the check runs again when that \
+         process has ended"
+    )]
+    StillRunning { container: String },
     /// The container stopped after the exec instance was created.
     #[error("start exec failed since container {container} is paused or stopped")]
     Stopped { container: String },
@@ -106,9 +157,10 @@ impl Docker<'_> {
         args: &[String],
         limit: Duration,
         output_max: usize,
+        unfinished: &mut Unfinished,
     ) -> (CheckStatus, String) {
         let mut output = Tail::new(output_max);
-        match timeout(limit, self.execute(args, &mut output)).await {
+        match timeout(limit, self.execute(args, &mut output, unfinished)).await {
             Ok(Ok(code)) => (script::status(Some(code)), output.into_output()),
             Ok(Err(error)) => (CheckStatus::Critical, error.to_string()),
             Err(_) => script::timed_out(id, limit, &output.into_output()),
@@ -116,15 +168,31 @@ impl Docker<'_> {
     }
 
     /// Runs the command and returns its exit code. `output` holds the output so far even if this future is cancelled.
-    async fn execute(&self, args: &[String], output: &mut Tail) -> Result<i32, ExecError> {
+    async fn execute(&self, args: &[String], output: &mut Tail, unfinished: &mut Unfinished) -> Result<i32, ExecError> {
+        if let Some(earlier) = &unfinished.0
+            && self.is_running(earlier).await?
+        {
+            return Err(ExecError::StillRunning { container: self.container.to_owned() });
+        }
         let exec = self.create(args).await?;
+        unfinished.0 = Some(exec.clone());
         self.start(&exec, output).await?;
         loop {
             let inspected = self.inspect(&exec).await?;
             if !inspected.running {
+                unfinished.0 = None;
                 return Ok(inspected.exit_code.unwrap_or_default());
             }
             sleep(INSPECT_INTERVAL).await;
+        }
+    }
+
+    async fn is_running(&self, exec: &str) -> Result<bool, ExecError> {
+        match self.inspect(exec).await {
+            Ok(inspected) => Ok(inspected.running),
+            // Docker forgets an exec instance some minutes after its end, and with its container.
+            Err(ExecError::UnknownExec { .. }) => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
@@ -193,7 +261,7 @@ impl Docker<'_> {
     }
 
     /// Sends a request on a connection of its own and returns the status code, which counts even if the body is
-    /// incomplete.
+    /// incomplete. Only the check's timeout limits the body, since a command's exit code follows its whole output.
     async fn send(
         &self,
         method: Method,
@@ -201,22 +269,21 @@ impl Docker<'_> {
         body: Option<&Value>,
         received: &mut Tail,
     ) -> Result<u16, RequestError> {
+        let endpoint = Endpoint::parse(self.host()).ok_or_else(|| RequestError::InvalidHost(self.host().to_owned()))?;
         let request = Request::builder()
             .method(method)
             .uri(path)
-            .header(HOST, "docker")
+            .header(HOST, endpoint.host_header())
             .header(USER_AGENT, "Consul Health Check")
             .header(CONTENT_TYPE, "application/json")
             .header(CONNECTION, "close")
             .body(body.map(Value::to_string).unwrap_or_default())?;
-        let stream = TokioIo::new(self.connect().await?);
+        let stream = TokioIo::new(endpoint.connect().await?);
         let (mut sender, connection) =
             http1::Builder::new().title_case_headers(true).handshake(stream).await.map_err(RequestError::Http)?;
         let exchange = async {
             let (head, mut body) = sender.send_request(request).await.map_err(RequestError::Http)?.into_parts();
-            while received.total() <= BODY_BYTES_MAX
-                && let Some(Ok(frame)) = body.frame().await
-            {
+            while let Some(Ok(frame)) = body.frame().await {
                 received.push(frame.data_ref().map_or(&[], |data| data));
             }
             Ok(head.status.as_u16())
@@ -236,22 +303,11 @@ impl Docker<'_> {
     fn host(&self) -> &str {
         self.host.unwrap_or(DEFAULT_HOST)
     }
-
-    async fn connect(&self) -> Result<Box<dyn Stream>, RequestError> {
-        match self.host().split_once("://") {
-            Some(("unix", path)) => match UnixStream::connect(path).await {
-                Ok(stream) => Ok(Box::new(stream)),
-                Err(cause) => Err(RequestError::Socket { path: path.to_owned(), cause }),
-            },
-            Some(("tcp", address)) => Ok(Box::new(connect::open(address.trim_end_matches('/')).await?)),
-            _ => Err(RequestError::InvalidHost(self.host().to_owned())),
-        }
-    }
 }
 
 fn socket_advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::PermissionDenied => "add the agent's user to the socket's group",
+        io::ErrorKind::PermissionDenied => "add the agent's user to the socket's group, in a container by --group-add",
         _ => "start Docker, or set DOCKER_HOST for the agent",
     }
 }
@@ -276,6 +332,7 @@ mod tests {
     use super::*;
 
     const LONG: Duration = Duration::from_secs(30);
+    const FLOOD_BYTES: usize = 20_000_000;
 
     /// Returns the status and body with which the mock Docker API answers `request`. The container's name selects the
     /// scenario, and is also the ID of its exec instance.
@@ -296,9 +353,12 @@ mod tests {
             }
             ("exec", "start", "lost") => ("404 Not Found", message("No such exec instance: lost")),
             ("exec", "start", "long") => ("200 OK", "0123456789".to_owned()),
+            ("exec", "start", "flood") => ("200 OK", "y".repeat(FLOOD_BYTES)),
             ("exec", "start", _) => ("200 OK", name.to_owned()),
             ("exec", "json", "forgotten") => ("404 Not Found", message("No such exec instance: forgotten")),
             ("exec", "json", "late") if inspections < 3 => ("200 OK", r#"{"Running":true,"ExitCode":null}"#.to_owned()),
+            ("exec", "json", "stuck") => ("200 OK", r#"{"Running":true,"ExitCode":null}"#.to_owned()),
+            ("exec", "json", "unclear") => ("500 Internal Server Error", "oh".to_owned()),
             ("exec", "json", _) => {
                 let code = ["zero", "late", "two"].iter().position(|known| *known == name).unwrap_or(0);
                 ("200 OK", json!({ "ID": name, "Running": false, "ExitCode": code }).to_string())
@@ -332,13 +392,23 @@ mod tests {
     }
 
     async fn check(container: &str, limit: Duration, status: CheckStatus, output: &str) {
+        check_after(&mut Unfinished::default(), container, limit, status, output).await;
+    }
+
+    async fn check_after(
+        earlier: &mut Unfinished,
+        container: &str,
+        limit: Duration,
+        status: CheckStatus,
+        output: &str,
+    ) {
         let dir = tempfile::tempdir().expect("a directory");
         let host = format!("unix://{}/docker.sock", dir.path().display());
         let listener = UnixListener::bind(dir.path().join("docker.sock")).expect("a socket");
         let docker = Docker { host: Some(&host), container };
         let args = ["/bin/x", "a b"].map(str::to_owned);
         let result = tokio::select! {
-            result = docker.run("c", &args, limit, 8) => result,
+            result = docker.run("c", &args, limit, 8, earlier) => result,
             never = serve(listener) => match never {},
         };
         assert_eq!((result.0, result.1.replace(&host, "HOST")), (status, output.to_owned()), "{container}");
@@ -350,8 +420,41 @@ mod tests {
         check("late", LONG, Warning, "late").await;
         check("two", LONG, Critical, "two").await;
         check("long", LONG, Passing, "Captured 8 of 10 bytes\n...\n23456789").await;
+        check("flood", LONG, Passing, &format!("Captured 8 of {FLOOD_BYTES} bytes\n...\nyyyyyyyy")).await;
         check("a/b c", LONG, Passing, "Captured 8 of 11 bytes\n...\n52Fb%2Bc").await;
         check("hangs", Duration::from_millis(300), Critical, "Timed out (300ms) running check\n\nhangs").await;
+    }
+
+    #[tokio::test]
+    async fn no_command_starts_until_the_earlier_one_has_ended() {
+        let after = async |exec: &str, status, output, is_kept: bool| {
+            let mut earlier = Unfinished(Some(exec.to_owned()));
+            check_after(&mut earlier, "zero", LONG, status, output).await;
+            assert_eq!(earlier.0.as_deref(), is_kept.then_some(exec));
+        };
+        let running = ExecError::StillRunning { container: "zero".to_owned() }.to_string();
+        after("stuck", Critical, &running, true).await;
+        after("unclear", Critical, "inspect exec failed for container zero with status 500: oh", true).await;
+        after("two", Passing, "zero", false).await;
+        after("forgotten", Passing, "zero", false).await;
+    }
+
+    #[test]
+    fn docker_host_is_a_socket_or_an_address() {
+        let tcp = |address: &str| Some(Endpoint::Tcp(address.to_owned()));
+        for (host, expected) in [
+            ("unix:///run/d.sock", Some(Endpoint::Socket("/run/d.sock"))),
+            ("/run/d.sock", Some(Endpoint::Socket("/run/d.sock"))),
+            ("tcp://proxy:2375", tcp("proxy:2375")),
+            ("tcp://proxy:2375/", tcp("proxy:2375")),
+            ("tcp://proxy:2375/v1.41", tcp("proxy:2375")),
+            ("http://[::1]:2375", tcp("[::1]:2375")),
+            ("http://[::1]", tcp("[::1]:80")),
+            ("http://proxy", tcp("proxy:80")),
+            ("ssh://proxy", None),
+        ] {
+            assert_eq!(Endpoint::parse(host), expected, "{host}");
+        }
     }
 
     #[tokio::test]
@@ -375,7 +478,7 @@ mod tests {
         let fails = async |host: &str, why: &str| {
             let docker = Docker { host: Some(host), container: "c" };
             let expected = format!("create exec failed for container c: {why}");
-            assert_eq!(docker.run("c", &[], LONG, 100).await, (Critical, expected));
+            assert_eq!(docker.run("c", &[], LONG, 100, &mut Unfinished::default()).await, (Critical, expected));
         };
         let next = "no such file or directory; start Docker, or set DOCKER_HOST for the agent";
         fails("unix:///no/such.sock", &format!("dial unix /no/such.sock: connect: {next}")).await;
