@@ -28,7 +28,7 @@ const CONDITION_SUBJECT: &str = "cluster";
 
 /// The cluster of the last run. A server has its ID in its Raft data.
 pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Membership> {
-    let read = |name| match std::fs::read_to_string(config.data_dir.as_ref()?.join(name)) {
+    let read = |name| match std::fs::read_to_string(config.cluster_dir()?.join(name)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             tracing::warn!(target: "agent", file = name, %error, "cannot read the last cluster, so any may be joined");
             None
@@ -53,7 +53,7 @@ pub(super) fn follow(
     wan: Option<&Gossip>,
     tasks: &Tasks,
 ) {
-    tasks.spawn_until_end("identity files", record(lan.identity(), config.data_dir.clone()));
+    tasks.spawn_until_end("identity files", record(lan.identity(), config.cluster_dir()));
     let is_server = config.server;
     let elects_itself = config.elects_itself();
     let waiting = move |identity: &Identity| advice_for_waiting(identity, is_server, elects_itself);
@@ -65,12 +65,12 @@ pub(super) fn follow(
     let pools: Vec<Gossip> = wan.into_iter().chain([lan]).cloned().collect();
     // A server without Raft state stops when it meets a Consul server, unless it is going to elect itself. Gossip must
     // know that before the first join.
-    if raft.has_log() || (config.looks_for_cluster() && config.data_dir.is_some()) {
+    if raft.has_log() || (config.looks_for_cluster() && config.cluster_dir().is_some()) {
         pools.iter().for_each(Gossip::set_has_state);
     }
     tasks.spawn_until_end("cluster ID", announce(raft.clone(), pools));
-    if let Some(data_dir) = &config.data_dir {
-        tasks.spawn_until_end("copied server", stop_if_copy(raft.clone(), data_dir.clone(), tasks.clone()));
+    if let Some(data_dir) = config.cluster_dir() {
+        tasks.spawn_until_end("copied server", stop_if_copy(raft.clone(), data_dir, tasks.clone()));
     }
 }
 

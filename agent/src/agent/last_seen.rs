@@ -26,7 +26,7 @@ pub(super) struct TooOld {
 }
 
 fn file(config: &Config) -> Option<PathBuf> {
-    if config.server { config.data_dir.as_ref().map(|path| path.join(FILE)) } else { None }
+    if config.server { config.cluster_dir().map(|path| path.join(FILE)) } else { None }
 }
 
 fn now_seconds() -> i64 {
@@ -86,7 +86,7 @@ mod tests {
             std::fs::write(dir.path().join(FILE), text).expect("written");
             let data_dir = Some(dir.path().into());
             let server_rejoin_age_max = Duration::from_secs(limit_hours * 3_600);
-            check(&Config { server: true, data_dir, server_rejoin_age_max, ..crate::agent::dev_config() }).is_ok()
+            check(&Config { dev: false, data_dir, server_rejoin_age_max, ..crate::agent::dev_config() }).is_ok()
         };
         assert_eq!([starts(9, 8), starts(7, 8), starts(-9, 8), starts(999, 0)], [false, true, true, true]);
     }

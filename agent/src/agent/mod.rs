@@ -115,8 +115,9 @@ fn open_and_run(
     let mut config = loaded.config.clone();
     let mut data = None;
     if let Some(path) = &config.data_dir {
-        data =
-            Some(DataDir::open(path, &config).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
+        // A `-dev` server uses the directory as a client does, and so leaves any Raft data in it alone.
+        let role = Config { server: config.server && !config.dev, ..config.clone() };
+        data = Some(DataDir::open(path, &role).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
     }
     let origin = data.as_mut().map(DataDir::take_origin).unwrap_or_default();
     bootstrap_snapshot::complete_config(&mut config, &origin);
@@ -138,13 +139,14 @@ fn open_and_run(
         log_data_dir_warnings(data, &config);
     }
     let audit = Audit::start(&config.audit).map_err(|error| format!("==> failed to start the audit log: {error}"))?;
+    let cluster_data = data.as_ref().filter(|_| !config.dev);
     let start = StartContext {
         audit,
         descriptors: descriptors::raise(),
-        raft_dir: data.as_ref().map(DataDir::raft),
+        raft_dir: cluster_data.map(DataDir::raft),
         snapshot: snapshot.as_ref().map(|snapshot| snapshot.fingerprint.clone()),
         snapshot_index: snapshot.as_ref().map(|snapshot| snapshot.index),
-        serf_dir: data.as_ref().map(DataDir::serf),
+        serf_dir: cluster_data.map(DataDir::serf),
         certificates,
         http_connections: ConnectionLimit::new(config.limits.http_max_conns_per_client),
         node_id,
@@ -197,6 +199,11 @@ fn log_data_dir_warnings(data: &DataDir, config: &Config) {
         let text = "the data directory is from another datacenter, with its services, tokens and gossip keys: \
                     unless this agent is meant to move, correct datacenter in its configuration";
         tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
+    }
+    if config.dev && data.raft().exists() {
+        let text = "-dev keeps its state in memory, and ignores the Raft data in the data directory: to use that \
+                    data, replace -dev by -server -bootstrap-expect 1";
+        tracing::warn!(target: "agent", "{text}");
     }
     for warning in data.warnings() {
         tracing::warn!(target: "agent", "{warning}");
@@ -305,7 +312,12 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     }
     identity::begin(&start.config, &running).await;
     start_retry_join(&start.config, &running);
-    sampler::start(start.config.data_dir.clone(), start.config.server, Arc::clone(&running.api), &running.workers);
+    sampler::start(
+        start.config.data_dir.clone(),
+        start.raft_dir.is_some() && start.config.server,
+        Arc::clone(&running.api),
+        &running.workers,
+    );
     start.systemd.start(&running.lan, running.raft.as_ref().map(Raft::state), &running.workers);
     Ok(running)
 }

@@ -58,7 +58,7 @@ pub(super) async fn restart(
     running.stop_for_restart().await;
     let registrations = local.unpersisted();
     drop(local);
-    if let Some(data_dir) = &start.config.data_dir {
+    if let Some(data_dir) = &start.config.cluster_dir() {
         agent_datadir::set_raft_data_aside(data_dir)?;
     }
     start.config.join_lan.retry.push(JoinTarget::Address(peer.to_string()));
