@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
@@ -58,7 +58,8 @@ const SAVE: Command = Command {
     synopsis: "Saves the state of the servers to a file",
     arguments: "[options] FILE",
     description: "  Saves the state as the leader has it, and verifies the file. With -stale, any\n  \
-            server may answer, even without a leader.\n\n      \
+            server may answer, even without a leader. Only the file's owner may read it.\n  \
+            Run as root, the command gives the file to the owner of its directory.\n\n      \
             $ {program} snapshot save backup.snap",
     flags: &[Flag::new(
         "append-filename",
@@ -157,6 +158,7 @@ async fn save(call: &Call) -> Result<Output, Output> {
     let response = response.map_err(failure("Error saving snapshot"))?;
     let unverified = Unverified::create(path)?;
     let (metadata, _) = unverified.receive(response).await?;
+    unverified.give_to_directory_owner();
     unverified.rename(path)?;
     Ok(Output::success(format!("Saved and verified snapshot to index {}\n", metadata.index)))
 }
@@ -213,6 +215,16 @@ impl Unverified {
         }
         file.sync_all().map_err(error)?;
         verify(open(&self.path)?)
+    }
+
+    /// Lets the next step read what root has saved, as by `docker exec` into the data directory or a mounted folder.
+    fn give_to_directory_owner(&self) {
+        if !nix::unistd::geteuid().is_root() {
+            return;
+        }
+        let Ok(directory) = std::fs::metadata(self.path.with_file_name(".")) else { return };
+        // The snapshot is saved also if root may not change owners here.
+        let _ = fchown(&self.file, Some(directory.uid()), None);
     }
 
     fn rename(self, path: &Path) -> Result<(), Output> {

@@ -49,8 +49,10 @@ pub enum Error {
     #[error("{path} does not hold {what}: restore it from a backup, or give another -data-dir")]
     Unreadable { path: PathBuf, what: &'static str },
     #[error(
-        "data directory {path} holds the Raft data of a HashiCorp Consul server, which cannot be read here: \
-         take it over with -bootstrap-snapshot and a current snapshot, or give another -data-dir"
+        "data directory {path} holds the Raft data of a HashiCorp Consul server, which cannot be read here, and is \
+         unchanged. Leave the other servers running, and start Consul here again: all servers move together, with \
+         -bootstrap-snapshot and a current snapshot. migrate.md has the steps, for Docker in its section \
+         \"Containers\". To start without that data, give another -data-dir"
     )]
     HashiCorp { path: PathBuf },
     #[error(
