@@ -72,34 +72,23 @@ jobs:
             target/release/console
           if-no-files-found: error
           retention-days: 3
-      - run: apt-get -qq update && QUORATE_PROFILE=release assets/package/build container target/packages
-      - uses: actions/upload-artifact@v6
-        with:
-          name: image
-          path: target/packages/container
-          if-no-files-found: error
-          retention-days: 3
 
   docker:
-    needs: release
+    strategy:
+      fail-fast: false
+      matrix:
+        base: ["alpine:3.23", "debian:13-slim"]
     runs-on: ubuntu-latest
-    timeout-minutes: 15
+    timeout-minutes: 75
     defaults:
       run:
         shell: bash
     steps:
       - uses: actions/checkout@v7
-      - uses: actions/download-artifact@v7
-        with:
-          name: image
-          path: target/image
-      - run: docker build -t quorate -f target/image/Containerfile target/image
-      - name: Run one server in memory
-        run: |
-          docker run --detach --name single quorate
-          timeout 60 sh -c 'until docker exec single consul kv put greeting hello; do sleep 1; done'
-          docker exec single consul members
-          docker stop single
+      - run: docker build -t quorate -f assets/package/Containerfile --build-arg BASE=${{ matrix.base }} .
+      - run: docker image ls quorate
+      - run: docker pull consul:1.8
+      - run: sudo env PYTHONPATH=assets QUORATE_CONSUL_IMAGE=consul:1.8 python3 -B -m package.image
       - name: Run compose.yaml, and replace its containers
         env:
           COMPOSE_FILE: assets/deploy/compose.yaml
@@ -111,7 +100,7 @@ jobs:
           docker compose up --wait --wait-timeout 120
           test "$(curl -fsS 'http://127.0.0.1:8500/v1/kv/greeting?raw')" = hello
       - if: failure()
-        run: docker logs single; docker compose -f assets/deploy/compose.yaml logs
+        run: docker compose -f assets/deploy/compose.yaml logs
 
   clusters:
     name: ${{ matrix.steps }}

@@ -1,13 +1,12 @@
-"""Runs the servers of compose.yaml and of HashiCorp's chart without a container engine.
+"""Runs the servers of HashiCorp's chart without Kubernetes.
 
 Each is a chroot into the image on a host of the lab, with the rendered command, environment, files and probe.
-Needs root, PyYAML, docker-compose and helm.
+Needs root, PyYAML, docker and helm.
 """
 
 import argparse
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -41,7 +40,6 @@ printf '\0\0\0\0\0' | curl -sS --http2 --cacert "$CONSUL_CACERT" -H "x-consul-to
 @dataclass
 class Container:
     name: str
-    dns_name: str
     user: str
     command: list[str]
     probe: list[str]
@@ -55,14 +53,12 @@ def output(*argv: str | Path) -> str:
     return subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True, timeout=120).stdout
 
 
-def from_compose(image: Path) -> list[Container]:
-    entrypoint = json.loads(re.findall("^ENTRYPOINT (.*)", (image / "Containerfile").read_text(), re.M)[0])
-    rendered = json.loads(output("docker-compose", "-f", HERE / "compose.yaml", "config", "--format", "json"))
-    containers = []
-    for name, service in rendered["services"].items():
-        probe = ["sh", "-c", service["healthcheck"]["test"][1]]
-        containers.append(Container(service["hostname"], name, "0:0", entrypoint + service["command"], probe, {}, {}))
-    return containers
+def export(image: str, archive: Path) -> None:
+    container = output("docker", "create", image).strip()
+    try:
+        output("docker", "export", f"--output={archive}", container)
+    finally:
+        output("docker", "rm", "--volumes", container)
 
 
 def from_chart(chart: str, directory: Path) -> list[Container]:
@@ -87,15 +83,15 @@ def from_chart(chart: str, directory: Path) -> list[Container]:
     user = "{runAsUser}:{runAsGroup}".format(**pod["securityContext"])
     probe = spec["readinessProbe"]["exec"]["command"]
     names = [f"consul-server-{number}" for number in range(servers["replicas"])]
-    return [Container(name, SERVICE, user, spec["command"], probe, env, files) for name in names]
+    return [Container(name, user, spec["command"], probe, env, files) for name in names]
 
 
 class Deployment(Launcher):
-    def __init__(self, directory: Path, image: Path, containers: list[Container]) -> None:
+    def __init__(self, directory: Path, archive: Path, containers: list[Container]) -> None:
         super().__init__(directory, {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"})
         self.containers = containers
         for container in containers:
-            self.unpack(image, container)
+            self.unpack(archive, container)
         self.lab = Lab(f"deploy-{os.getpid()}")
         self.lab.up(9)
         self.free_hosts = self.lab.hosts()
@@ -104,12 +100,12 @@ class Deployment(Launcher):
         self.lab.down()
         super().__exit__()
 
-    def unpack(self, image: Path, container: Container) -> None:
+    def unpack(self, archive: Path, container: Container) -> None:
         root = self.directory / container.name
         for folder in "proc", "consul/extra-config":
             (root / folder).mkdir(parents=True)
         shutil.chown(root / "consul/extra-config", int(container.user.split(":")[0]))
-        output("tar", "-C", root, "--numeric-owner", "-xf", image / "root.tar.gz")
+        output("tar", "-C", root, "--numeric-owner", "-xf", archive)
         for path, text in (container.files | {"/dev/null": "", "/dev/urandom": ""}).items():
             file = root / path.lstrip("/")
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -139,7 +135,7 @@ class Deployment(Launcher):
         """Starts the containers, each at an address that none has had before."""
         for container in containers:
             container.host = self.free_hosts.pop()
-        hosts = "".join(f"{address(it.host)} {it.dns_name}\n" for it in self.containers if it.host)
+        hosts = "".join(f"{address(it.host)} {SERVICE}\n" for it in self.containers if it.host)
         for container in self.containers:
             (self.directory / container.name / "etc/hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
             # `multi on` makes a name in /etc/hosts resolve to all its addresses, as it would in DNS.
@@ -150,7 +146,7 @@ class Deployment(Launcher):
     def form(self) -> None:
         first, *others = self.containers
         self.start([first])
-        self.wait(first, "nc", "127.0.0.1", "8600", "-e", "true")
+        self.wait(first, "nc", "-z", "127.0.0.1", "8600")
         if self.run(first, *first.probe) is not None:
             raise SystemExit("the probe passes without a leader")
         self.start(others)
@@ -185,17 +181,19 @@ class Deployment(Launcher):
 
 def main() -> None:
     parser = argparse.ArgumentParser("python3 -m deploy.containers", description=__doc__)
-    parser.add_argument("image", type=Path, help="the directory `container` of assets/package/build")
-    parser.add_argument("--chart", help="the chart, as helm takes it (default: run compose.yaml)")
+    parser.add_argument("image", help="the name of the image")
+    parser.add_argument("chart", help="the chart, as helm takes it")
     args = parser.parse_args()
-    programs.require("helm" if args.chart else "docker-compose", "ip", "openssl")
+    programs.require("helm", "docker", "ip", "openssl")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="deploy-") as temporary:
-        containers = from_chart(args.chart, Path(temporary)) if args.chart else from_compose(args.image)
-        with Deployment(Path(temporary), args.image, containers) as deployment:
+        archive = Path(temporary, "root.tar")
+        export(args.image, archive)
+        containers = from_chart(args.chart, Path(temporary))
+        with Deployment(Path(temporary), archive, containers) as deployment:
             try:
                 deployment.form()
-                token = deployment.bootstrap() if args.chart else ""
+                token = deployment.bootstrap()
                 deployment.replace(containers[:1], token)
                 deployment.replace(containers, token)
             except TimeoutError:

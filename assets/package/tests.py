@@ -1,76 +1,113 @@
-"""Runs the container's entrypoint, with a `consul` that prints how it was started. Needs root."""
+"""Tests the parts of the packages that need no build: the container's entrypoint and the copy of the manual.
 
+The entrypoint runs with a `consul` that prints how it was started. Needs root and BusyBox.
+"""
+
+import os
+import re
 import shutil
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
+HERE = Path(__file__).resolve().parent
 CONSUL = """#!/bin/sh
 [ "$2" != --help ] || exec test "$1" = members
 echo "$(id -u):$(id -G) $(sed -n 's/^CapAmb:.0*\\(.\\)/\\1/p' /proc/$$/status) $*"
 """
-# A command prefix that gives the entrypoint a loopback of its own, and the users of the image.
-CONTAINER = [
-    "unshare",
-    "--mount",
-    "--net",
-    "sh",
-    "-ec",
-    'ip link set lo up; mount -B passwd /etc/passwd; exec "$@"',
-    "-",
-]
+# Gives the entrypoint a loopback and a /dev/shm of its own, and the users of the image.
+PREPARE = """
+ip link set lo up
+mount -B passwd /etc/passwd
+mount -B group /etc/group
+mount -B shm /dev/shm
+PATH=$PWD/bin:$PATH exec /usr/bin/setpriv --clear-groups "$@"
+"""
 AGENT = "agent -data-dir=my data -config-dir=my config"
+OWN, VARIABLE = '{"datacenter": "fra"}', '{"a": "\\n"}'
 
 
 class Entrypoint(unittest.TestCase):
+    """Runs it with the shell and the tools of Debian."""
+
     def setUp(self) -> None:
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.root / "my config").mkdir()
+        for name in "my config", "bin", "shm":
+            (self.root / name).mkdir()
+        self.local = self.root / "my config/local.json"
         (self.root / "passwd").write_text("root:x:0:0::/:\nconsul:x:100:1000::/:\n")
-        (self.root / "consul").write_text(CONSUL)
-        shutil.copy(Path(__file__).with_name("docker-entrypoint.sh"), self.root / "entrypoint")
-        for name in ("", "consul", "entrypoint"):
+        (self.root / "group").write_text("root:x:0:root\ndisk:x:6:root\nconsul:x:1000:\n")
+        (self.root / "bin/consul").write_text(CONSUL)
+        shutil.copy(HERE / "docker-entrypoint.sh", self.root / "entrypoint")
+        for name in "", "bin/consul", "entrypoint":
             (self.root / name).chmod(0o755)
 
-    def start(self, command: str = "entrypoint agent", **variables: str) -> str:
-        """Runs the entrypoint, and returns the user, groups, capabilities and arguments of `consul`, or the error."""
+    def start(self, arguments: str = "agent", user: str = "", **variables: str) -> str:
+        """Returns the user, groups, capabilities and arguments of `consul`, or the error. `user` is for setpriv."""
         variables = {"DATA_DIR": "my data", "CONFIG_DIR": "my config"} | variables
-        env = {f"CONSUL_{name}": value for name, value in variables.items()}
-        env["PATH"] = f"{self.root}:/usr/bin:/usr/sbin"
-        argv = [*CONTAINER, *command.split()]
-        done = subprocess.run(argv, cwd=self.root, env=env, capture_output=True, text=True, timeout=30, check=False)
+        env = {f"CONSUL_{name}": value for name, value in variables.items()} | {"PATH": "/usr/bin:/usr/sbin"}
+        container = ["unshare", "--mount", "--net", "sh", "-ec", PREPARE, "-", "/usr/bin/setpriv", *user.split()]
+        argv = [*container, "sh", "entrypoint", *arguments.split()]
+        done = subprocess.run(argv, cwd=self.root, env=env, capture_output=True, text=True, timeout=60, check=False)
         return f"failed: {done.stderr}" if done.returncode else done.stdout.strip()
 
-    def owners(self) -> list[tuple[int, int]]:
-        return [(it.stat().st_uid, it.stat().st_gid) for it in self.root.glob("my *")]
+    def owner(self, name: str) -> tuple[int, int]:
+        found = (self.root / name).lstat()
+        return found.st_uid, found.st_gid
 
-    def test_the_agent_gets_and_owns_its_directories(self) -> None:
-        self.assertEqual(self.start("entrypoint agent -server"), f"100:1000 0 {AGENT} -server")
-        self.assertEqual(self.owners(), [(100, 1000)] * 2)
+    def added_file(self, started: str) -> str:
+        """Returns the text of the file that the entrypoint has added to the arguments."""
+        return (self.root / started.partition(" -config-file /dev/")[2]).read_text().strip()
+
+    def test_the_agent_owns_its_data_but_not_its_configuration(self) -> None:
+        (self.root / "my data").mkdir()
+        (self.root / "my data/a.snap").touch()
+        (self.root / "my data/link").symlink_to("../passwd")
+        self.assertEqual(self.start("agent -server"), f"100:1000 0 {AGENT} -server")
+        self.assertEqual([self.owner(it) for it in ("my data", "my data/a.snap")], [(100, 1000)] * 2)
+        self.assertEqual([self.owner(it) for it in ("my config", "passwd")], [(0, 0)] * 2)
+
+    def test_a_closed_configuration_directory_changes_its_owner_only_for_a_command_that_reads_it(self) -> None:
+        (self.root / "my config").chmod(0o700)
+        (self.root / "my config/.env").touch()
+        self.start("members")
+        self.assertEqual(self.owner("my config"), (0, 0))
+        self.start()
+        self.assertEqual([self.owner("my config"), self.owner("my config/.env")], [(100, 1000), (0, 0)])
+
+    def test_a_configuration_inside_the_data_directory_keeps_its_owner(self) -> None:
+        (self.root / "my data/config").mkdir(parents=True)
+        self.start(CONFIG_DIR="my data/config")
+        self.assertEqual([self.owner("my data"), self.owner("my data/config")], [(100, 1000), (0, 0)])
 
     def test_the_directories_have_defaults(self) -> None:
         started = self.start(DATA_DIR="", CONFIG_DIR="", DISABLE_PERM_MGMT="1")
         self.assertEqual(started, "0:0 0 agent -data-dir=/consul/data -config-dir=/consul/config")
 
-    def test_a_missing_configuration_is_an_error(self) -> None:
-        self.assertRegex(self.start(CONFIG_DIR="typo"), "^failed: .*typo")
+    def test_a_missing_configuration_directory_is_left_for_the_agent_to_refuse(self) -> None:
+        self.assertIn("-config-dir=typo", self.start(CONFIG_DIR="typo", LOCAL_CONFIG=VARIABLE))
+        self.assertFalse((self.root / "typo").exists())
 
     def test_the_user_need_not_have_a_name(self) -> None:
         self.assertEqual(self.start(UID="4711", GID="4712"), f"4711:4712 0 {AGENT}")
-        self.assertEqual(self.owners(), [(4711, 4712)] * 2)
+        self.assertEqual(self.owner("my data"), (4711, 4712))
+
+    def test_the_agent_keeps_added_groups_but_not_those_of_root(self) -> None:
+        self.assertEqual(self.start(user="--groups 0,6,4242"), f"100:1000 4242 0 {AGENT}")
 
     def test_an_empty_switch_keeps_user_and_owners(self) -> None:
+        (self.root / "my data").mkdir()
         self.assertEqual(self.start(DISABLE_PERM_MGMT=""), f"0:0 0 {AGENT}")
-        self.assertEqual(self.owners(), [(0, 0)])
+        self.assertEqual(self.owner("my data"), (0, 0))
 
     def test_privileged_ports_take_one_capability(self) -> None:
         self.assertEqual(self.start(ALLOW_PRIVILEGED_PORTS=""), f"100:1000 400 {AGENT}")
 
     def test_only_root_changes_the_user(self) -> None:
-        command = "setpriv --reuid 7 --regid 8 --clear-groups entrypoint agent"
-        self.assertEqual(self.start(command), f"7:8 0 {AGENT}")
-        self.assertRegex(self.start(command, UID="9"), "^failed: CONSUL_UID")
+        user = "--reuid 7 --regid 8 --clear-groups"
+        self.assertEqual(self.start(user=user), f"7:8 0 {AGENT}")
+        self.assertRegex(self.start(user=user, UID="9"), "^failed: CONSUL_UID")
 
     def test_flags_win_over_interfaces(self) -> None:
         for name in ("BIND", "CLIENT"):
@@ -79,9 +116,53 @@ class Entrypoint(unittest.TestCase):
             self.assertEqual(self.start(**{interface: "eth9", name: "-a  *"}), f"100:1000 0 {AGENT} -a *")
             self.assertRegex(self.start(**{interface: "eth9"}), f"^failed: CONSUL_{interface}: interface eth9")
 
-    def test_the_local_configuration_is_written_for_any_program(self) -> None:
-        self.assertEqual(self.start("entrypoint id -u", LOCAL_CONFIG='{"a": "\\n"}'), "0")
-        self.assertEqual((self.root / "my config/local.json").read_text(), '{"a": "\\n"}\n')
+    def test_every_command_for_an_agent_reads_the_configuration(self) -> None:
+        for arguments, expected in [
+            ("-dev", "-dev -config-dir my config"),
+            ("consul", "-config-dir my config"),
+            ("consul agent -dev", "agent -dev -config-dir my config"),
+            ("-config-dir other", "-config-dir other -config-file my config/local.json"),
+            ("consul agent --config-file=a", "agent --config-file=a -config-file my config/local.json"),
+            ("--version", "--version"),
+            ("members -wan", "members -wan"),
+        ]:
+            self.assertEqual(self.start(arguments, LOCAL_CONFIG=VARIABLE), f"100:1000 0 {expected}")
 
-    def test_a_verb_goes_to_the_agent(self) -> None:
-        self.assertEqual(self.start("entrypoint members -wan"), "100:1000 0 members -wan")
+    def test_the_local_configuration_is_written_for_any_program_and_follows_the_variable(self) -> None:
+        for text in "{}", VARIABLE:
+            self.assertEqual(self.start("id -u", LOCAL_CONFIG=text), "0")
+            self.assertEqual(self.local.read_text().strip(), text)
+
+    def test_a_local_json_of_the_user_is_kept(self) -> None:
+        self.local.write_text(OWN)
+        self.assertEqual(self.start(LOCAL_CONFIG=OWN), f"100:1000 0 {AGENT}")
+        self.assertEqual(self.added_file(self.start(LOCAL_CONFIG=VARIABLE)), VARIABLE)
+        self.assertRegex(self.start("id", LOCAL_CONFIG=VARIABLE), "^failed: CONSUL_LOCAL_CONFIG: .* id would run")
+        self.assertEqual(self.local.read_text(), OWN)
+
+    def test_the_variable_needs_no_writable_configuration_directory(self) -> None:
+        (self.root / "shm").chmod(0o1777)
+        started = self.start(user="--reuid 7 --regid 8 --clear-groups", LOCAL_CONFIG=VARIABLE)
+        self.assertEqual(self.added_file(started), VARIABLE)
+
+
+class EntrypointWithBusyBox(Entrypoint):
+    """Runs it with the shell and the tools of Alpine."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        busybox = shutil.which("busybox") or self.fail("needs busybox")
+        for tool in subprocess.check_output([busybox, "--list"], text=True).split():
+            (self.root / "bin" / tool).symlink_to(busybox)
+
+
+class Manual(unittest.TestCase):
+    def test_each_link_and_picture_leads_to_a_file_of_the_package(self) -> None:
+        out = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        subprocess.run([HERE / "manual", out], check=True, timeout=60)
+        files = {out, *out.rglob("*")}
+        self.assertIn("](install.md)", (out / "README.md").read_text())
+        for page in out.rglob("*.md"):
+            prose = re.sub(r"```.*?```|`[^`\n]*`", "", page.read_text(), flags=re.DOTALL)
+            for link in re.findall(r'(?:\]\(|src="|srcset="|href=")([^)"#:]+)[)"#]', prose):
+                self.assertTrue(Path(os.path.normpath(page.parent / link)) in files, f"{page.name}: {link}")
