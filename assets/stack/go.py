@@ -2,7 +2,10 @@
 
 import contextlib
 import json
+import signal
 import socket
+import time
+from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
@@ -12,7 +15,8 @@ from stack.steps import CLIENT, CLUSTER, command, expect, expect_in, http, start
 
 PORTS = [8081, 8082]
 LOCK_KEY, REPORT_KEY = "state/web/lock", "state/web/report"
-BURSTS, CALLS_IN_BURST = 10, 200
+BURSTS, CALLS_IN_BURST = 20, 100
+PAUSE_SECONDS = 0.5
 # The session of a lock that was given up may last twice its TTL. The lock delay and a retry follow.
 LOCK_SECONDS = 120
 # The library's watch pauses for 5, 20 and 45 s after its first three errors in a row.
@@ -56,18 +60,33 @@ def connections() -> set[str]:
     return {line.split()[2] for line in lines}
 
 
+@contextlib.contextmanager
+def waiting_calls(port: int, index: int) -> Iterator[None]:
+    """Sends requests that wait for a change of the greeting. The application cancels its own when these end."""
+    with contextlib.ExitStack() as callers:
+        for _ in range(CALLS_IN_BURST):
+            caller = callers.enter_context(socket.create_connection(("127.0.0.1", port)))
+            caller.sendall(f"GET /greeting?after={index} HTTP/1.1\r\nHost: web\r\n\r\n".encode())
+        yield
+
+
 def cancel_calls(name: str) -> None:
-    """Abandons requests that wait for a change of the greeting, so that the application cancels its own."""
     port = int(name.removeprefix("web-"))
     index = api("GET", f"kv/{production.GREETING_KEY}")[0]["ModifyIndex"]
-    for burst in range(1, BURSTS + 1):
-        with contextlib.ExitStack() as callers:
-            for _ in range(CALLS_IN_BURST):
-                caller = callers.enter_context(socket.create_connection(("127.0.0.1", port)))
-                caller.sendall(f"GET /greeting?after={index} HTTP/1.1\r\nHost: web\r\n\r\n".encode())
+    for _ in range(BURSTS - 1):
+        with waiting_calls(port, index):
             # This request follows the others to the agent.
             get(port, "greeting")
-        wait(lambda: CLUSTER.log(name).count("context canceled"), burst * CALLS_IN_BURST)
+    # A busy agent reads many requests together with their cancellations. The pause is too short for gossip to fail it.
+    CLUSTER.processes["client"].send_signal(signal.SIGSTOP)
+    try:
+        with waiting_calls(port, index):
+            time.sleep(PAUSE_SECONDS / 2)
+        time.sleep(PAUSE_SECONDS / 2)
+    finally:
+        CLUSTER.processes["client"].send_signal(signal.SIGCONT)
+    wait(lambda: CLUSTER.log(name).count("context canceled"), BURSTS * CALLS_IN_BURST)
+    expect(get(port, "greeting"), "hello")
 
 
 def run() -> None:
