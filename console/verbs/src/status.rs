@@ -10,7 +10,7 @@ use console_ui::model::{Model, discovery};
 use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::{Value, json};
 use shared_cluster::member::status_word;
-use shared_cluster::quorum::{Quorum, Verdict};
+use shared_cluster::quorum::{Quorum, Verdict, lone_voter};
 use shared_cluster::server::ServerRole;
 use shared_cluster::wording::{self, verdict_line};
 use shared_text::format;
@@ -66,6 +66,9 @@ pub(crate) fn notes(model: &Model) -> String {
     let advice = if model.cluster.raft.has_leader() { "" } else { "; ask another server" };
     let notes = [
         verdict_line::cut_off(&model.cluster.servers),
+        lone_voter(&model.cluster.servers).map(|(voter, count)| {
+            format!("{} is the only voter, but its bootstrap_expect is {count}: add servers", voter.name())
+        }),
         is_outside
             .then(|| format!("{here} is not in the Raft configuration: it was removed or is not added yet{advice}")),
         is_unseen.then(|| format!("{view}; the other servers are out of reach and may have a leader")),

@@ -148,7 +148,7 @@ impl Verdict {
             _ if !has_peers => Self::Waiting,
             _ if !raft.has_leader() => Self::Unconfirmed(quorum),
             _ if votes_hidden || !quorum.is_met() => Self::Unclear(quorum),
-            _ if quorum.is_at_risk() => Self::NoSpare(quorum),
+            _ if quorum.is_at_risk() || lone_voter(servers).is_some() => Self::NoSpare(quorum),
             _ => Self::Ok(quorum),
         }
     }
@@ -161,6 +161,13 @@ impl Verdict {
             Self::Waiting | Self::Unclear(_) | Self::Unseen { .. } | Self::NotInRaft => None,
         }
     }
+}
+
+/// Returns the only voter and its `bootstrap_expect`, if that asks for several servers, as after a recovery.
+pub fn lone_voter(servers: &[ServerRow]) -> Option<(&ServerRow, usize)> {
+    let mut voters = servers.iter().filter(|server| server.vote == Some(true));
+    let (Some(voter), None) = (voters.next(), voters.next()) else { return None };
+    voter.expects.filter(|count| *count > 1).map(|count| (voter, count))
 }
 
 /// When the voter failed whose vote was needed for a majority.
@@ -237,6 +244,17 @@ mod tests {
         check("Lfffb", Verdict::Ok, (5, 3, 1));
         check("Lbb", Verdict::NoSpare, (3, 2, 0));
         check("Dxx", |quorum| Verdict::NoQuorum { quorum, since: None }, (1, 2, 0));
+    }
+
+    #[test]
+    fn a_single_voter_is_ok_unless_it_expects_several() {
+        let leader = || Leader::Known(LeaderInfo { confirmed: Some(true), ..LeaderInfo::default() });
+        for (spec, expects, is_ok) in [("L", 1, true), ("L", 3, false), ("Ll", 3, false), ("Lff", 5, true)] {
+            let mut servers = servers(spec);
+            servers[0].expects = Some(expects);
+            let expected = if is_ok { Verdict::Ok } else { Verdict::NoSpare };
+            assert_eq!(of(&servers, leader()), expected(Quorum::of(&servers)), "{spec} {expects}");
+        }
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub struct ServerRow {
     pub down_since: Option<WallTime>,
     /// The server's gossip status. `None` if it is unknown, or if better evidence contradicts it.
     pub status: Option<MemberStatus>,
-    /// The `bootstrap_expect` of a server outside the configuration.
+    /// The server's `bootstrap_expect`.
     pub expects: Option<usize>,
     pub progress: ServerProgress,
     /// The number of log entries that the server is behind the leader.
@@ -103,6 +103,10 @@ pub struct LanMember<'a> {
 impl LanMember<'_> {
     fn id(&self) -> Option<&str> {
         self.state.tags.get("id").map(String::as_str)
+    }
+
+    fn expects(&self) -> Option<usize> {
+        self.state.tags.get("expect")?.parse().ok()
     }
 
     /// The server as its tags describe it.
@@ -212,7 +216,7 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
         up,
         down_since,
         status: status.filter(|status| is_up(*status) || up != Some(true) || *status == MemberStatus::Left),
-        expects: None,
+        expects: member.and_then(LanMember::expects),
         behind: raft.behind(&peer.id).filter(|_| raft.has_leader()),
         progress,
     }
@@ -367,7 +371,7 @@ fn outsider(raft: &ObservedRaft, member: &LanMember<'_>) -> ServerRow {
         vote: raft.peers_known.then_some(false),
         up: Some(!matches!(role, ServerRole::CutOff | ServerRole::Down)),
         status: Some(status),
-        expects: member.state.tags.get("expect").and_then(|count| count.parse().ok()),
+        expects: member.expects(),
         ..ServerRow::default()
     }
 }

@@ -123,7 +123,8 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
         }
         Verdict::NoSpare(quorum) | Verdict::Ok(quorum) => {
             let cut_off = cut_off(facts.servers);
-            let is_worse = quorum.is_at_risk() || facts.lost_voters.is_some() || cut_off.is_some();
+            let has_no_spare = matches!(facts.verdict, Verdict::NoSpare(_));
+            let is_worse = has_no_spare || facts.lost_voters.is_some() || cut_off.is_some();
             let mark = if is_worse { Mark::Warning } else { Mark::Good };
             if let Some(cut_off) = cut_off {
                 return line(mark, t!("QUORUM OK"), partition(facts, form, quorum, cut_off));
