@@ -66,7 +66,7 @@ pub fn run(program: &str, arguments: Vec<OsString>, signals: Subscribe) -> u8 {
         Choice::Output(output) => output,
         Choice::Command(command, arguments) => match tokio::runtime::Builder::new_current_thread().enable_all().build()
         {
-            Ok(runtime) => runtime.block_on(command.run(program, arguments, crate::unpack::run)),
+            Ok(runtime) => runtime.block_on(command.run(program, arguments, crate::raft_data::run)),
             Err(error) => Output::failure(format!("start the runtime: {error}")),
         },
     };

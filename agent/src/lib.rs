@@ -6,4 +6,4 @@
 pub mod agent;
 pub mod cli;
 mod panic_hook;
-mod unpack;
+mod raft_data;

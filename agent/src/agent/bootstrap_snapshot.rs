@@ -1,19 +1,37 @@
 //! The steps of a start that only a server with `bootstrap_snapshot` takes.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_config::Config;
 use agent_datadir::Origin;
 use agent_gossip::{ForeignServerError, Gossip};
 use agent_raft::Raft;
+use agent_runtime::atomic_file;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
 use super::build::Running;
+use super::start_context::StartContext;
+
+/// The file in the data directory that stands for `bootstrap_snapshot` if that is not set.
+const DEFAULT_FILE: &str = "bootstrap.snap";
 
 /// The time limit for rejoining the predecessor's members, so that one whose host is down does not delay the election
 /// for long.
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(1);
+
+pub(super) fn find_in_data_dir(config: &mut Config) {
+    if config.server && config.bootstrap_snapshot.is_none() {
+        config.bootstrap_snapshot = config.cluster_dir().map(|dir| dir.join(DEFAULT_FILE)).filter(|file| file.exists());
+    }
+}
+
+/// Returns the file that [`find_in_data_dir`] has found. A configured file is the operator's, and is never deleted.
+pub(super) fn found_file(start: &StartContext) -> Option<PathBuf> {
+    let is_configured = start.settings.value("bootstrap_snapshot").is_some_and(|value| value != "");
+    start.config.bootstrap_snapshot.clone().filter(|_| !is_configured)
+}
 
 /// Sets `bootstrap_expect` to the number of servers in the snapshot, unless the configuration has a number.
 pub(super) fn complete_config(config: &mut Config, origin: &Origin) {
@@ -51,15 +69,22 @@ pub(super) fn log(config: &Config, origin: &Origin) {
     }
 }
 
-/// Warns if a leader gives this server a state that does not stem from the snapshot with this restore index.
-pub(super) async fn warn_if_unused(raft: Raft, restore_index: u64) {
-    let has_leaders_state = raft.state().wait_for(|_| !raft.has_only_seed()).await.is_ok();
-    if has_leaders_state && raft.store().restore_index() != restore_index {
+/// Waits for a leader's state. Warns if that does not stem from the snapshot with this restore index, and otherwise
+/// deletes `found_file`, so that a later loss of the Raft data does not bring the old state back.
+pub(super) async fn finish(raft: Raft, restore_index: u64, found_file: Option<PathBuf>) {
+    if raft.state().wait_for(|_| !raft.has_only_seed()).await.is_err() {
+        return;
+    }
+    if raft.store().restore_index() != restore_index {
         tracing::warn!(
             target: "agent.server",
             "bootstrap_snapshot was not used: this server has joined a running cluster with another state; if the \
              file is meant to replace that state, run the command snapshot restore with it"
         );
+    } else if let Some(file) = found_file
+        && let Ok(Err(error)) = tokio::task::spawn_blocking(move || atomic_file::remove(&file)).await
+    {
+        tracing::warn!(target: "agent.server", %error, "cannot delete {DEFAULT_FILE} in the data directory: delete it");
     }
 }
 

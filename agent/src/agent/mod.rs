@@ -82,8 +82,9 @@ impl From<String> for Refusal {
 
 /// Runs an agent until it ends and returns its exit code.
 pub fn run(arguments: &[String], signals: Subscribe) -> Result<u8, Refusal> {
-    let loaded = agent_config::load(arguments, &agent_config::host())
+    let mut loaded = agent_config::load(arguments, &agent_config::host())
         .map_err(|errors| Refusal { code: systemd::refusal_code(errors.is_temporary()), text: errors.to_string() })?;
+    bootstrap_snapshot::find_in_data_dir(&mut loaded.config);
     let config = loaded.config.clone();
     let failed = |text: String| {
         let remedies = remedies(&config).into_iter().map(|denied| format!("\n==> {denied}"));
@@ -298,7 +299,8 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     let restore_index = seed.as_ref().map(|seed| seed.store.restore_index());
     let mut running = build(start, seed, tasks).await?;
     if let Some((raft, index)) = running.raft.clone().zip(restore_index) {
-        running.workers.spawn_until_end("bootstrap snapshot", bootstrap_snapshot::warn_if_unused(raft, index));
+        let finish = bootstrap_snapshot::finish(raft, index, bootstrap_snapshot::found_file(start));
+        running.workers.spawn_until_end("bootstrap snapshot", finish);
     }
     if start.snapshot.is_some() {
         bootstrap_snapshot::rejoin(&running).await?;

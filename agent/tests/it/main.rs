@@ -36,6 +36,7 @@ mod federation;
 mod full_disk;
 mod grpc;
 mod host;
+mod host_commands;
 mod hostile;
 mod identity;
 mod keyring;

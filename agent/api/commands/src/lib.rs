@@ -11,6 +11,7 @@ mod catalog;
 mod child;
 mod connect;
 mod connection;
+mod data;
 mod event;
 mod exec;
 mod format;
@@ -97,9 +98,16 @@ pub enum Target {
 
 pub type Run<'a> = Pin<Box<dyn Future<Output = Output> + 'a>>;
 
-/// Does the work of `snapshot unpack`, or undoes it if there is no archive. The caller provides it, so that the
-/// commands are not rebuilt with Raft and the backend.
-pub type Unpack = fn(data_dir: &Path, archive: Option<&Path>) -> Output;
+/// The work of a command on the Raft data of a stopped server.
+#[derive(Clone, Copy)]
+pub enum RaftWork<'a> {
+    Unpack { archive: &'a Path },
+    UndoUnpack,
+    SetAside,
+}
+
+/// The caller provides this, so that the commands are not rebuilt with Raft and the backend.
+pub type DoRaftWork = fn(data_dir: &Path, work: RaftWork<'_>) -> Output;
 
 /// All commands, sorted by name.
 // This is a static because a constant would be compiled, with all commands, in each package that uses it.
@@ -108,6 +116,7 @@ pub static COMMANDS: &[Entry] = &[
     Entry::Command(&offline::AGENT),
     Entry::Group(&catalog::GROUP),
     Entry::Group(&connect::GROUP),
+    Entry::Group(&data::GROUP),
     Entry::Command(&event::EVENT),
     Entry::Command(&exec::EXEC),
     Entry::Command(&members::FORCE_LEAVE),
@@ -175,13 +184,13 @@ impl Command {
     }
 
     /// Parses the flags and runs the command.
-    pub async fn run(&'static self, program: &str, arguments: &[String], unpack: Unpack) -> Output {
+    pub async fn run(&'static self, program: &str, arguments: &[String], raft_work: DoRaftWork) -> Output {
         let flags = match flags::parse(&self.tables(), arguments) {
             Ok(flags) => flags,
             Err(flags::Error::Help) => return Output::success(self.help(program)),
             Err(error) => return Output::failure(format!("{error}\n{}", flags::usage(&self.tables()))),
         };
-        let call = Call { program: program.to_owned(), command: self, flags, unpack };
+        let call = Call { program: program.to_owned(), command: self, flags, raft_work };
         (self.run)(&call).await
     }
 }
@@ -205,7 +214,7 @@ pub struct Call {
     program: String,
     command: &'static Command,
     flags: Parsed,
-    unpack: Unpack,
+    raft_work: DoRaftWork,
 }
 
 impl Call {

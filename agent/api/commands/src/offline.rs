@@ -137,10 +137,11 @@ fn validate(call: &Call) -> Output {
 fn service_warning(paths: &[String], format: Option<&str>) -> Option<String> {
     let user = paths.iter().find_map(|path| service_user::reading(Path::new(path)))?;
     let failure =
-        service_user::run_as(&user, || match agent_config::validate(paths, format, &agent_config::host()) {
+        service_user::run_as(Some(&user), || match agent_config::validate(paths, format, &agent_config::host()) {
             Ok(loaded) => Certificates::open(&loaded.config.tls).err().map(|error| error.to_string()),
             Err(errors) => Some(errors.plain()),
-        })??;
+        })
+        .ok()??;
     let name = user.name;
     Some(format!(
         "The service would not start as its user {name}: {failure}\n\

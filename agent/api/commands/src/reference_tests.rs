@@ -9,6 +9,7 @@ const CONSUL: &str = "https://developer.hashicorp.com/consul/commands";
 /// The commands that today's Consul lacks, by the beginning of their path, with the page that describes them.
 const OWN: &[(&str, &str)] = &[
     ("acl translate-rules", "compat.md#commands"),
+    ("data", "operations.md"),
     ("kv history", "history.md"),
     ("kv restore", "history.md"),
     ("secure", "security.md"),

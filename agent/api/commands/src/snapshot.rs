@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, fchown};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
@@ -17,7 +17,7 @@ use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
 
 use super::snapshot_contents::{DECODE, INSPECT};
-use super::{Call, Command, Entry, Group, Output, Target, failure};
+use super::{Call, Command, Entry, Group, Output, RaftWork, Target, data, failure};
 
 pub(super) const GROUP: Group = Group {
     path: "snapshot",
@@ -58,8 +58,7 @@ const SAVE: Command = Command {
     synopsis: "Saves the state of the servers to a file",
     arguments: "[options] FILE",
     description: "  Saves the state as the leader has it, and verifies the file. With -stale, any\n  \
-            server may answer, even without a leader. Only the file's owner may read it.\n  \
-            Run as root, the command gives the file to the owner of its directory.\n\n      \
+            server may answer, even without a leader. Only the file's owner may read it.\n\n      \
             $ {program} snapshot save backup.snap",
     flags: &[Flag::new(
         "append-filename",
@@ -77,11 +76,12 @@ const UNPACK: Command = Command {
     description: "  Prepares the data directory of a stopped server, so that HashiCorp Consul\n  \
             starts there with the state of the snapshot. Run it on every server with the\n  \
             same file. The Raft data is kept in raft/set-aside.\n\n      \
-            $ {program} snapshot unpack -data-dir /opt/consul last.snap\n\n  \
+            $ {program} snapshot unpack last.snap\n\n  \
             To return to that data, without what Consul has written since:\n\n      \
-            $ {program} snapshot unpack -undo -data-dir /opt/consul",
+            $ {program} snapshot unpack -undo",
     flags: &[
-        Flag::new("data-dir", Kind::String, "Data directory of the server. Required."),
+        data::CONFIG_DIR_FLAG,
+        data::DATA_DIR_FLAG,
         Flag::new("undo", Kind::Bool, "Put the Raft data back, and set Consul's aside. Takes no FILE."),
     ],
     target: Target::Offline,
@@ -134,17 +134,14 @@ fn refuse_large_other_file(file: &File) -> Result<(), Output> {
 }
 
 fn unpack(call: &Call) -> Result<Output, Output> {
-    let data_dir = match call.flags.text("data-dir") {
-        "" => return Err(Output::failure("Missing -data-dir")),
-        path => Path::new(path),
-    };
+    let data_dir = data::directory(call)?;
     if !call.flags.is_on("undo") {
-        return Ok((call.unpack)(data_dir, Some(file_argument(call)?)));
+        return Ok((call.raft_work)(&data_dir, RaftWork::Unpack { archive: file_argument(call)? }));
     }
     if !call.flags.rest().is_empty() {
         return Err(Output::failure("-undo takes no FILE argument"));
     }
-    Ok((call.unpack)(data_dir, None))
+    Ok((call.raft_work)(&data_dir, RaftWork::UndoUnpack))
 }
 
 async fn save(call: &Call) -> Result<Output, Output> {
@@ -158,7 +155,6 @@ async fn save(call: &Call) -> Result<Output, Output> {
     let response = response.map_err(failure("Error saving snapshot"))?;
     let unverified = Unverified::create(path)?;
     let (metadata, _) = unverified.receive(response).await?;
-    unverified.give_to_directory_owner();
     unverified.rename(path)?;
     Ok(Output::success(format!("Saved and verified snapshot to index {}\n", metadata.index)))
 }
@@ -215,16 +211,6 @@ impl Unverified {
         }
         file.sync_all().map_err(error)?;
         verify(open(&self.path)?)
-    }
-
-    /// Lets the next step read what root has saved, as by `docker exec` into the data directory or a mounted folder.
-    fn give_to_directory_owner(&self) {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
-        let Ok(directory) = std::fs::metadata(self.path.with_file_name(".")) else { return };
-        // The snapshot is saved also if root may not change owners here.
-        let _ = fchown(&self.file, Some(directory.uid()), None);
     }
 
     fn rename(self, path: &Path) -> Result<(), Output> {

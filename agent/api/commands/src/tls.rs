@@ -198,7 +198,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
         && let Some(user) = service_user::reading(Path::new(&key))
     {
         let name = user.name;
-        std::os::unix::fs::lchown(&key, Some(user.uid.as_raw()), Some(user.gid.as_raw()))
+        std::os::unix::fs::lchown(&key, Some(user.uid), Some(user.gid))
             .map_err(|error| Output::failure(format!("Error giving {key} to the service's user {name}: {error}")))?;
         *shown += &format!("==> Gave {key} to the service's user {name}\n");
     }

@@ -28,6 +28,13 @@ pub struct Pair {
     pub key: String,
 }
 
+impl Pair {
+    /// The expiry of the first certificate, if that can be read.
+    pub fn valid_until(&self) -> Option<WallTime> {
+        shared_x509::valid_until(&CertificateDer::from_pem_slice(self.certificate.as_bytes()).ok()?)
+    }
+}
+
 impl std::fmt::Debug for Pair {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Pair").field("certificate", &self.certificate).finish_non_exhaustive()

@@ -1,6 +1,8 @@
 //! Finds configuration files that contradict each other where the overridden value would go unnoticed: in the keys that
-//! select the agent's cluster, and in any key of the file from `secure init`. Other keys are overridden on purpose.
+//! select the agent's cluster, and in any key of the file from `secure init`. Other keys are overridden on purpose,
+//! and so are those of `secure init` by `transition.hcl`.
 
+use super::files::TRANSITION_FILE;
 use super::settings::{Setting, Settings};
 
 const CLUSTER_KEYS: [&str; 4] = ["datacenter", "domain", "encrypt", "primary_datacenter"];
@@ -11,7 +13,8 @@ const TLS_BLOCKS: [&str; 3] = ["tls.defaults.", "tls.internal_rpc.", "tls.https.
 pub fn contradictions(settings: &Settings) -> Vec<String> {
     let replaced = settings.replaced().filter_map(|(path, loser)| {
         let winner = settings.get(path)?;
-        let matters = CLUSTER_KEYS.contains(&path) || winner.is_from_secure_init() || loser.is_from_secure_init();
+        let undoes_security = loser.is_from_secure_init() && !winner.is_from(TRANSITION_FILE);
+        let matters = CLUSTER_KEYS.contains(&path) || winner.is_from_secure_init() || undoes_security;
         matters.then_some((path, winner, loser))
     });
     let shadowed = settings.iter().filter_map(|(path, winner)| {
@@ -53,5 +56,17 @@ mod tests {
         check("ports { dns = 53 }", "insecure.hcl", "ports { dns = 54 }", &[]);
         let opened = "tls.defaults.verify_incoming in agent.hcl:1 overrides another value in secure.hcl:1";
         check("tls { defaults { verify_incoming = false } }", "secure.hcl", "verify_incoming = true", &[opened]);
+    }
+
+    #[test]
+    fn only_the_transition_file_may_relax_the_security_settings() {
+        for (name, count) in [("transition.hcl", 0), ("server.hcl", 1)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            std::fs::write(dir.path().join(name), "verify_incoming = false").expect("written");
+            let dir = dir.path().display().to_string();
+            let settings = crate::load_settings_with(&dir, "secure.hcl", "verify_incoming = true").expect("valid");
+            assert_eq!(settings.value("verify_incoming"), Some(&false.into()));
+            assert_eq!(super::contradictions(&settings).len(), count, "{name}");
+        }
     }
 }

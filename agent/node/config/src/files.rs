@@ -20,6 +20,8 @@ const WANTED: &str = "must be .hcl or .json, or config format must be set";
 pub const CERTIFICATES_DIR: &str = "tls";
 /// The configuration file that the command `secure init` makes.
 pub const SECURE_FILE: &str = "secure.hcl";
+/// The configuration file that overrides [`SECURE_FILE`] while a running cluster is secured.
+pub const TRANSITION_FILE: &str = "transition.hcl";
 
 #[derive(Debug, Default)]
 pub(super) struct Files {

@@ -4,6 +4,7 @@
 //! `services register` and `services deregister` call [`load_services`].
 
 use std::fmt;
+use std::path::Path;
 
 use shared_go::unmarshal::is_zero;
 
@@ -84,8 +85,20 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
 /// Merges the settings of files and directories, without checking that they form a complete configuration. Also returns
 /// warnings about skipped and repaired files.
 pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors> {
+    merge_files(files::read(paths, None))
+}
+
+/// Returns the settings that a directory would have with one more file, in HCL.
+pub fn load_settings_with(directory: &str, name: &str, text: &str) -> Result<Settings, Errors> {
+    let mut files = files::read(&[directory.to_owned()], None);
+    let name = Path::new(directory).join(name).display().to_string();
+    let at = files.documents.partition_point(|document| document.name < name);
+    files.documents.insert(at, Document { name, format: Format::Hcl, text: text.to_owned() });
+    merge_files(files).map(|(settings, _skipped)| settings)
+}
+
+fn merge_files(files: files::Files) -> Result<(Settings, Vec<String>), Errors> {
     let mut refusal = Refusal::default();
-    let files = files::read(paths, None);
     files.errors.iter().for_each(|error| refusal.add(error));
     let mut settings = Settings::default();
     for document in &files.documents {

@@ -19,7 +19,11 @@ pub(super) struct Setting {
 
 impl Setting {
     pub(super) fn is_from_secure_init(&self) -> bool {
-        self.source().rsplit_once(':').is_some_and(|(file, _line)| Path::new(file).ends_with(SECURE_FILE))
+        self.is_from(SECURE_FILE)
+    }
+
+    pub(super) fn is_from(&self, name: &str) -> bool {
+        self.source().rsplit_once(':').is_some_and(|(file, _line)| Path::new(file).ends_with(name))
     }
 
     /// The sources as one text.

@@ -10,6 +10,7 @@ mod consul_snapshot;
 mod error;
 mod host_id;
 mod raft_dir;
+mod set_aside;
 mod takeover;
 mod unpack;
 
@@ -32,6 +33,7 @@ pub use self::error::Error;
 use self::error::unusable;
 pub use self::host_id::new_node_id;
 use self::raft_dir::RaftDir;
+pub use self::set_aside::set_all_raft_data_aside;
 pub use self::takeover::{BootstrapSnapshot, Origin, check_takeover};
 pub use self::unpack::{Unpacked, undo_unpack, unpack};
 

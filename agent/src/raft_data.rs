@@ -1,14 +1,31 @@
-//! The work of the command `snapshot unpack` in a data directory, and its output.
+//! The work of the commands `snapshot unpack` and `data set-aside` in a data directory, and their output.
 
 use std::path::Path;
 
-use agent_commands::Output;
+use agent_commands::{Output, RaftWork};
 use agent_datadir::Unpacked;
 use shared_text::error::chain;
 
-/// Unpacks the archive, or undoes that if there is none.
-pub(crate) fn run(data_dir: &Path, archive: Option<&Path>) -> Output {
-    let Some(archive) = archive else { return undo(data_dir) };
+pub(crate) fn run(data_dir: &Path, work: RaftWork<'_>) -> Output {
+    match work {
+        RaftWork::Unpack { archive } => unpack(data_dir, archive),
+        RaftWork::UndoUnpack => undo(data_dir),
+        RaftWork::SetAside => set_aside(data_dir),
+    }
+}
+
+fn set_aside(data_dir: &Path) -> Output {
+    match agent_datadir::set_all_raft_data_aside(data_dir) {
+        Ok(folders) if folders.is_empty() => Output::success(format!("{} has no Raft data\n", data_dir.display())),
+        Ok(folders) => {
+            let lines: Vec<_> = folders.iter().map(|it| format!("Moved Raft data to {}\n", it.display())).collect();
+            Output::success(lines.concat())
+        }
+        Err(error) => Output::failure(format!("Error setting the Raft data aside: {}", chain(&error))),
+    }
+}
+
+fn unpack(data_dir: &Path, archive: &Path) -> Output {
     match agent_datadir::unpack(data_dir, archive) {
         Ok(Some(Unpacked { index, folder, warnings })) => {
             let kept = folder.map(|it| format!("The Raft data is kept in {}\n", it.display())).unwrap_or_default();

@@ -1,0 +1,237 @@
+//! The command `secure init`: writes certificates, a gossip key and configuration that secure a cluster.
+
+use std::path::{Path, PathBuf};
+
+use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings};
+use agent_tls::pki::{self, Pair, Role, Validity};
+use shared_files::Access;
+use shared_go::flags::{Flag, Kind};
+use shared_go::os::OpenError;
+
+use super::configuration::{Configuration, gossip_key, https_port, text_of};
+use super::folder::{
+    AUTHORITY, Authority, CA_KEY_FILE, CLI_FILE, CLI_KEY_FILE, CLIENT, ENVIRONMENT_FILE, OPERATOR, SERVER_NAME_LINE,
+    expiry,
+};
+use super::issue::DAYS_FLAG;
+use super::{CA_FILE, CERT_FILE, KEY_FILE, directory_argument, quotable, success_with_warnings};
+use crate::{Call, Command, Output, Target, offline, tls};
+
+pub(super) const INIT: Command = Command {
+    path: "secure init",
+    synopsis: "Writes certificates and configuration for all agents",
+    arguments: "[options] DIRECTORY",
+    description: "  Writes a new directory with a folder for each server, one for the clients and\n  \
+            one for operators: certificates, a gossip key, and configuration that demands\n  \
+            them, with ACLs that deny by default. Prints the next steps.\n  \
+            The datacenter, domain, gossip key and HTTPS port are those of the files in\n  \
+            -config-dir, if this host has any.\n  \
+            Nothing is sent, and no running agent changes.",
+    flags: &[
+        Flag::new("address", Kind::String, "Address of a server, for the folder of the operators.")
+            .default("127.0.0.1"),
+        Flag::new("auto-encrypt", Kind::Bool, "Give clients no certificate: servers sign and renew one for each."),
+        Flag::new("config-dir", Kind::String, "Configuration directory of the agents.")
+            .default(crate::service_user::CONFIG_DIR),
+        DAYS_FLAG,
+        Flag::new("dc", Kind::String, "Datacenter of the agents, if not that in -config-dir.").default("dc1"),
+        Flag::new("domain", Kind::String, "Domain of the cluster, if not that in -config-dir.").default("consul"),
+        Flag::new("servers", Kind::Int, "Number of servers.").default("3"),
+    ],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { Output::from_result(init(call)) }),
+};
+
+/// Days for which the CA certificate is valid. Agents get new certificates from it.
+const CA_DAYS: u32 = 3_650;
+pub(super) const SERVERS_MAX: u32 = 99;
+
+/// The settings that all generated files share.
+struct Plan<'a> {
+    directory: &'a Path,
+    config_dir: &'a str,
+    address: &'a str,
+    /// The configuration that this host has already.
+    existing: &'a Settings,
+    cluster_lines: String,
+    authority: Authority,
+    auto_encrypt: bool,
+}
+
+/// The datacenter name or the domain, either of which goes into the names in the certificates.
+struct Name {
+    text: String,
+    /// The configuration line that sets the name. Empty unless the user asked for the name, because the line would
+    /// override the agents' own files.
+    setting: String,
+}
+
+impl Name {
+    fn choose(call: &Call, flag: &str, key: &str, existing: &Settings) -> Result<Self, Output> {
+        let of_flag = tls::label(call, flag)?;
+        let configured = if call.flags.is_given(flag) { None } else { text_of(existing, key) };
+        let text = configured.unwrap_or(of_flag).trim_end_matches('.').to_lowercase();
+        // The new file replaces the one from an earlier `secure init`, which may be the only file that sets this name.
+        let is_written = call.flags.is_given(flag) || existing.is_from_secure_init(key);
+        let setting = if is_written { format!("{key} = {text:?}\n") } else { String::new() };
+        Ok(Self { text, setting })
+    }
+}
+
+fn init(call: &Call) -> Result<Output, Output> {
+    let directory = directory_argument(call)?;
+    let servers = call.flags.text("servers").parse().ok().filter(|count| (1..=SERVERS_MAX).contains(count));
+    let servers: u32 = servers.ok_or_else(|| Output::failure(format!("-servers must be from 1 to {SERVERS_MAX}")))?;
+    let validity = tls::validity(call)?;
+    let ca = pki::create_ca(pki::CaOptions::default(), Validity { days: CA_DAYS, ..validity })
+        .map_err(|error| Output::failure(format!("Error creating the CA: {error}")))?;
+    let config_dir = quotable(call, "config-dir")?.trim_end_matches('/');
+    let mut warnings = Vec::new();
+    let existing = existing_settings(config_dir).unwrap_or_else(|errors| {
+        warnings.push(format!("the settings in {config_dir} were not taken over: {}", errors.plain()));
+        Settings::default()
+    });
+    let dc = Name::choose(call, "dc", "datacenter", &existing)?;
+    let domain = Name::choose(call, "domain", "domain", &existing)?;
+    let gossip_key = gossip_key(&existing).map_or_else(offline::gossip_key, Ok)?;
+    let plan = Plan {
+        directory,
+        config_dir,
+        address: quotable(call, "address")?,
+        existing: &existing,
+        cluster_lines: format!("{}{}encrypt = {gossip_key:?}\n", dc.setting, domain.setting),
+        authority: Authority { ca, dc: dc.text, domain: domain.text, validity },
+        auto_encrypt: call.flags.is_on("auto-encrypt"),
+    };
+    let operator = plan.authority.sign(Role::Cli)?;
+    let mut agents = Vec::new();
+    for number in 1..=servers {
+        agents.push((format!("server-{number}"), Role::Server, plan.authority.sign(Role::Server)?));
+    }
+    agents.push((CLIENT.to_owned(), Role::Client, plan.authority.sign(Role::Client)?));
+    let written = plan.write(&operator).and_then(|()| {
+        agents.iter().try_for_each(|(name, role, pair)| plan.write_agent(name, *role == Role::Server, pair))
+    });
+    written.map_err(|error| Output::failure(format!("Error writing {}: {error}", directory.display())))?;
+    warnings.extend(plan.warnings());
+    warnings.extend(plan.authority.expiry_warning(&operator));
+    Ok(success_with_warnings(plan.next_steps(call, &operator), &warnings))
+}
+
+fn existing_settings(config_dir: &str) -> Result<Settings, agent_config::Errors> {
+    if matches!(Path::new(config_dir).try_exists(), Ok(false)) {
+        return Ok(Settings::default());
+    }
+    agent_config::load_settings(&[config_dir.to_owned()]).map(|(settings, _skipped)| settings)
+}
+
+impl Plan<'_> {
+    /// Writes the directory, with the folders of the CA and the operators.
+    fn write(&self, operator: &Pair) -> Result<(), OpenError> {
+        create_dir(self.directory)?;
+        let ca = &self.authority.ca;
+        let folder = self.folder(AUTHORITY)?;
+        tls::save(ca, &folder.join(CA_FILE), &folder.join(CA_KEY_FILE))?;
+        let folder = self.folder(OPERATOR)?;
+        tls::save(operator, &folder.join(CLI_FILE), &folder.join(CLI_KEY_FILE))?;
+        tls::write_new(&folder.join(CA_FILE), &ca.certificate, Access::Everyone)?;
+        tls::write_new(&folder.join(ENVIRONMENT_FILE), &self.environment(), Access::Owner)
+    }
+
+    fn folder(&self, name: &str) -> Result<PathBuf, OpenError> {
+        let path = self.directory.join(name);
+        create_dir(&path)?;
+        Ok(path)
+    }
+
+    /// Writes the folder of one agent: `secure.hcl`, and a subdirectory with its certificates. The agent does not read
+    /// that subdirectory as configuration.
+    fn write_agent(&self, name: &str, is_server: bool, pair: &Pair) -> Result<(), OpenError> {
+        let Self { config_dir, existing, auto_encrypt, .. } = *self;
+        let folder = self.folder(name)?;
+        let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
+        if is_server || !auto_encrypt {
+            tls::save(pair, &certificates.join(CERT_FILE), &certificates.join(KEY_FILE))?;
+        }
+        tls::write_new(&certificates.join(CA_FILE), &self.authority.ca.certificate, Access::Everyone)?;
+        let cluster_lines = self.cluster_lines.clone();
+        let text = Configuration { config_dir, existing, cluster_lines, is_server, auto_encrypt }.text();
+        tls::write_new(&folder.join(SECURE_FILE), &text, Access::Owner)
+    }
+
+    /// The conflicts between the written files and the configuration of this host.
+    fn warnings(&self) -> Vec<String> {
+        let paths = [self.config_dir.to_owned(), self.directory.join("server-1").display().to_string()];
+        let both = agent_config::load_settings(&paths);
+        let mut warnings = both.map(|(settings, _skipped)| agent_config::contradictions(&settings)).unwrap_or_default();
+        let primary = text_of(self.existing, "primary_datacenter");
+        if let Some(primary) = primary.filter(|name| !name.eq_ignore_ascii_case(&self.authority.dc)) {
+            warnings.push(format!(
+                "the primary datacenter {primary:?} does not trust the new CA: federated datacenters share one, \
+                 so use \"secure issue -dc {}\" with the primary's directory",
+                self.authority.dc
+            ));
+        }
+        warnings
+    }
+
+    fn environment(&self) -> String {
+        format!(
+            "# Use it in this folder: . ./{ENVIRONMENT_FILE}
+export CONSUL_HTTP_ADDR=https://{}:{}
+export CONSUL_CACERT=\"$PWD/{CA_FILE}\"
+export CONSUL_CLIENT_CERT=\"$PWD/{CLI_FILE}\"
+export CONSUL_CLIENT_KEY=\"$PWD/{CLI_KEY_FILE}\"
+{SERVER_NAME_LINE}{}.{}
+",
+            self.address,
+            https_port(self.existing),
+            self.authority.dc,
+            self.authority.domain
+        )
+    }
+
+    fn next_steps(&self, call: &Call, signed: &Pair) -> String {
+        let program = &call.program;
+        let directory = self.directory.display();
+        let quoted = shell_word(&directory.to_string());
+        let Authority { dc, domain, ca, .. } = &self.authority;
+        let repeated = |flag: &str| {
+            if call.flags.is_given(flag) { format!(" -{flag} {}", call.flags.text(flag)) } else { String::new() }
+        };
+        let install = format!("{} {quoted} | ssh root@HOST {program} secure install", repeated("days"));
+        let install = install + &repeated("config-dir");
+        let tokens = if self.auto_encrypt {
+            "5. Give each client its agent token. It gets its certificate with that.\n"
+        } else {
+            ""
+        };
+        format!(
+            "==> Saved certificates, gossip key and configuration in {directory}
+    They are for the datacenter {dc:?} and the domain {domain:?}; -dc and -domain name others.
+    The certificates expire on {}, and the CA on {}.
+    To renew them, repeat step 2 and reload the agents; \"secure renew\" renews those in {directory}.
+
+1. Move {directory} to your own machine, and keep it safe: the CA key in it can sign server certificates.
+2. Install a certificate and the settings on each server, and on each client:
+       {program} secure issue -server{install}
+       {program} secure issue -client{install}
+3. Restart the agents, the servers first.
+4. On a server, make the first token, which may do everything. The manual's page on security goes on from here:
+       {program} acl bootstrap
+{tokens}",
+            expiry(signed),
+            expiry(ca)
+        )
+    }
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// Creates a directory that only its owner may enter. It must not exist.
+fn create_dir(path: &Path) -> Result<(), OpenError> {
+    shared_files::create_directory(path, Access::Owner).map_err(|cause| OpenError::new(path, cause))
+}

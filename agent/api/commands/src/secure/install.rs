@@ -1,0 +1,186 @@
+//! The command `secure install`: writes the output of `secure issue` into this host's configuration directory.
+//!
+//! Everything is checked before the first file is written.
+
+use std::io::{self, Write};
+use std::os::unix::fs::{fchown, lchown};
+use std::path::{Path, PathBuf};
+
+use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings, TRANSITION_FILE, contradictions};
+use agent_runtime::atomic_file::{self, Options};
+use agent_tls::pki::Pair;
+use shared_files::Access;
+use shared_files::input::{SETTINGS_BYTES_MAX, read_stream};
+use shared_go::flags::{Flag, Kind};
+use shared_go::os::error_text;
+
+use super::configuration::{self, Configuration, gossip_key, text_of};
+use super::folder::expiry;
+use super::issue::Issued;
+use super::{CA_FILE, CERT_FILE, KEY_FILE, quotable, success_with_warnings};
+use crate::data::CONFIG_DIR_FLAG;
+use crate::service_user::{self, User};
+use crate::{Call, Command, Output, Target};
+
+pub(super) const INSTALL: Command = Command {
+    path: "secure install",
+    synopsis: "Installs a certificate and the security settings on this host",
+    arguments: "[options]",
+    description: "  Reads the output of \"secure issue\" from standard input, and writes it into the\n  \
+            configuration directory, for the agent's user. The first time, it writes\n  \
+            secure.hcl and the certificates, and the agent needs a restart. Later it\n  \
+            replaces only the certificates, and a reload is enough.\n  \
+            A host that has a gossip key keeps it.",
+    flags: &[
+        CONFIG_DIR_FLAG,
+        Flag::new(
+            "transition",
+            Kind::Bool,
+            "Also write transition.hcl, which keeps the new protections off while a running cluster is secured.",
+        ),
+    ],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { Output::from_result(read_and_install(call)) }),
+};
+
+fn read_and_install(call: &Call) -> Result<Output, Output> {
+    call.no_arguments()?;
+    let config_dir = quotable(call, "config-dir")?.trim_end_matches('/');
+    let input = read_stream(io::stdin().lock(), SETTINGS_BYTES_MAX).ok();
+    let issued = input.and_then(|input| serde_json::from_slice(&input).ok());
+    let issued = issued.ok_or_else(|| refusal("standard input is not the output of \"secure issue\""))?;
+    install(&issued, config_dir, call.flags.is_on("transition"))
+}
+
+pub(super) fn install(issued: &Issued, config_dir: &str, is_transition: bool) -> Result<Output, Output> {
+    let root = std::path::absolute(config_dir).map_err(|cause| refusal(&format!("-config-dir: {cause}")))?;
+    let config_dir = &root.display().to_string();
+    let (existing, _skipped) =
+        agent_config::load_settings(std::slice::from_ref(config_dir)).map_err(|errors| refusal(&errors.plain()))?;
+    check_fit(issued, &existing, config_dir)?;
+    let certificates = root.join(CERTIFICATES_DIR);
+    let mut files = vec![(certificates.join(CA_FILE), issued.ca.clone())];
+    let mut validity = String::new();
+    if let Some((certificate, key)) = issued.pair.clone() {
+        let pair = Pair { certificate, key };
+        validity = format!("; the certificate expires on {}", expiry(&pair));
+        files.extend([(certificates.join(KEY_FILE), pair.key), (certificates.join(CERT_FILE), pair.certificate)]);
+    }
+    let is_renewal = root.join(SECURE_FILE).exists();
+    if is_renewal {
+        check_renewal(&existing, config_dir, is_transition)?;
+    } else {
+        let text = secure_text(issued, &existing, config_dir)?;
+        if let Some((path, _)) = files.iter().find(|(path, _)| path.exists()) {
+            return Err(refusal(&format!("{} exists without {SECURE_FILE}: move it away", path.display())));
+        }
+        files.extend(is_transition.then(|| (root.join(TRANSITION_FILE), configuration::transition(&existing))));
+        // This file comes last, so that an agent which starts meanwhile finds the others.
+        files.push((root.join(SECURE_FILE), text));
+    }
+    write_all(&root, &existing, &files)?;
+    let mut warnings = contradictions(&existing);
+    if gossip_key(&existing).is_some_and(|own| own != issued.gossip_key) {
+        warnings.push(format!(
+            "this host keeps its gossip key, which is not the one that new hosts get: if it is the cluster's key, \
+             put it into client/{SECURE_FILE} in the directory of \"secure init\""
+        ));
+    }
+    let (what, step) = if is_renewal { ("certificates", "Reload") } else { ("certificates and settings", "Restart") };
+    let text = format!("==> Installed {what} in {config_dir}{validity}.\n    {step} the agent to use them.\n");
+    Ok(success_with_warnings(text, &warnings))
+}
+
+fn refusal(reason: &str) -> Output {
+    Output::failure(format!("Nothing was installed: {reason}"))
+}
+
+/// Refuses a certificate for another role or cluster. Other agents would reject it, or take a client for a server.
+fn check_fit(issued: &Issued, existing: &Settings, config_dir: &str) -> Result<(), Output> {
+    let is_server = existing.value("server") == Some(&true.into());
+    if is_server != issued.is_server {
+        let role = if is_server { "server" } else { "client" };
+        let advice = format!("use \"secure issue -{role}\", or correct the key server");
+        return Err(refusal(&format!("{config_dir} configures a {role}: {advice}")));
+    }
+    for (key, default, issued, flag) in [
+        ("datacenter", "dc1", &issued.datacenter, "secure issue -dc"),
+        ("domain", "consul", &issued.domain, "secure init -domain"),
+    ] {
+        let own = text_of(existing, key).unwrap_or(default).trim_end_matches('.').to_lowercase();
+        if own != *issued {
+            return Err(refusal(&format!(
+                "the certificate is for the {key} {issued:?}, and {config_dir} configures {own:?}: \
+                 use \"{flag} {own}\", or correct the key {key}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn check_renewal(existing: &Settings, config_dir: &str, is_transition: bool) -> Result<(), Output> {
+    if is_transition {
+        return Err(refusal(&format!("{config_dir}/{SECURE_FILE} exists, and -transition is only for the first time")));
+    }
+    if !existing.is_from_secure_init("ca_file") {
+        return Err(refusal(&format!(
+            "the agent's ca_file is not from {config_dir}/{SECURE_FILE}: replace the files that it uses, or rename \
+             {SECURE_FILE} to get a new one"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the text of a new `secure.hcl`, unless another file of the host contradicts it.
+fn secure_text(issued: &Issued, existing: &Settings, config_dir: &str) -> Result<String, Output> {
+    let cluster_lines = match text_of(existing, "encrypt") {
+        Some(_) => String::new(),
+        None => format!("encrypt = {:?}\n", gossip_key(existing).as_ref().unwrap_or(&issued.gossip_key)),
+    };
+    let Issued { is_server, auto_encrypt, .. } = *issued;
+    let text = Configuration { config_dir, existing, cluster_lines, is_server, auto_encrypt }.text();
+    let secured =
+        agent_config::load_settings_with(config_dir, SECURE_FILE, &text).map_err(|errors| refusal(&errors.plain()))?;
+    let known = contradictions(existing);
+    let mut conflicts = contradictions(&secured);
+    conflicts.retain(|conflict| !known.contains(conflict));
+    if conflicts.is_empty() {
+        return Ok(text);
+    }
+    let advice = format!("delete the settings that contradict the new {SECURE_FILE} from the other files, and repeat");
+    Err(refusal(&format!("{advice}\n{}", conflicts.join("\n"))))
+}
+
+/// Writes files that only the agent's user may read. Root does that itself only in a directory of its own.
+fn write_all(config_dir: &Path, existing: &Settings, files: &[(PathBuf, String)]) -> Result<(), Output> {
+    let user = service_user::of_agent(config_dir, service_user::data_dir(existing).as_deref());
+    let owner = service_user::owner(config_dir);
+    if let Some((owner, user)) = owner.as_ref().zip(user.as_ref()).filter(|(owner, user)| owner.uid != user.uid) {
+        return Err(refusal(&format!(
+            "{} belongs to {}, and the data directory to {}: give both to the agent's user",
+            config_dir.display(),
+            owner.name,
+            user.name
+        )));
+    }
+    let recipient = user.filter(|_| owner.is_none());
+    let write_each = || {
+        files.iter().try_for_each(|(path, text)| {
+            write(path, text, recipient.as_ref())
+                .map_err(|cause| Output::failure(format!("Error writing {}: {}", path.display(), error_text(&cause))))
+        })
+    };
+    service_user::run_as(owner.as_ref(), write_each).map_err(|error| refusal(&error.to_string()))?
+}
+
+fn write(path: &Path, text: &str, recipient: Option<&User>) -> io::Result<()> {
+    if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
+        shared_files::create_directory(folder, Access::Owner)?;
+        recipient.map_or(Ok(()), |user| lchown(folder, Some(user.uid), Some(user.gid)))?;
+    }
+    atomic_file::replace_with(path, Options { access: Access::Owner, is_synced: true }, |file| {
+        recipient.map_or(Ok(()), |user| fchown(&*file, Some(user.uid), Some(user.gid)))?;
+        file.write_all(text.as_bytes())
+    })?;
+    Ok(())
+}
