@@ -173,7 +173,8 @@ fn certificates_are_renewed_before_and_after_their_expiry_without_a_failed_write
         }
         // Only a new connection notices the expiry.
         let follower = (leader_among(&agents[..3], &agents[3]) + 1) % 3;
-        agents[follower].restart();
+        agents[follower].stop(Signal::TERM);
+        agents[follower].start_again();
         assert_ne!(agents[follower].get("/v1/kv/first").status, 200);
         renew(&agents);
         eventually("the follower's return", || agents[follower].get("/v1/kv/first").status, |status| *status == 200);

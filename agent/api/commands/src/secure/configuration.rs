@@ -73,12 +73,10 @@ verify_server_hostname  = false   # until round 2
     }
     let enabled = existing.value("acl.enabled").and_then(serde_json::Value::as_bool);
     let has_acls = enabled.unwrap_or_else(|| existing.value("acl_datacenter").is_some());
-    if !has_acls {
-        text += "acl { enabled = false }           # until round 3\n";
-    }
     let policy = text_of(existing, "acl.default_policy").or_else(|| text_of(existing, "acl_default_policy"));
     if !has_acls || policy != Some("deny") {
-        text += "acl { default_policy = \"allow\" }\n";
+        let off = if has_acls { "" } else { "  enabled        = false          # until round 3\n" };
+        text += &format!("acl {{\n{off}  default_policy = \"allow\"\n}}\n");
     }
     text
 }
