@@ -204,8 +204,8 @@ impl WriteTxn<'_> {
         self.touch_node(name);
         for service in self.services_on(name) {
             self.touch_instances(&service);
-            self.touch_redefined(name, &service);
         }
+        self.touch_redefined(name, None);
     }
 
     pub(super) fn put_service(&mut self, node: &Name, fields: ServiceFields) {
@@ -246,7 +246,7 @@ impl WriteTxn<'_> {
             self.touch_service_names();
         }
         if is_redefined {
-            self.touch_redefined(node, &service);
+            self.touch_redefined(node, Some(&id));
         }
         if is_renamed {
             self.rename_checks(node, &id);
@@ -430,26 +430,17 @@ impl WriteTxn<'_> {
         self.changes.touch(Topic::Services);
     }
 
-    /// Raises the indexes of the lists of checks after an existing instance, or its node, changed. The lists stay the
-    /// same, but programs such as Fabio watch only them, and then read the addresses from the catalog.
-    fn touch_redefined(&mut self, node: &Name, service: &Name) {
-        if self.format < REDEFINITION_FORMAT {
-            return;
+    /// Raises the indexes of the lists that have a check of a changed instance, or for `None` of any instance on the
+    /// node. The checks stay the same, but programs such as Fabio watch only them, and then read the catalog.
+    fn touch_redefined(&mut self, node: &Name, service_id: Option<&str>) {
+        let Some(row) = self.catalog.nodes.get(&**node).filter(|_| self.format >= REDEFINITION_FORMAT) else { return };
+        let checks: Vec<_> = match service_id {
+            Some(id) => row.checks.of(id).cloned().collect(),
+            None => row.checks.values().filter(|check| !check.fields.service_id.is_empty()).cloned().collect(),
+        };
+        for check in checks {
+            self.touch_check(node, &check);
         }
-        self.catalog.indexes.checks = self.index;
-        self.changes.touch(Topic::Checks(None));
-        for status in [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical] {
-            *self.catalog.indexes.state(status) = self.index;
-            self.changes.touch(Topic::Checks(Some(status)));
-        }
-        if let Some(row) = self.catalog.nodes.get_mut(&**node) {
-            Arc::make_mut(row).indexes.checks = self.index;
-        }
-        self.changes.touch(Topic::NodeChecks(node.to_string()));
-        if let Some(row) = self.catalog.services.get_mut(&**service) {
-            Arc::make_mut(row).indexes.checks = self.index;
-        }
-        self.changes.touch(Topic::ServiceChecks(service.to_string()));
     }
 
     fn touch_check(&mut self, node: &Name, check: &Check) {

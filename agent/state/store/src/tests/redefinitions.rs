@@ -37,6 +37,23 @@ fn another_port_or_address_wakes_the_lists_of_checks() {
 }
 
 #[test]
+fn lists_without_a_check_of_the_instance_keep_waiting() {
+    let id = WriteId { writer: 1, number: 1 };
+    let mut replica = Replica::at(2);
+    replica.apply(web("10.0.0.1", 80));
+    let (_, changes) = replica.apply(web("10.0.0.2", 81).with_id(id));
+    assert!(!changes.topics.contains(&Topic::Checks(Some(CheckStatus::Critical))));
+
+    let unchecked = |port| {
+        let service = Some(ServiceFields { port, ..service("d", "db", &[]) });
+        Command::from(Registration { service, ..node("n", "10.0.0.2") })
+    };
+    replica.apply(unchecked(80));
+    let (_, changes) = replica.apply(unchecked(81));
+    assert!(changes.topics.contains(&Topic::Services) && !changes.topics.contains(&Topic::Checks(None)));
+}
+
+#[test]
 fn a_log_that_earlier_servers_share_keeps_their_indexes() {
     assert_eq!(woken(web("10.0.0.2", 81)), [false; 5]);
 }
