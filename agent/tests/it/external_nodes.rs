@@ -32,7 +32,13 @@ fn register(agent: &Agent, node: &str, status: &str) {
     put(agent, "catalog/register", &json!({"Node": node, "Address": "10.0.0.9", "Service": service, "Check": check}));
 }
 
-fn resolve(agent: &Agent, question: &str) -> String {
+pub(crate) fn register_at(agent: &Agent, node: &str, place: f64) {
+    register(agent, node, "passing");
+    let coordinate = json!({"Vec": [place, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5, "Height": 0.001});
+    put(agent, "coordinate/update", &json!({"Node": node, "Coord": coordinate}));
+}
+
+pub(crate) fn resolve(agent: &Agent, question: &str) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     socket.send_to(&questions(question)[0].bytes(), (agent.address.as_str(), 8600)).unwrap();
@@ -75,9 +81,7 @@ fn a_coordinate_is_known_everywhere_until_its_node_is_deregistered() {
     let mut server = server_with_acls(dirs[0].path());
     let client = client(dirs[1].path(), &server, &[ACL]);
     for (node, place, agent) in [("a-far", 0.9, &client), ("b-near", 0.1, &server), ("c-middle", 0.5, &client)] {
-        register(agent, node, "passing");
-        let coordinate = json!({"Vec": [place, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5, "Height": 0.001});
-        put(agent, "coordinate/update", &json!({"Node": node, "Coord": coordinate}));
+        register_at(agent, node, place);
     }
     let query = json!({"Name": "q", "Token": "root", "Service": {"Service": "web", "Near": "b-near"}});
     assert_eq!(ask(&client.http(), "root", "POST /v1/query", &query).0, 200);
@@ -98,4 +102,24 @@ fn a_coordinate_is_known_everywhere_until_its_node_is_deregistered() {
     deregister(&server);
     register(&server, "a-far", "passing");
     assert_eq!([status(&server), status(&client)], [404, 404]);
+}
+
+#[test]
+fn a_client_sorts_cached_instances_by_distance_while_no_server_answers() {
+    simulate!();
+    let dirs = [scratch(), scratch()];
+    let mut server = server_with_acls(dirs[0].path());
+    let client = client(dirs[1].path(), &server, &[ACL]);
+    for (node, place) in [("a-far", 0.9), ("b-near", 0.1), ("c-middle", 0.5)] {
+        register_at(&server, node, place);
+    }
+    let sorted = || column(&client, "health/service/web?cached&near=b-near&", "/Node/Node");
+    let nearest = ["b-near", "c-middle", "a-far"];
+    assert_eq!(sorted(), nearest);
+    server.stop(Signal::KILL);
+    // The outage outlasts the copy of the coordinates, and the time in which gossip declares the server failed.
+    for _ in 0..10 {
+        std::thread::sleep(Duration::from_secs(6));
+        assert_eq!(sorted(), nearest);
+    }
 }

@@ -21,7 +21,7 @@ pub mod traffic;
 pub use self::acl::primary::{PRIMARY_TAG, Primary};
 pub use self::acl::resolver::{ANONYMOUS_SECRET, AccessControl, AccessSettings, READER_TOKENS_MAX};
 pub use self::backend::change_observer::{note_change, observe_changes};
-pub use self::backend::coordinates::NodeCoordinates;
+pub use self::backend::coordinates::{NodeCoordinates, distances_among};
 pub use self::backend::permission_watch::PermissionWatch;
 pub use self::backend::token_expansion::synthetic_policy;
 pub use self::backend::token_offers::TokenOffer;

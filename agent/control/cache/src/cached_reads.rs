@@ -12,6 +12,7 @@ use agent_runtime::clock;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_acl::{Authorizer, DownPolicy};
+use shared_api::coordinate::CoordinateEntry;
 use tokio::time::{sleep, timeout};
 
 use crate::entry::Entry;
@@ -22,6 +23,9 @@ use crate::{AgentCache, Answer, Execution, Query};
 /// How long a request waits for the servers if its last result could be served instead. The time is below the shortest
 /// time-out of DNS resolvers, 1 s.
 const SERVER_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Consul's servers write coordinates every 5 s, so a copy of that age is as current as theirs.
+const COORDINATES: CacheControl = CacheControl { max_age: Duration::from_secs(5), stale_if_error: Duration::MAX };
 
 /// A reply, and the time since it was known to be current. No age: it was not in the cache.
 #[derive(Clone)]
@@ -123,6 +127,17 @@ impl AgentCache {
         let fetch = async move { Ok(Value::Datacenters(own.datacenters().await?.into())) }.boxed();
         match self.query_of(backend, &"Catalog.ListDatacenters").fetch(backend, control, fetch).await? {
             (Value::Datacenters(names), age) => Ok(Cached::new(Reply::without_index(names), age)),
+            _ => Err(other_kind()),
+        }
+    }
+
+    /// The coordinates that the servers store, for a client's `?near`. A read for each request would move the whole
+    /// list, and lose the order of cached results in an outage.
+    pub async fn coordinates(&self, backend: &Backend) -> Result<Arc<[CoordinateEntry]>, Error> {
+        let own = backend.clone();
+        let fetch = async move { Ok(Value::Coordinates(own.stored_coordinates().await?.answer.into())) }.boxed();
+        match self.query_of(backend, &"Coordinate.ListNodes").fetch(backend, COORDINATES, fetch).await? {
+            (Value::Coordinates(entries), _) => Ok(entries),
             _ => Err(other_kind()),
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_backend::{Error, ExecutedQuery, Reply};
 use agent_runtime::clock;
 use shared_acl::Authorizer;
+use shared_api::coordinate::CoordinateEntry;
 use shared_time::Moment;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -49,6 +50,7 @@ pub(crate) enum Value {
     /// A result, and its memory.
     Execution(Arc<Execution>, usize),
     Datacenters(Arc<[String]>),
+    Coordinates(Arc<[CoordinateEntry]>),
 }
 
 /// The result of a prepared query. Failures are results too, so that a deleted query stops being served.
@@ -115,6 +117,7 @@ impl Reader {
             None | Some(Value::Rows(_)) => 0,
             Some(Value::Execution(_, bytes)) => *bytes,
             Some(Value::Datacenters(names)) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),
+            Some(Value::Coordinates(entries)) => entries.iter().map(|it| size_of_val(it) + it.node.len()).sum(),
         };
         READER_BYTES + token.len() + result
     }
@@ -129,12 +132,12 @@ impl Readers {
         self.bytes + self.subscription_bytes * self.subscriptions.len()
     }
 
-    /// Whether a result names instances or datacenters. The entry knows that of rows.
+    /// Whether a result names instances, datacenters or coordinates. The entry knows that of rows.
     pub(crate) fn have_content(&self) -> bool {
         self.by_token.values().filter_map(|reader| reader.last.as_ref()).any(|last| match &last.value {
             Value::Rows(_) => false,
             Value::Execution(execution, _) => matches!(&**execution, Execution::Done(it) if !it.instances.is_empty()),
-            Value::Datacenters(_) => true,
+            Value::Datacenters(_) | Value::Coordinates(_) => true,
         })
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_backend::calls::coordinate::ListCoordinates;
-use agent_backend::{Consistency, ReadOptions};
+use agent_backend::{Consistency, ReadOptions, distances_among};
 use agent_gossip::{Distances, is_valid_coordinate};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -152,5 +152,10 @@ pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
         "_agent" => &request.context.node.name,
         name => name,
     };
-    request.backend.distances_from(&request.context.lan, name).await
+    let lan = &request.context.lan;
+    if request.backend.is_server() {
+        return request.backend.distances_from(lan, name).await;
+    }
+    let stored = request.context.discovery.cache.coordinates(&request.backend).await.unwrap_or_default();
+    distances_among(lan, &stored, name).await
 }

@@ -69,8 +69,8 @@ impl Backend {
 
     /// The distances of all nodes from this one. `None` if the node has no coordinate.
     pub async fn distances_from(&self, lan: &Gossip, node: &str) -> Option<Distances> {
-        let entries = self.node_coordinates(lan, ReadOptions::STALE).await.entries;
-        Distances::from_node(node, entries.into_iter().map(|entry| (entry.node, entry.coord)))
+        let stored = self.stored_coordinates().await.map(|reply| reply.answer).unwrap_or_default();
+        distances_among(lan, &stored, node).await
     }
 
     /// Sets the valid coordinate of a node. The caller has checked that the token may write the node.
@@ -102,21 +102,12 @@ impl Backend {
 
     async fn current_coordinates(&self, lan: &Gossip) -> NodeCoordinates {
         let stored = self.stored_coordinates().await;
-        let is_complete = stored.is_some();
-        let stored = stored.unwrap_or_else(|| Reply::without_index(Vec::new()));
-        let mut all: BTreeMap<String, CoordinateEntry> =
-            stored.answer.into_iter().map(|entry| (fold_name(&entry.node), entry)).collect();
+        let is_complete = stored.is_ok();
+        let stored = stored.unwrap_or_else(|_| Reply::without_index(Vec::new()));
         let pool = lan.coordinates().await;
-        let members = lan.members().borrow().clone();
-        let left: HashSet<&str> =
-            members.iter().filter(|it| it.status == MemberStatus::Left).map(|it| it.name.as_str()).collect();
-        // A node may have got an agent after its coordinate was stored, or have become external after its agent left.
-        for (node, coordinate) in pool.members {
-            let key = fold_name(&node);
-            if !(left.contains(node.as_str()) && all.contains_key(&key)) {
-                all.insert(key, entry(node, coordinate));
-            }
-        }
+        let all: BTreeMap<_, _> = by_precedence(lan, pool.members, &stored.answer)
+            .map(|(node, coordinate)| (fold_name(&node), entry(node, coordinate)))
+            .collect();
         NodeCoordinates {
             entries: all.into_values().collect(),
             is_complete,
@@ -126,24 +117,42 @@ impl Backend {
         }
     }
 
-    /// Reads the coordinates that the servers store. `None` if no server answers.
-    async fn stored_coordinates(&self) -> Option<Reply<Vec<CoordinateEntry>>> {
+    /// Reads the coordinates that the servers store. On a server, ACLs hide none of them.
+    pub async fn stored_coordinates(&self) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
         if let Some(server) = self.local_server() {
             let store = server.store();
-            return Some(Reply {
-                index: store.index_of(&Topic::Coordinates),
-                ..Reply::without_index(store.coordinates())
-            });
+            let index = store.index_of(&Topic::Coordinates);
+            return Ok(Reply { index, ..Reply::without_index(store.coordinates()) });
         }
         if !self.servers_store_coordinates() {
-            return Some(Reply::without_index(Vec::new()));
+            return Ok(Reply::without_index(Vec::new()));
         }
-        timeout(self.widen(STORED_TIME_MAX), self.call(ListCoordinates, ReadOptions::STALE)).await.ok()?.ok()
+        let reply = timeout(self.widen(STORED_TIME_MAX), self.call(ListCoordinates, ReadOptions::STALE)).await;
+        reply.unwrap_or_else(|_| Err(Error::Unreachable("no server has sent the coordinates in time".to_owned())))
     }
 
     fn servers_store_coordinates(&self) -> bool {
         self.servers().asks_consul() || self.servers().common_format() >= COORDINATE_FORMAT
     }
+}
+
+/// The distances of the members and of the nodes in `stored` from one of them. `None` if that has no coordinate.
+pub async fn distances_among(lan: &Gossip, stored: &[CoordinateEntry], node: &str) -> Option<Distances> {
+    Distances::from_node(node, by_precedence(lan, lan.coordinates().await.members, stored))
+}
+
+/// Orders the coordinates so that the last one of a node counts. A node may have got an agent after its coordinate was
+/// stored, or have become external after its agent left.
+fn by_precedence<'a>(
+    lan: &Gossip,
+    gossiped: Vec<(String, Coordinate)>,
+    stored: &'a [CoordinateEntry],
+) -> impl Iterator<Item = (String, Coordinate)> + use<'a> {
+    let members = lan.members().borrow().clone();
+    let left: HashSet<&str> =
+        members.iter().filter(|it| it.status == MemberStatus::Left).map(|it| it.name.as_str()).collect();
+    let (of_left, of_present): (Vec<_>, Vec<_>) = gossiped.into_iter().partition(|(node, _)| left.contains(&**node));
+    of_left.into_iter().chain(stored.iter().map(|entry| (entry.node.clone(), entry.coord))).chain(of_present)
 }
 
 fn entry(node: String, coord: Coordinate) -> CoordinateEntry {
