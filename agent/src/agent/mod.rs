@@ -116,8 +116,10 @@ fn open_and_run(
     let mut config = loaded.config.clone();
     let mut data = None;
     if let Some(path) = &config.data_dir {
-        // A `-dev` server uses the directory as a client does, and so leaves any Raft data in it alone.
-        let role = Config { server: config.server && !config.dev, ..config.clone() };
+        // Releases up to 0.6.0 stored the state of `-dev`, and an upgrade must not lose it.
+        config.is_in_memory &= !agent_datadir::has_raft_log(path);
+        // A server in memory uses the directory as a client does, and so leaves Consul's Raft data in it alone.
+        let role = Config { server: config.server && !config.is_in_memory, ..config.clone() };
         data = Some(DataDir::open(path, &role).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
     }
     let origin = data.as_mut().map(DataDir::take_origin).unwrap_or_default();
@@ -140,7 +142,7 @@ fn open_and_run(
         log_data_dir_warnings(data, &config);
     }
     let audit = Audit::start(&config.audit).map_err(|error| format!("==> failed to start the audit log: {error}"))?;
-    let cluster_data = data.as_ref().filter(|_| !config.dev);
+    let cluster_data = data.as_ref().filter(|_| !config.is_in_memory);
     let start = StartContext {
         audit,
         descriptors: descriptors::raise(),
@@ -201,9 +203,9 @@ fn log_data_dir_warnings(data: &DataDir, config: &Config) {
                     unless this agent is meant to move, correct datacenter in its configuration";
         tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
     }
-    if config.dev && data.raft().exists() {
-        let text = "-dev keeps its state in memory, and ignores the Raft data in the data directory: to use that \
-                    data, replace -dev by -server -bootstrap-expect 1";
+    if config.dev && config.server && !config.is_in_memory {
+        let text = "-dev goes on with the Raft data in the data directory: to keep the state in memory, give an empty \
+                    directory";
         tracing::warn!(target: "agent", "{text}");
     }
     for warning in data.warnings() {

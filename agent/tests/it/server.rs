@@ -131,17 +131,10 @@ fn blocking_reads_wait_for_the_change_they_asked_for() {
 }
 
 #[test]
-fn a_dev_server_keeps_only_its_id_and_registrations_and_leaves_raft_data_alone() {
+fn a_dev_server_keeps_only_its_id_and_registrations() {
     simulate!();
     let dir = scratch();
-    let mut durable = Agent::server(dir.path());
-    assert_eq!(durable.put("/v1/kv/durable", "1").status, 200);
-    durable.stop(Signal::KILL);
-
-    let data = format!("-data-dir={}", dir.path().join("data").display());
-    let mut dev = Agent::start(dir.path(), &["-dev", "-node=one", &data]);
-    dev.wait_for_leader();
-    assert!(dev.log().contains("ignores the Raft data"), "{}", dev.log());
+    let mut dev = dev_server(dir.path());
     assert_eq!(dev.put("/v1/kv/fleeting", "1").status, 200);
     assert_eq!(dev.put("/v1/agent/service/register", r#"{"Name": "web"}"#).status, 200);
     let id = |agent: &Agent| agent.get("/v1/agent/self").json()["Config"]["NodeID"].clone();
@@ -152,11 +145,30 @@ fn a_dev_server_keeps_only_its_id_and_registrations_and_leaves_raft_data_alone()
     assert_eq!(dev.get("/v1/kv/?keys").json(), serde_json::json!([]));
     assert_eq!(dev.get("/v1/agent/service/web").status, 200);
     assert_eq!(id(&dev), before);
-    dev.stop(Signal::KILL);
+}
 
-    durable.start_again();
-    durable.wait_for_leader();
-    assert_eq!(durable.get("/v1/kv/?keys").json(), serde_json::json!(["durable"]));
+#[test]
+fn a_dev_server_goes_on_with_raft_data_that_it_finds() {
+    simulate!();
+    let dir = scratch();
+    let mut earlier = Agent::server(dir.path());
+    assert_eq!(earlier.put("/v1/kv/earlier", "1").status, 200);
+    earlier.stop(Signal::KILL);
+
+    let mut dev = dev_server(dir.path());
+    assert!(dev.log().contains("goes on with the Raft data"), "{}", dev.log());
+    assert_eq!(dev.put("/v1/kv/later", "1").status, 200);
+    dev.stop(Signal::KILL);
+    dev.start_again();
+    dev.wait_for_leader();
+    assert_eq!(dev.get("/v1/kv/?keys").json(), serde_json::json!(["earlier", "later"]));
+}
+
+/// Starts `-dev` with the name and the data directory of [`Agent::server`].
+fn dev_server(dir: &std::path::Path) -> Agent {
+    let dev = Agent::start(dir, &["-dev", "-node=one", &format!("-data-dir={}", dir.join("data").display())]);
+    dev.wait_for_leader();
+    dev
 }
 
 #[test]

@@ -319,7 +319,8 @@ fn datacenter_in_wan_pool(path: &Path, config: &Config) -> Option<String> {
     configured.or(namesakes.last()).map(|(datacenter, _)| datacenter.clone())
 }
 
-fn has_raft_log(path: &Path) -> bool {
+/// Whether a Quorate server has stored its state in this data directory.
+pub fn has_raft_log(path: &Path) -> bool {
     fs::read_dir(path.join("raft/log")).is_ok_and(|mut names| names.next().is_some())
 }
 
