@@ -1,7 +1,6 @@
 """Tries the console, the manual and a bad WAN link on real agents of both programs. See README.md."""
 
 import argparse
-import os
 import signal
 import sys
 import time
@@ -35,12 +34,12 @@ from . import (
 from .doctor import doctor
 from .faults import FAULTS, Fault
 from .hiccups import run as hiccups
-from .installation import Installation
 from .limits import run as limits
 from .reader import ProcedureError
 from .recovery import run as recovery
 from .reported_faults import REPORTED_FAULTS
 from .soak import run as soak
+from .stand_ins import StandIns
 from .supervisor import Supervisor
 from .testbed import ROUTES, Maker, Testbed
 
@@ -158,16 +157,14 @@ def console_drills(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
 
 
 def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -> bool:
-    def make(name: str) -> Installation:
-        return Installation(name, agents["Quorate"], console, agents["Consul"])
+    def make(name: str) -> StandIns:
+        return StandIns(name, agents["Quorate"], console, agents["Consul"], args.earlier or agents["Quorate"])
 
     if args.kind:
         sys.exit("manual takes no --kind: each procedure chooses its programs")
     programs.require("nft", "jq", "setpriv", "/usr/bin/python3")
-    # The agents and the applications run as other users, and must be able to read the files written here.
-    os.umask(0o022)
-    chosen = manual.choose(args.names, args.quick)
-    return manual.run_all(make, chosen, args.earlier or agents["Quorate"], args.pause, args.jobs, args.verbose)
+    cases = [manual.Case(it, it.kinds[0]) for it in manual.choose(args.names, args.quick)]
+    return all(manual.run_all(make, cases, args.pause, args.jobs, args.verbose).values())
 
 
 def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -> bool:

@@ -1,6 +1,6 @@
 """An application on a host of the lab: writes new keys, and contends for the lock. Prints each success with its time.
 
-Its argument is a file with its token.
+Its arguments are a file with its token, and the seconds between two writes.
 """
 
 import contextlib
@@ -15,6 +15,7 @@ from typing import Any
 from lab.http_client import HTTP_ERRORS, fetch
 
 HOST = socket.gethostname()
+PAUSE_S = float(sys.argv[2])
 
 
 def put(path: str, body: str = "") -> Any:
@@ -36,7 +37,7 @@ def write() -> None:
         key = f"written/{HOST}-{number}"
         if put(f"kv/{key}"):
             report(key)
-        time.sleep(0.1)
+        time.sleep(PAUSE_S)
 
 
 def contend() -> None:
@@ -48,7 +49,7 @@ def contend() -> None:
             session = None
         else:
             report("acquired" if is_acquired else "refused")
-        time.sleep(0.25)
+        time.sleep(2.5 * PAUSE_S)
 
 
 if __name__ == "__main__":

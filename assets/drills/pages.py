@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
-PAGES = ("operations", "security", "federation", "migrate", "upgrades")
+PAGES = ("operations", "security", "backups", "federation", "migrate", "upgrades")
 BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```\n", re.M | re.S)
 
 
@@ -17,6 +17,9 @@ class Step:
     language: str
     place: str
     text: str
+
+    def is_only_for_secured(self) -> bool:
+        return "only if secured" in self.text.partition("\n")[0]
 
 
 @dataclass(frozen=True)

@@ -1,21 +1,33 @@
 """Plays the reader of the manual: runs its steps on the hosts that they name, with the placeholders filled in."""
 
+import contextlib
+import itertools
+import json
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from enum import Enum
 
-from lab.credentials import TOKEN, secret
 from lab.hosts import address
+from lab.launcher import Settings
 
-from .installation import DATA_DIR, Installation
+from .installation import Installation
 from .pages import Section, Step
-from .testbed import CLIENT, FAR_SERVERS, SERVERS
+from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS
 from .workload import Workload
 
 STEP_SECONDS = 240
 # Placeholders for the SecretID that an earlier command has printed.
 LAST_SECRET = ("…", "SECRETID")
+
+
+class Kind(Enum):
+    """The past of the hosts on which a procedure runs. kinds.py brings it about."""
+
+    FRESH = "fresh"
+    MIGRATED = "migrated"
+    SECURED = "secured"
 
 
 class ProcedureError(Exception):
@@ -28,37 +40,53 @@ def expect(condition: object, complaint: str) -> None:
 
 
 class Reader:
-    def __init__(self, cluster: Installation, sections: dict[str, Section], earlier_agent: str, pause_s: float) -> None:
+    def __init__(self, cluster: Installation, kind: Kind, sections: dict[str, Section], pause_s: float) -> None:
         self.cluster = cluster
+        self.kind = kind
         self.sections = sections
-        self.earlier_agent = earlier_agent
         # The reader takes this long to get from one step to the next.
         self.pause_s = pause_s
-        self.workload = Workload(cluster)
-        self.done: list[Step] = []
+        self.workload = Workload(cluster, pause_s=0.3)
+        # Whether the cluster has been secured with the folder `secured/`.
+        self.is_secured = False
+        self.gossip_key = ""
+        # The steps that have been taken on at least one host.
+        self.done: set[Step] = set()
         self.transcript: list[str] = []
-        self.words = {"dc1": cluster.datacenter, "dc2": cluster.far_datacenter, "DATA_DIR": DATA_DIR}
-        self.words |= {"SECONDARY_SERVER": address(FAR_SERVERS[0]), "REPLICATION_TOKEN": secret("replication")}
+        self.last_output = ""
+        self.file_numbers = itertools.count()
+        self.words = {"dc1": cluster.datacenter, "dc2": cluster.far_datacenter, "ARCHIVE": OPERATOR}
+        self.words |= {"SECONDARY_SERVER": address(FAR_SERVERS[0]), "/opt/consul": cluster.consul_data_dir}
         self.places: dict[str, Sequence[str]] = {
+            "your machine": [OPERATOR],
+            "the host with secured/": [OPERATOR],
             "a server of the primary": SERVERS[:1],
             "each server of the primary": SERVERS,
             "a server of the secondary": FAR_SERVERS[:1],
+            "each agent of the secondary": FAR_SERVERS,
             "each server of the secondary": FAR_SERVERS,
             "each server of the secondary in turn": FAR_SERVERS,
         }
         self.turn_to(SERVERS, [CLIENT])
-        self.use_token(TOKEN)
+        self.use_token("")
 
     def turn_to(self, servers: Sequence[str], clients: Sequence[str]) -> None:
         """Sets the datacenter that the following steps are about."""
-        self.places |= {"a server": servers[:1], "the server with the snapshot": servers[:1], "each server": servers}
-        self.places |= {"a client": clients[:1], "each client": clients, "each agent": [*servers, *clients]}
-        self.places["any agent"] = [*clients, *servers][:1]
-        self.places["that server, for each agent"] = self.places["each agent"]
+        self.places |= {"a server": servers[:1], "each server": servers, "each agent": [*servers, *clients]}
+        self.places |= {"a client": clients[:1], "each client": clients, "each client in turn": clients}
         self.places["a server of another datacenter"] = (FAR_SERVERS if servers == SERVERS else SERVERS)[:1]
         self.words |= {f"10.0.0.{number}": address(host) for number, host in enumerate(servers, 11)}
+        self.words["SERVER"] = servers[0]
         if clients:
             self.words["CLIENT"] = address(clients[0])
+
+    @contextlib.contextmanager
+    def replacing(self, words: dict[str, str]) -> Iterator[None]:
+        """Fills in these words differently for a while."""
+        before = {it: self.words[it] for it in words if it in self.words}
+        self.words |= words
+        yield
+        self.words = {word: value for word, value in self.words.items() if word not in words} | before
 
     def find_leader(self) -> None:
         servers = self.places["each server"]
@@ -86,13 +114,21 @@ class Reader:
         for step in self.steps(section, first, before):
             self.take(step)
 
-    def take(self, step: Step) -> None:
-        expect(step.place in self.places, f"no hosts are known for {step.place!r}")
-        hosts = self.places[step.place]
+    def hosts_of(self, place: str) -> Sequence[str]:
+        expect(place in self.places, f"no hosts are known for {place!r}")
+        return self.places[place]
+
+    def applies(self, step: Step) -> bool:
+        return self.is_secured or not step.is_only_for_secured()
+
+    def take(self, step: Step, only: Sequence[str] = ()) -> None:
+        """Takes a step on or for each of its hosts, or for those of them that are in `only`."""
+        if not self.applies(step):
+            return
         if self.done:
             time.sleep(self.pause_s)
-        self.done.append(step)
-        if "in turn" in step.place:
+        hosts = [it for it in self.hosts_of(step.place.split(", for ")[-1]) if it in only or not only]
+        if "in turn" in step.place or ", for " in step.place:
             for host in hosts:
                 self.take_on(host, step)
         else:
@@ -100,15 +136,32 @@ class Reader:
                 list(pool.map(lambda host: self.take_on(host, step), hosts))
 
     def take_on(self, host: str, step: Step) -> None:
+        self.done.add(step)
         if step.language == "hcl":
-            file = self.cluster.path(host, f"/etc/quorate/step-{len(self.done):03}.hcl")
-            file.write_text(self.filled(step.text, host))
-            return
-        at = self.places["a server"][0] if step.place.startswith("that server") else host
-        for part in re.split(r"^(?=export CONSUL_HTTP_TOKEN=…)", step.text, flags=re.M):
-            if part.startswith("export CONSUL_HTTP_TOKEN=…"):
-                self.use_token(self.words["…"])
-            self.shell(at, self.filled(part, host))
+            self.add_file(host, "hcl", self.filled(step.text, host))
+        elif step.language == "ini":
+            self.cluster.write_file(host, "/etc/systemd/system/quorate.service.d/override.conf", step.text)
+            self.shell(host, "systemctl daemon-reload")
+        else:
+            place, is_remote, _ = step.place.partition(", for ")
+            at = self.hosts_of(place)[0] if is_remote else host
+            for part in re.split(r"^(?=export CONSUL_HTTP_TOKEN=…)", step.text, flags=re.M):
+                if part.startswith("export CONSUL_HTTP_TOKEN=…"):
+                    self.use_token(self.words["…"])
+                if "set-agent-token agent SECRETID" in part:
+                    self.words["AGENT_TOKEN"] = self.words["SECRETID"]
+                self.shell(at, self.filled(part, host))
+
+    def configure(self, hosts: Sequence[str], settings: Settings) -> None:
+        for host in hosts:
+            self.add_file(host, "json", json.dumps(settings))
+
+    def add_file(self, host: str, extension: str, text: str) -> None:
+        """Adds settings, which override those that were added before."""
+        self.cluster.write_file(host, f"/etc/quorate/step-{next(self.file_numbers):03}.{extension}", text)
+
+    def data_dir(self, host: str) -> str:
+        return self.shell(host, "agent data path").strip()
 
     def quote(self, section: str, beginning: str, host: str = "n1", code: int = 0) -> str:
         """Runs the commands in a section's prose that start with `beginning`, and returns their output."""
@@ -117,26 +170,24 @@ class Reader:
         return "".join(self.shell(host, self.filled(it, host), code) for it in dict.fromkeys(commands))
 
     def filled(self, text: str, host: str) -> str:
-        is_server = host in SERVERS
-        words = {"HOST": host, "NODE": host, "ADDRESS": address(host), "AGENT_TOKEN": secret(host)}
-        words["FOLDER"] = f"server-{host[1:]}" if is_server else "client"
-        words["PAIR"] = f"{self.cluster.datacenter}-{'server' if is_server else 'client'}-consul-0"
+        words = {"HOST": host, "NODE": host}
+        words["PAIR"] = f"{self.cluster.datacenter}-{'server' if host in SERVERS else 'client'}-consul-0"
+        if "DATA_DIR" in text:
+            words["DATA_DIR"] = self.data_dir(host)
         words |= self.words
         return re.sub(rf"(?<!\w)({'|'.join(map(re.escape, words))})(?!\w)", lambda it: words[it[0]], text)
 
     def shell(self, host: str, commands: str, code: int = 0) -> str:
-        """Runs commands on a host up to the first that fails, and returns their output.
-
-        The host keeps the exported CONSUL_ variables for later commands, except the token.
-        """
-        variables = self.cluster.path(host, "variables")
-        variables.touch()
-        script = [f"exec 2>&1; cd {self.cluster.work}; . {variables}", commands, "[ $? = 0 ]"]
-        script.append(f"export -p | sed -n '/ CONSUL_HTTP_TOKEN=/d; / CONSUL_/p' >{variables}")
-        bash = ["timeout", str(STEP_SECONDS), "bash", "-ec", "\n".join(script)]
+        """Runs commands on a host up to the first that fails, and returns their output."""
+        # Bash ignores a failure before `&&`, so the last line checks the status.
+        script = f"""exec 2>&1
+export CONSUL_HTTP_TOKEN={self.cluster.management_token()}
+{commands}
+[ $? = 0 ]
+"""
         began = time.monotonic()
-        done = self.cluster.run(host, "enter", *bash, seconds=STEP_SECONDS + 10)
-        output = done.stdout + done.stderr
+        done = self.cluster.as_root(host, script, STEP_SECONDS)
+        output = self.last_output = done.stdout + done.stderr
         self.transcript.append(f"{host}, {time.monotonic() - began:.1f} s $ {commands.strip()}\n{output[-1000:]}")
         last_line = output.strip().rpartition("\n")[2]
         expect(done.returncode == code, f"exit code {done.returncode} on {host}: {last_line}")

@@ -32,8 +32,10 @@ class Workload:
     Applications at the client and at a server write keys, and contend for that lock.
     """
 
-    def __init__(self, cluster: Testbed) -> None:
+    def __init__(self, cluster: Testbed, pause_s: float = 0.1) -> None:
         self.cluster = cluster
+        # The time between two writes of an application.
+        self.pause_s = pause_s
         self.token_file = cluster.directory / "token"
         self.hosts: list[str] = []
         self.holder = ""
@@ -48,7 +50,7 @@ class Workload:
         until("the lock is held", lambda: cluster.ask(f"kv/lock?acquire={self.holder}", client, ""))
         script = embedded_in(Path(__file__).with_name("caller.py").read_text())
         for host in self.hosts:
-            python = ["/usr/bin/python3", "-Ic", script, str(self.token_file)]
+            python = ["/usr/bin/python3", "-Ic", script, str(self.token_file), str(self.pause_s)]
             cluster.spawn(f"caller-{host}", host, [*as_user("application"), *python])
         self.await_progress()
 

@@ -1,6 +1,7 @@
 """Builds the packages on Debian 13, and follows the manual with them under that system's systemd.
 
 Each check has a machine of its own, and also asserts what must still work after the manual's steps.
+The checks follow install.md. Then each procedure of the drill `manual` runs on each kind of host.
 Needs root, mmdebstrap and systemd-nspawn.
 """
 
@@ -17,12 +18,15 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from drills import manual as drill
 from drills import pages
+from drills.reader import Kind
 from lab import programs
 from lab.hosts import Lab, address
 from lab.launcher import Launcher
 
 from .machine import SLOW_LIMIT_S, CheckError, Machine, boot, debian_root, nspawn, output
+from .systemd import INSTALL, Machines, install_into
 
 # The DNS server of the lab's network, and the one name that it knows.
 UPSTREAM, ORDINARY_NAME, ORDINARY_ADDRESS = "n1", "www.example.com", "192.0.2.7"
@@ -31,12 +35,9 @@ EDITOR = """#!/bin/bash
 sed -i 's/^#server/server/; s/^#bootstrap_expect.*/bootstrap_expect = 1/' "${@: -1}"
 """
 # The programs are compiled already, so this host's cargo only lists their crates.
-BUILD = r"""
-printf '#!/bin/sh\n[ "$1" = build ] || exec /rust/bin/cargo --offline "$@"\n' >/usr/local/bin/cargo
-chmod +x /usr/local/bin/cargo
-export CARGO_HOME=/cargo RUSTC=/rust/bin/rustc
-apt-get -qq update
-CARGO_TARGET_DIR=/target QUORATE_PROFILE=release DPKG_DEB_COMPRESSOR_LEVEL=0 /source/assets/package/build /OUT
+BUILD = """
+export PATH=$PATH:/rust/bin CARGO_HOME=/cargo CARGO_NET_OFFLINE=true
+QUORATE_PROGRAMS=/programs DPKG_DEB_COMPRESSOR_TYPE=none /source/assets/package/build deb tar /OUT
 """
 
 
@@ -64,7 +65,7 @@ class Manual:
 
 
 def install(machine: Machine) -> None:
-    machine.run("dpkg -i /OUT/quorate_*.deb")
+    machine.run(INSTALL)
 
 
 def start(machine: Machine, manual: Manual) -> None:
@@ -134,20 +135,11 @@ def certificates(machine: Machine, manual: Manual) -> None:
 
 def recorder_after_migration(machine: Machine, manual: Manual) -> None:
     install(machine)
-    start(machine, manual)
-    machine.run("""
-        useradd --system --user-group consul
-        install -d -o consul /opt/consul /etc/consul.d
-        sed s,/var/lib/quorate,/opt/consul, /etc/quorate/agent.hcl >/etc/consul.d/consul.hcl
-        agent kv put greeting hello
-        agent snapshot save /opt/consul/migration.snap
-        systemctl stop quorate
-        cp /var/lib/quorate/node-id /opt/consul
-        chown -R consul: /opt/consul
-    """)
+    machine.run("useradd --system --user-group consul; install -d -o consul /opt/consul")
+    machine.write("/etc/consul.d/consul.hcl", 'data_dir = "/opt/consul"\nserver = true\nbootstrap_expect = 1')
     machine.run(manual.block("migrate.md", "quorate.service.d"))
     machine.run("systemctl start quorate")
-    machine.eventually("agent kv get greeting", "hello")
+    machine.eventually("console status")
     expect_recorder(machine, manual)
 
 
@@ -190,19 +182,20 @@ CHECKS: dict[str, Check] = {
 
 
 def build(root: Path, source: Path, built: Path, out: Path) -> None:
-    """Builds the packages in the machines' root, on the network of this host."""
-    binds = [f"--bind-ro={source}:/source", f"--bind-ro={built}:/target/release", f"--bind={out}:/OUT"]
+    """Builds the packages in the machines' root."""
+    binds = [f"--bind-ro={source}:/source", f"--bind-ro={built}:/programs", f"--bind={out}:/OUT"]
     # Cargo's directory is read-only in the root, so it must hold every crate beforehand.
     output(["cargo", "fetch", "--locked", f"--manifest-path={source}/Cargo.toml"], SLOW_LIMIT_S)
     toolchain = output(["rustc", "--print=sysroot"]).strip()
     crates = os.environ.get("CARGO_HOME") or Path.home() / ".cargo"
     binds += [f"--bind-ro={toolchain}:/rust", f"--bind-ro={crates}:/cargo"]
-    network = ["--resolv-conf=replace-host", "--bind-ro=/etc/hosts"]
     with nspawn(root, "build") as command:
-        output([*command, *binds, *network, "--console=pipe", "sh", "-ec", BUILD], SLOW_LIMIT_S)
+        output([*command, *binds, "--private-network", "--console=pipe", "sh", "-ec", BUILD], SLOW_LIMIT_S)
 
 
-def run_all(names: list[str], root: Path, out: Path, manual: Manual, lab: Lab) -> bool:
+def run_checks(names: list[str], root: Path, out: Path, manual: Manual) -> bool:
+    lab = Lab(f"hosts-{os.getpid()}")
+
     def run(number: int, name: str) -> bool:
         began = time.monotonic()
         failure = ""
@@ -216,35 +209,50 @@ def run_all(names: list[str], root: Path, out: Path, manual: Manual, lab: Lab) -
 
     record = f"--host-record={ORDINARY_NAME},{ORDINARY_ADDRESS}"
     server = ["chroot", str(root), "dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", record]
-    with Launcher() as launcher, ThreadPoolExecutor(3) as pool:
-        launcher.launch("upstream", lab.command(UPSTREAM, server))
-        return all(list(pool.map(run, range(2, len(names) + 2), names)))
+    lab.up(len(names) + 1)
+    try:
+        with Launcher() as launcher, ThreadPoolExecutor(3) as pool:
+            launcher.launch("upstream", lab.command(UPSTREAM, server))
+            return all(list(pool.map(run, range(2, len(names) + 2), names)))
+    finally:
+        lab.down()
+
+
+def run_procedures(cases: list[drill.Case], debian: Path, out: Path, built: Path, args: argparse.Namespace) -> bool:
+    with tempfile.TemporaryDirectory(prefix="machines-") as temporary:
+        root = Path(temporary, "root")
+        install_into(root, debian, out, programs.real_consul())
+        results = drill.run_all(lambda name: Machines(name, root, out, built), cases, 0, args.jobs, args.verbose)
+    drill.print_summary(results)
+    return all(results.values())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser("python3 -m package.hosts", description=__doc__)
-    parser.add_argument("checks", nargs="*", metavar="CHECK", help=f"some of {', '.join(CHECKS)} (default: all)")
-    parser.add_argument("--source", type=Path, default=pages.DOCS.parents[1], help="a checkout (default: this one)")
+    about = f"procedures, or some of {', '.join(CHECKS)} (default: all)"
+    parser.add_argument("names", nargs="*", metavar="NAME", help=about)
+    parser.add_argument("--kind", choices=[it.value for it in Kind], help="procedures only on this kind of host")
+    parser.add_argument("--jobs", type=int, default=4, help="procedures at a time")
+    parser.add_argument("--verbose", action="store_true", help="print all steps of the procedures")
     parser.add_argument("--programs", type=Path, help="the directory of agent and console (default: the release build)")
+    parser.add_argument("--packages", type=Path, help="a directory with the packages (default: build them)")
     args = parser.parse_args()
-    if unknown := set(args.checks) - CHECKS.keys():
-        parser.error(f"no such check: {', '.join(unknown)}")
-    names = args.checks or list(CHECKS)
-    built = args.programs or Path(programs.built("agent")).parent
-    programs.require("mmdebstrap", "systemd-nspawn", "ip")
+    checks = [it for it in CHECKS if it in args.names or not args.names]
+    names = [it for it in args.names if it not in CHECKS]
+    procedures = drill.choose(names, is_quick=False) if names or not args.names else []
+    cases = [drill.Case(it, kind) for it in procedures for kind in it.kinds if args.kind in (None, kind.value)]
+    built = (args.programs or Path(programs.built("agent")).parent).resolve()
+    programs.require("mmdebstrap", "systemd-nspawn", "ip", "openssl", "setpriv", "ssh-keygen")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     root = debian_root()
-    lab = Lab(f"hosts-{os.getpid()}")
     with tempfile.TemporaryDirectory(prefix="packages-") as temporary:
-        out = Path(temporary)
-        out.chmod(0o755)
-        build(root, args.source.resolve(), built.resolve(), out)
-        lab.up(len(names) + 1)
-        try:
-            has_passed = run_all(names, root, out, Manual(args.source / "assets/docs"), lab)
-        finally:
-            lab.down()
-    sys.exit(0 if has_passed else 1)
+        out = (args.packages or Path(temporary)).resolve()
+        if not args.packages:
+            out.chmod(0o755)
+            build(root, pages.DOCS.parents[1], built, out)
+        have_checks_passed = not checks or run_checks(checks, root, out, Manual(pages.DOCS))
+        have_procedures_passed = not cases or run_procedures(cases, root, out, built, args)
+    sys.exit(0 if have_checks_passed and have_procedures_passed else 1)
 
 
 if __name__ == "__main__":

@@ -7,13 +7,14 @@ import re
 import shutil
 import signal
 import subprocess
+import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from lab.launcher import Launcher, wait_for
 
 PACKAGES = (
-    "systemd-sysv,dbus,sudo,ca-certificates,iproute2,python3,"
+    "systemd-sysv,dbus,sudo,ca-certificates,iproute2,python3,jq,curl,openssl,nftables,openssh-server,"
     "bind9-dnsutils,systemd-resolved,unbound,dns-root-data,dnsmasq"
 )
 ENV = {
@@ -30,7 +31,7 @@ exec "$@"
 """
 
 
-class CheckError(Exception):
+class CheckError(ChildProcessError):
     pass
 
 
@@ -57,20 +58,20 @@ def debian_root() -> Path:
         shutil.rmtree(partial, ignore_errors=True)
         cache.mkdir(parents=True, exist_ok=True)
         quiet = 'chroot "$1" systemctl disable unbound dnsmasq apt-daily.timer apt-daily-upgrade.timer'
-        flags = ["--variant=apt", "--skip=cleanup/apt/lists", f"--include={PACKAGES}", f"--customize-hook={quiet}"]
+        flags = ["--variant=apt", f"--include={PACKAGES}", f"--customize-hook={quiet}"]
         output(["mmdebstrap", *flags, "trixie", str(partial), archive], SLOW_LIMIT_S)
         partial.rename(root)
     return root
 
 
 @contextlib.contextmanager
-def nspawn(root: Path, name: str) -> Iterator[list[str]]:
-    """Yields the command for a container whose changes to `root` are in memory, and removes its cgroups afterwards."""
+def nspawn(root: Path, name: str, volatile: str = "overlay") -> Iterator[list[str]]:
+    """Yields the command for a container, and removes its cgroups afterwards. By default it does not change `root`."""
     # systemd needs only these trees, which have no controllers on a host with hybrid cgroups.
     trees = re.findall(r"^\S+ (\S+) (?:cgroup2 |cgroup \S*name=systemd)", Path("/proc/mounts").read_text(), re.M)
-    cgroups = [Path(tree, f"quorate-{os.getpid()}-{name}") for tree in trees]
+    cgroups = [Path(tree, f"quorate-{uuid.uuid4()}") for tree in trees]
     confined = ["unshare", "--mount", "sh", "-ec", CONFINE, " ".join(map(str, cgroups))]
-    flags = ["--quiet", "--register=no", "--keep-unit", "--link-journal=no", "--volatile=overlay"]
+    flags = ["--quiet", "--register=no", "--keep-unit", "--link-journal=no", f"--volatile={volatile}"]
     try:
         for cgroup in cgroups:
             cgroup.mkdir()
@@ -88,6 +89,7 @@ def with_env(*argv: str) -> list[str]:
 class Machine:
     def __init__(self, init: int) -> None:
         self.enter = with_env("nsenter", f"--target={init}", "--all", "--root", "--wd")
+        self.root = Path(f"/proc/{init}/root")
 
     def run(self, commands: str, stdin: str = "") -> str:
         """Runs commands as root up to the first that fails, and returns their output."""
@@ -125,7 +127,7 @@ def boot(root: Path, name: str, namespace: str, packages: Path) -> Iterator[Mach
         try:
             machine = Machine(wait_for("systemd starts", init, every_s=0.1, retry_on=(OSError,)))
             machine.eventually("systemctl is-active multi-user.target")
-            machine.run('echo "127.0.1.1 $(hostname)" >>/etc/hosts')
+            machine.run(f"hostname {name}; echo 127.0.1.1 {name} >>/etc/hosts")
             yield machine
         finally:
             launcher.stop(name, signal.SIGTERM)
