@@ -216,6 +216,7 @@ fn the_ai_block_of_a_service_is_kept_from_a_file_and_from_requests() {
     for name in ["file", "agent", "catalog"] {
         let kept = || agent.get(&format!("/v1/health/service/{name}")).json()[0]["Service"]["AI"].clone();
         eventually(name, kept, |kept| *kept == ai);
+        assert_eq!(agent.get(&format!("/v1/catalog/service/{name}")).json()[0]["ServiceAI"], ai);
     }
     assert_eq!(agent.get("/v1/agent/service/file").json()["AI"], ai);
 }

@@ -10,6 +10,9 @@ use shared_go::json::is_blank;
 
 use crate::encoding::{is_default, null_as_default};
 
+/// The name of Consul 2.1's block `ai`. It is stored among the unknown fields, where earlier releases keep it too.
+pub const AI_FIELD: &str = "AI";
+
 /// Defines the service options. Each row has a field, its name in Consul's service records, and its name in
 /// `/v1/catalog/service/…`. Each name has the attributes of its serialized form.
 macro_rules! service_options {
@@ -39,7 +42,7 @@ macro_rules! service_options {
         #[serde(remote = "ServiceOptions")]
         pub struct InServiceNode {
             $($(#[$joined_attribute])* #[serde(rename = $joined_name, default)] $field: $type,)*
-            #[serde(skip)]
+            #[serde(rename = "ServiceAI", default, skip_serializing_if = "lacks_ai", with = "only_ai")]
             unknown: BTreeMap<String, Value>,
         }
 
@@ -74,6 +77,25 @@ fn kept_fields<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, V
         Field::Json(_) | Field::Binary(_) => None,
     };
     Ok(fields.filter_map(kept).collect())
+}
+
+fn lacks_ai(unknown: &BTreeMap<String, Value>) -> bool {
+    !unknown.contains_key(AI_FIELD)
+}
+
+/// The one unknown field whose name in a joined row is known.
+mod only_ai {
+    use serde::Serializer;
+
+    use super::{AI_FIELD, BTreeMap, Deserialize, Deserializer, Serialize, Value};
+
+    pub(super) fn serialize<S: Serializer>(unknown: &BTreeMap<String, Value>, out: S) -> Result<S::Ok, S::Error> {
+        unknown.get(AI_FIELD).serialize(out)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, Value>, D::Error> {
+        Ok(Option::<Value>::deserialize(input)?.map(|ai| (AI_FIELD.to_owned(), ai)).into_iter().collect())
+    }
 }
 
 /// Replaces each null in a list by an empty object, since Go decodes a null in a list of structs as an empty struct.
@@ -144,6 +166,17 @@ mod tests {
         assert_eq!(options.to_consul()["EnableTagOverride"], true);
         let joined = InServiceNode::serialize(&options, serde_json::value::Serializer).expect("an object");
         assert_eq!(joined["ServiceEnableTagOverride"], true);
+    }
+
+    #[test]
+    fn a_joined_row_has_the_ai_block_only_if_its_service_has_one() {
+        let read = |row: Value| InServiceNode::deserialize(row).expect("a row");
+        let write = |options| InServiceNode::serialize(&options, serde_json::value::Serializer).expect("an object");
+        let ai = json!({"Role": "mcp-server"});
+        let options = read(json!({"ServiceAI": ai}));
+        assert_eq!(options.to_consul()[AI_FIELD], ai);
+        assert_eq!(write(options)["ServiceAI"], ai);
+        assert_eq!(write(read(json!({"ServiceAI": null}))).get("ServiceAI"), None);
     }
 
     #[test]

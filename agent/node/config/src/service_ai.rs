@@ -2,16 +2,14 @@
 //! unknown fields, where a snapshot or a Consul client puts it too.
 
 use serde_json::{Map, Value};
-use shared_api::service_options::ServiceOptions;
+use shared_api::service_options::{AI_FIELD, ServiceOptions};
 use shared_go::json::is_blank;
 use shared_go::unmarshal::{
     self, Decoding, Field, Fields, GoType, INT, JsonError, Struct, TEXT, TEXT_LIST, aliased, field,
 };
 
-const NAME: &str = "AI";
-
 /// The field of a service in a request.
-pub const FIELD: Field = field(NAME, GoType::Struct(&AI));
+pub const FIELD: Field = field(AI_FIELD, GoType::Struct(&AI));
 
 const fn block(name: &'static str, go_type: &'static str, fields: &'static [Field]) -> Struct {
     Struct { name, go_type, decoding: Decoding::Inline, fields }
@@ -103,7 +101,7 @@ static INTERCEPTOR: Struct = block("AIAgentInterceptor", "structs.AIAgentInterce
 /// Takes the options from a service in a request, with its `AI`.
 pub fn options_of_request(service: &Fields) -> ServiceOptions {
     let mut options = ServiceOptions::from_consul(service.as_map());
-    if let Some(Value::Object(ai)) = service.get(NAME) {
+    if let Some(Value::Object(ai)) = service.get(AI_FIELD) {
         keep(ai, &mut options);
     }
     options
@@ -119,7 +117,7 @@ pub(super) fn read_block(ai: &Value, options: &mut ServiceOptions) -> Result<(),
 fn keep(ai: &Map<String, Value>, options: &mut ServiceOptions) {
     let ai = without_blanks(ai);
     if !ai.is_empty() {
-        options.unknown.insert(NAME.to_owned(), ai.into());
+        options.unknown.insert(AI_FIELD.to_owned(), ai.into());
     }
 }
 
