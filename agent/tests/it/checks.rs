@@ -1,7 +1,9 @@
-//! Checks that need other parts of an agent: its HTTPS port as their target, and its ACLs.
+//! Checks that need other parts of an agent: its configuration, its HTTPS port as their target, and its ACLs.
 
+use axum::body::Bytes;
 use serde_json::{Value, json};
 
+use crate::external_nodes::resolve;
 use crate::support::single_server::{ROOT, server, server_with_acls};
 use crate::support::{Agent, eventually, scratch, simulate};
 use crate::tls::{settings, succeeds};
@@ -105,4 +107,55 @@ fn aliases_that_name_their_own_node_recover() {
             checks["first"]["Status"] == status && checks["second"]["Status"] == status
         });
     }
+}
+
+#[test]
+fn any_status_in_a_file_is_kept_until_the_first_result() {
+    simulate!();
+    let dir = scratch();
+    let agent = server(dir.path(), &[r#"-hcl=service { name = "web" check { ttl = "1h" status = "unknown" } }"#]);
+    let await_status = |status: &str| {
+        eventually(status, || agent.get("/v1/health/checks/web").json(), |checks| checks[0]["Status"] == status);
+        await_result(&agent, "web", status, "");
+    };
+    await_status("unknown");
+    assert_eq!(agent.get("/v1/health/service/web?passing").json(), json!([]));
+    let answer = resolve(&agent, "web.service.consul A");
+    assert!(answer.contains(&agent.address), "{answer}");
+    let health = agent.get("/v1/agent/health/service/id/web");
+    assert_eq!((health.status, &health.json()["AggregatedStatus"]), (503, &json!("")));
+    assert_eq!(health.json()["Checks"][0]["Status"], "unknown");
+
+    // The store has another status as a warning with a text beside it, so this result differs only in that text.
+    assert_eq!(agent.put("/v1/agent/check/warn/service:web", "").status, 200);
+    await_status("warning");
+}
+
+/// Ends every call with the status `NotFound`, and with a message that is percent-encoded as gRPC demands.
+async fn refuse_grpc_calls(listener: tokio::net::TcpListener) {
+    while let Ok((stream, _)) = listener.accept().await {
+        let Ok(mut connection) = h2::server::Builder::new().handshake::<_, Bytes>(stream).await else { continue };
+        let mut requests = Vec::new();
+        while let Some(Ok((request, mut responder))) = connection.accept().await {
+            let response = hyper::Response::builder()
+                .header("content-type", "application/grpc")
+                .header("grpc-status", "5")
+                .header("grpc-message", "no%20such%20gr%C3%BCn");
+            let _ = responder.send_response(response.body(()).unwrap(), true);
+            // Dropping the request would reset its stream.
+            requests.push(request);
+        }
+    }
+}
+
+#[test]
+fn the_output_of_a_grpc_check_is_decoded() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+    let target = format!("{}/web", listener.local_addr().unwrap());
+    runtime.spawn(refuse_grpc_calls(listener));
+    let dir = scratch();
+    let agent = server(dir.path(), &[]);
+    register(&agent, "web", &json!({"GRPC": target, "Interval": "1s"}), "");
+    await_result(&agent, "web", "critical", "rpc error: code = NotFound desc = no such grün");
 }

@@ -37,6 +37,9 @@ pub struct Check {
     pub service_id: String,
     /// The status until the first result.
     pub status: Option<CheckStatus>,
+    /// Any other text in place of `status`, which Consul takes only from a configuration file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub other_status: Option<Box<str>>,
     pub args: Vec<String>,
     pub shell: String,
     pub docker_container_id: String,
@@ -353,10 +356,14 @@ impl Check {
     /// The catalog entry before the first result.
     pub fn fields(&self) -> CheckFields {
         let shown = |span: Duration| if span.is_zero() { String::new() } else { shared_go::duration::format(span) };
+        let (status, other_status) = match &self.other_status {
+            Some(text) => CheckStatus::of_catalog(text),
+            None => (self.status.unwrap_or_default(), None),
+        };
         CheckFields {
             id: self.id.clone(),
             name: self.name.clone(),
-            status: self.status.unwrap_or_default(),
+            status,
             notes: self.notes.clone(),
             output: String::new(),
             service_id: self.service_id.clone(),
@@ -364,7 +371,7 @@ impl Check {
             definition: String::new(),
             timing: CheckTiming::new(shown(self.interval), shown(self.timeout)),
             follows_session: false,
-            other_status: None,
+            other_status,
         }
     }
 

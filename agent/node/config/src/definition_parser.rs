@@ -60,7 +60,8 @@ enum DefinitionError {
 pub(super) fn parse(values: &mut Values<'_>, settings: &Checks) -> (Vec<ServiceDefinition>, Vec<Check>) {
     let scripts = settings.enable_script || settings.enable_local_script;
     let services = parse_list(values, SERVICES, definition_repair::service, |value| service(value, scripts));
-    let checks = parse_list(values, CHECKS, definition_repair::check, |value| node_check(value, scripts));
+    let checks =
+        parse_list(values, CHECKS, |value| definition_repair::check(value), |value| node_check(value, scripts));
     let notices: Vec<_> = list(values, SERVICES).iter().filter_map(mesh_notice).collect();
     values.notices.extend(notices);
     (services, checks)
@@ -225,6 +226,7 @@ fn check(value: &Value) -> Result<Check, DefinitionError> {
         notes: text(value, "notes"),
         service_id: text(value, "service_id"),
         status: CheckStatus::parse(&text(value, "status")),
+        other_status: CheckStatus::of_catalog(&text(value, "status")).1,
         h2ping_is_plain: value["h2ping_use_tls"] == false,
         token: Secret::from(text(value, "token")),
         ..Check::from_request(&request.into())

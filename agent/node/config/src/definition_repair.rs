@@ -1,5 +1,5 @@
 //! PURE: removes the values of service and check definitions that Consul takes from a file and this agent cannot use,
-//! so that the rest is registered. `definition_parser` logs the returned warnings.
+//! so that the rest is registered, and finds likely typos. `definition_parser` logs the returned warnings.
 
 use serde_json::Value;
 
@@ -18,19 +18,21 @@ pub(super) fn service(service: &mut Value) -> Vec<String> {
     if is_mesh_gateway && let Some(Value::Object(meta)) = keys.get_mut("meta") {
         meta.remove("consul-wan-federation");
     }
-    if let Some(Value::Array(checks)) = keys.get_mut("checks") {
-        warnings.extend(checks.iter_mut().flat_map(check));
+    if let Some(Value::Array(checks)) = keys.get("checks") {
+        warnings.extend(checks.iter().flat_map(check));
     }
-    warnings.extend(keys.get_mut("check").into_iter().flat_map(check));
+    warnings.extend(keys.get("check").into_iter().flat_map(check));
     warnings
 }
 
-pub(super) fn check(check: &mut Value) -> Vec<String> {
+pub(super) fn check(check: &Value) -> Vec<String> {
     if matches!(check["status"].as_str(), None | Some("" | "passing" | "warning" | "critical")) {
         return Vec::new();
     }
-    let status = check["status"].take();
-    vec![format!("a check starts as critical: status {status} is not passing, warning or critical")]
+    vec![format!(
+        "a check's status {} is not passing, warning or critical: correct it if it is a typo",
+        check["status"]
+    )]
 }
 
 fn invalid_port(port: &Value) -> Option<i64> {

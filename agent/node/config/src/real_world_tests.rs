@@ -315,6 +315,7 @@ fn a_service_is_registered_without_its_unusable_values() {
     let ports = [wide.port, wide.tagged_addresses["wan"].1];
     assert_eq!(ports.map(|port| wide.wide_ports.widen(port)), [-1, 70_000]);
     service(r#"ports = [{ name = "b" port = 70000 default = true }]"#, &["without ports"]);
-    assert_eq!(service(r#"check { ttl = "5s" status = "ok" }"#, &["starts as critical"]).checks[0].status, None);
+    let other = service(r#"check { ttl = "5s" status = "ok" }"#, &[r#"status "ok" is not passing"#]);
+    assert_eq!(other.checks[0].fields().status_text(), "ok");
     service(r#"kind = "mesh-gateway" meta { consul-wan-federation = "1" }"#, &["kind has no effect"]);
 }

@@ -326,9 +326,12 @@ impl Registry {
         let mut fields = check.fields();
         let is_held = {
             let mut state = self.shared.lock();
-            let old = state.checks().get(&id).map(|old| (old.status, old.output.clone()));
-            match (initial, old) {
-                (InitialStatus::Inherited, Some((status, output))) => (fields.status, fields.output) = (status, output),
+            match (initial, state.checks().get(&id)) {
+                (InitialStatus::Inherited, Some(old)) => {
+                    fields.status = old.status;
+                    fields.other_status.clone_from(&old.other_status);
+                    fields.output.clone_from(&old.output);
+                }
                 (InitialStatus::Critical, _) => fields.status = CheckStatus::Critical,
                 (InitialStatus::Inherited, None) => {}
             }

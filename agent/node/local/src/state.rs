@@ -362,7 +362,9 @@ impl LocalState {
         defer_until: Option<Moment>,
     ) -> CheckChange {
         let Some(check) = self.checks.get_mut(check_id) else { return CheckChange::Nothing };
-        if (check.status, &check.output) == (result.status, &result.output) {
+        let had_other_status = check.other_status.take().is_some();
+        let is_same_status = check.status == result.status && !had_other_status;
+        if is_same_status && check.output == result.output {
             return CheckChange::Nothing;
         }
         let before = check.status;
@@ -370,7 +372,7 @@ impl LocalState {
         (check.status, check.output) = (result.status, result.output);
         self.update_critical_since(check_id, result.status, now);
         match defer_until {
-            Some(due) if before == result.status && !is_first_output => {
+            Some(due) if is_same_status && !is_first_output => {
                 self.outputs_due.entry(check_id.to_owned()).or_insert(due);
                 CheckChange::OutputDeferred
             }

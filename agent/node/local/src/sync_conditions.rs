@@ -79,7 +79,7 @@ fn change(state: &LocalState, entry: &EntryId) -> String {
         EntryId::Service(id) if state.services().contains_key(id) => format!("the registration of service {id}"),
         EntryId::Service(id) => format!("the removal of service {id}"),
         EntryId::Check(id) => match state.checks().get(id) {
-            Some(check) => format!("the status {} of check {id}", check.status.as_str()),
+            Some(check) => format!("the status {} of check {id}", check.status_text()),
             None => format!("the removal of check {id}"),
         },
     }

@@ -23,12 +23,15 @@ enum Health {
     Warning,
     Critical,
     Maintenance,
+    /// Consul: a check with another status than the usual three leaves the service without one.
+    Unknown,
 }
 
 impl Health {
     fn of<'a>(checks: impl Iterator<Item = &'a CheckFields>) -> Self {
         let one = |check: &CheckFields| match check.status {
             _ if check.id == NODE_MAINTENANCE || check.id.starts_with(SERVICE_MAINTENANCE) => Self::Maintenance,
+            _ if check.other_status.is_some() => Self::Unknown,
             CheckStatus::Passing => Self::Passing,
             CheckStatus::Warning => Self::Warning,
             CheckStatus::Critical => Self::Critical,
@@ -42,6 +45,7 @@ impl Health {
             Self::Warning => "warning",
             Self::Critical => "critical",
             Self::Maintenance => "maintenance",
+            Self::Unknown => "",
         }
     }
 
@@ -49,7 +53,7 @@ impl Health {
         match self {
             Self::Passing => StatusCode::OK,
             Self::Warning => StatusCode::TOO_MANY_REQUESTS,
-            Self::Critical | Self::Maintenance => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Critical | Self::Maintenance | Self::Unknown => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
@@ -76,7 +80,7 @@ fn check_row(request: &ApiRequest, check: &CheckFields, service: &ServiceFields)
         "Node": request.context.node.name,
         "CheckID": check.id,
         "Name": check.name,
-        "Status": check.status.as_str(),
+        "Status": check.status_text(),
         "Notes": check.notes,
         "Output": check.output,
         "ServiceID": check.service_id,
