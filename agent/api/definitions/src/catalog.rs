@@ -8,7 +8,8 @@ use agent_config::metadata_error;
 use agent_config::service_ai::options_of_request;
 use agent_config::service_definition::{validate_ports, validate_weights};
 use agent_store::command::{
-    CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields, WidePorts,
+    CheckFields, CheckStatus, CheckTiming, Deregistration, EmptyMaps, NodeFields, Registration, ServiceFields,
+    WidePorts,
 };
 use shared_api::normal_form::CHECK_DEFINITION;
 use shared_api::service_options::{Locality, is_kept};
@@ -103,6 +104,7 @@ pub fn registration(fields: &Fields, datacenter: &str) -> Result<Registration, D
         tagged_addresses: fields.text_map("TaggedAddresses"),
         meta: fields.text_map("NodeMeta"),
         locality: locality(fields),
+        empty_maps: empty_maps(fields, "NodeMeta"),
     };
     if node.name.is_empty() {
         return reject("Must provide node");
@@ -120,6 +122,11 @@ pub fn registration(fields: &Fields, datacenter: &str) -> Result<Registration, D
     let checks = fields.objects("Checks").into_iter().chain(fields.object("Check"));
     let checks = checks.map(|fields| check(&fields, &node.name)).collect::<Result<_, _>>()?;
     Ok(Registration { node, skip_node_update, service, checks })
+}
+
+/// `meta` is the name of the field with the node's metadata.
+pub(super) fn empty_maps(node: &Fields, meta: &str) -> EmptyMaps {
+    EmptyMaps::of(node.optional_text_map("TaggedAddresses").as_ref(), node.optional_text_map(meta).as_ref())
 }
 
 pub(super) fn locality(node: &Fields) -> Option<Box<Locality>> {

@@ -224,6 +224,7 @@ fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
         tagged_addresses: fields.text_map("TaggedAddresses"),
         meta: fields.text_map("Meta"),
         locality: catalog::locality(&fields),
+        empty_maps: catalog::empty_maps(&fields, "Meta"),
     };
     Ok(match (write_of(&verb), condition(&verb, &fields)) {
         (Some(Write::Set), index) => TxnOp::Node { node: Box::new(node), index },

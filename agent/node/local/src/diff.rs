@@ -247,7 +247,7 @@ mod tests {
             datacenter: "dc1".to_owned(),
             tagged_addresses: [("lan".to_owned(), "10.0.0.1".to_owned())].into(),
             meta: [("consul-network-segment".to_owned(), String::new())].into(),
-            locality: None,
+            ..NodeFields::default()
         }
     }
 

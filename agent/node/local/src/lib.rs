@@ -413,6 +413,6 @@ pub fn node_fields(name: &str, id: &str, datacenter: &str, lan: std::net::IpAddr
         datacenter: datacenter.to_owned(),
         tagged_addresses: tagged_addresses.into(),
         meta: [(AGENT_METADATA.to_owned(), String::new())].into(),
-        locality: None,
+        ..NodeFields::default()
     }
 }

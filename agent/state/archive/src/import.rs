@@ -8,7 +8,8 @@ use std::io::Read;
 
 use agent_state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
 use agent_store::command::{
-    COORDINATE_FORMAT, HISTORY_FORMAT, OTHER_STATUS_FORMAT, TIMELINE_FORMAT, WIDE_PORTS_FORMAT, WidePorts,
+    COORDINATE_FORMAT, EMPTY_MAPS_FORMAT, EmptyMaps, HISTORY_FORMAT, OTHER_STATUS_FORMAT, TIMELINE_FORMAT,
+    WIDE_PORTS_FORMAT, WidePorts,
 };
 use agent_store::history::HistoryRecord;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
@@ -309,6 +310,9 @@ impl Import<'_> {
             let mut node = Node::from(registration.to_node());
             if node.fields.locality.is_some() && !self.use_format(5) {
                 node.fields.locality = None;
+            }
+            if node.fields.empty_maps.any() && !self.use_format(EMPTY_MAPS_FORMAT) {
+                node.fields.empty_maps = EmptyMaps::default();
             }
             self.pieces.node(&node);
         }

@@ -296,3 +296,16 @@ fn any_status_and_the_coordinates_of_external_nodes_are_restored_for_servers_tha
         assert_eq!(server.store.coordinates(), coordinates);
     }
 }
+
+#[test]
+fn the_empty_maps_of_a_node_are_restored_for_servers_that_read_them() {
+    let mut server = Server { store: Store::default(), index: 5 };
+    let empty_maps = command::EmptyMaps::of(None, Some(&Default::default()));
+    let node = command::NodeFields { name: "n".into(), empty_maps, ..Default::default() };
+    server.apply(command::Registration { node, ..Default::default() }.into());
+    let archive = server.save();
+    for (read, needed, kept) in [(7, 7, empty_maps), (6, 0, command::EmptyMaps::default())] {
+        assert_eq!(server.restore_for(read, &archive).format, needed);
+        assert_eq!(server.store.node_health("n").expect("the node").node.fields.empty_maps, kept);
+    }
+}

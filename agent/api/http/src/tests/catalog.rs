@@ -96,6 +96,22 @@ async fn a_node_has_the_locality_of_its_last_registration() {
 }
 
 #[tokio::test]
+async fn the_maps_of_a_node_come_back_empty_or_null_as_they_were_given() {
+    let server = TestServer::new().await;
+    for (tagged, meta) in [(json!({}), json!(null)), (json!(null), json!({})), (json!(null), json!(null))] {
+        let node =
+            |name, field: &str| json!({"Node": name, "Address": "10.0.0.1", "TaggedAddresses": tagged, field: meta});
+        put(&server, "catalog/register", node("a", "NodeMeta")).await;
+        put(&server, "txn", json!([{"Node": {"Verb": "set", "Node": node("b", "Meta")}}])).await;
+        for name in ["a", "b"] {
+            let found = &get(&server, &format!("catalog/node/{name}")).await["Node"];
+            assert_eq!((&found["TaggedAddresses"], &found["Meta"]), (&tagged, &meta), "{name}");
+        }
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn connect_lists_the_proxies_and_native_instances_of_a_service() {
     let server = TestServer::new().await;
     let upstream = json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindSocketPath": "/run/db"});

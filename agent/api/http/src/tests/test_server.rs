@@ -165,7 +165,7 @@ fn own_registration() -> Registration {
             datacenter: "dc1".to_owned(),
             tagged_addresses: text(&[("lan", "127.0.0.1"), ("wan", "127.0.0.1")]),
             meta: text(&[("consul-network-segment", "")]),
-            locality: None,
+            ..NodeFields::default()
         },
         skip_node_update: false,
         service: Some(ServiceFields {

@@ -24,7 +24,7 @@ pub use self::encoded::EncodedCommand;
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 use super::history::{Authored, HistoryCommand};
 pub use super::record::{
-    AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, CheckTiming, LOCK_DELAY_MAX, NodeFields,
+    AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, CheckTiming, EmptyMaps, LOCK_DELAY_MAX, NodeFields,
     PreparedQueryFields, Secret, ServiceFields, SessionBehavior, SessionFields, WidePorts, upper_case_spelling,
 };
 
@@ -93,6 +93,7 @@ impl From<WriteId> for (u64, u64) {
 /// 6. The cluster ID, the timelines of histories, and deletions of large trees without tombstones.
 /// 7. The IDs of writes, and their results. Any text as a check's status, and the coordinates of external nodes.
 ///    A changed instance raises the indexes of its checks and of the list of services. Ports outside 0 to 65535.
+///    The empty maps of a node.
 pub const FORMAT: u32 = 7;
 
 /// The format with the IDs of writes.
@@ -103,6 +104,9 @@ pub const OTHER_STATUS_FORMAT: u32 = 7;
 
 /// The format with [`WidePorts`].
 pub const WIDE_PORTS_FORMAT: u32 = 7;
+
+/// The format with [`EmptyMaps`].
+pub const EMPTY_MAPS_FORMAT: u32 = 7;
 
 /// The format with the coordinates of external nodes.
 pub const COORDINATE_FORMAT: u32 = 7;
@@ -203,6 +207,9 @@ impl Command {
 }
 
 fn drop_from_node(node: &mut NodeFields, format: u32) {
+    if format < EMPTY_MAPS_FORMAT {
+        node.empty_maps = EmptyMaps::default();
+    }
     if format < 5 {
         node.locality = None;
     }
@@ -227,7 +234,13 @@ fn drop_from_check(check: &mut CheckFields, format: u32) {
 }
 
 fn of_node(node: &NodeFields) -> u32 {
-    if node.locality.is_some() { 5 } else { 1 }
+    if node.empty_maps.any() {
+        EMPTY_MAPS_FORMAT
+    } else if node.locality.is_some() {
+        5
+    } else {
+        1
+    }
 }
 
 fn of_check(check: &CheckFields) -> u32 {

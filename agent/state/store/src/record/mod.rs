@@ -30,7 +30,7 @@ pub use self::check::{Check, CheckFields, CheckStatus, CheckTiming};
 pub use self::health::{InstanceHealth, NodeHealth};
 pub use self::invalid::InvalidRecord;
 pub use self::kv::KvEntry;
-pub use self::node::{Node, NodeFields};
+pub use self::node::{EmptyMaps, Node, NodeFields};
 pub use self::prepared_query::{PreparedQuery, PreparedQueryFields};
 pub use self::service::{Service, ServiceFields, WidePorts};
 pub use self::session::{LOCK_DELAY_MAX, Session, SessionBehavior, SessionFields};

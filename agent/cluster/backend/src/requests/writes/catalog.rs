@@ -31,9 +31,6 @@ impl Change for Registration {
             skip_node_update: *skip_node_update,
             service: service.as_ref().map(Into::into),
             checks: Some(checks.iter().map(|check| to_check(&node.name, check)).collect()),
-            // Consul: agents register empty maps rather than nil.
-            node_meta: Some(node.meta.clone()),
-            tagged_addresses: Some(node.tagged_addresses.clone()),
             ..to_node(node).into()
         };
         Ok(MethodCall { method: REGISTER, arguments: encode(&registration) })
