@@ -19,7 +19,7 @@ async fn serve(server: &TestServer) -> SocketAddr {
     serve_with(server, None).await
 }
 
-async fn serve_with(server: &TestServer, https: Option<Https>) -> SocketAddr {
+pub(super) async fn serve_with(server: &TestServer, https: Option<Https>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let serving = crate::serve(listener, Arc::clone(&server.api), https, server.tasks.clone());
@@ -131,7 +131,7 @@ async fn blocking_query_does_not_delay_shutdown() {
 }
 
 /// Connects from the address with number `at`, since connections of an address are limited.
-async fn connect_from(at: usize, address: SocketAddr) -> TcpStream {
+pub(super) async fn connect_from(at: usize, address: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
     let from = [127, 0, 1, u8::try_from(at + 1).expect("few")];
     socket.bind(SocketAddr::from((from, 0))).expect("an address");

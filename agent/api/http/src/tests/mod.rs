@@ -8,6 +8,7 @@ mod changes;
 mod connections;
 mod coordinate;
 mod dashboard;
+mod early_answers;
 mod operator;
 mod prepared_queries;
 mod reference;

@@ -129,7 +129,7 @@ fn write_title_case(name: &str, out: &mut Vec<u8>) {
 }
 
 /// Writes the `Date` header's value, which is formatted once a second.
-fn write_date(out: &mut Vec<u8>) {
+pub(super) fn write_date(out: &mut Vec<u8>) {
     static LAST: Mutex<(i64, String)> = Mutex::new((i64::MIN, String::new()));
     let now = clock::wall();
     let second = now.micros().div_euclid(1_000_000);

@@ -1,29 +1,31 @@
 //! HTTP/2 connections of the HTTPS port. `server` passes a connection here if its TLS handshake chose `h2`.
+//!
+//! They use h2 without hyper, which cannot send `100 Continue` over HTTP/2.
 
-use std::convert::Infallible;
-use std::pin::Pin;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::tasks::Tasks;
-use axum::body::Body;
-use axum::http::header::{HOST, HeaderValue};
-use axum::http::{Request, StatusCode};
-use axum::response::{IntoResponse, Response};
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use hyper::body::Incoming;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
+use axum::body::{Body, Bytes};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use futures_util::{FutureExt, StreamExt};
+use h2::server::{Builder, Connection};
+use h2::{Ping, PingPong};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::server::TlsStream;
 use tokio_util::codec::FramedRead;
 use tokio_util::io::StreamReader;
 
 use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
+use super::http2_stream::Stream;
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
-use super::request_body;
-use super::service::{Origin, Service};
+use super::linger;
+use super::service::Service;
 use super::shared_stream::SharedStream;
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
@@ -36,44 +38,10 @@ const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// The same for all requests of a connection, so that a few unread bodies do not hold up the others. h2 also allows half
 /// of this for the overhead of small frames, and ends the connection beyond: that is a whole window of frames of 30 bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
+/// The size limit of a request's head on a connection that is refused.
+const REFUSED_HEAD_BYTES_MAX: usize = 16 << 10;
 /// A connection ends if its client leaves a ping unanswered for this long.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Runs hyper's task for each request.
-#[derive(Clone)]
-struct Executor(Tasks);
-
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
-    fn execute(&self, task: F) {
-        self.0.spawn("http/2 request", task);
-    }
-}
-
-/// Answers the requests of one connection.
-struct Requests<S> {
-    service: Arc<S>,
-    origin: Origin,
-    /// Limits the writes of this connection that keep running after the client has cancelled their requests.
-    writes: Arc<Semaphore>,
-    tasks: Tasks,
-}
-
-impl<S: Service> hyper::service::Service<Request<Incoming>> for Requests<S> {
-    type Response = Response;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
-
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
-        let is_write = !request.method().is_safe();
-        let response = request_body::respond(Arc::clone(&self.service), self.origin.clone(), with_host(request))
-            .map(|(response, _)| response);
-        if is_write {
-            complete(response.boxed(), Arc::clone(&self.writes), self.tasks.clone()).map(Ok).boxed()
-        } else {
-            response.map(Ok).boxed()
-        }
-    }
-}
 
 pub(super) async fn serve(
     stream: TlsStream<SharedStream>,
@@ -81,26 +49,26 @@ pub(super) async fn serve(
     listener: &Listener<impl Service>,
     tasks: &Tasks,
 ) {
+    let limits = listener.service.limits();
+    let heard_at = Mutex::new(Instant::now());
     let (read, write) = tokio::io::split(stream);
-    let io = tokio::io::join(StreamReader::new(FramedRead::new(read, PathEscaper::default())), write);
-    let service = Requests {
-        service: Arc::clone(&listener.service),
-        origin: client.origin(),
-        writes: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
-        tasks: tasks.clone(),
+    let frames = FramedRead::new(read, PathEscaper::default()).inspect(|_| *heard_at.lock() = Instant::now());
+    let io = tokio::io::join(StreamReader::new(frames), write);
+    let handshake = builder(limits.head_bytes_max()).handshake(io);
+    let handshake = client.stop.run_until_cancelled(timeout(limits.http.idle_timeout, handshake));
+    let Some(Ok(Ok(mut connection))) = handshake.await else { return };
+    let pings = connection.ping_pong();
+    let writes = Arc::new(Semaphore::new(STREAMS_MAX as usize));
+    let start = |stream: Stream| {
+        let request = stream.serve(Arc::clone(&listener.service), client.origin(), Arc::clone(&writes));
+        tasks.spawn("http/2 request", request);
     };
-    let mut http = builder(tasks.clone());
-    http.timer(TokioTimer::new())
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_header_list_size(u32::try_from(listener.service.limits().head_bytes_max()).unwrap_or(u32::MAX))
-        .keep_alive_interval(listener.service.limits().http.idle_timeout)
-        .keep_alive_timeout(PING_TIMEOUT);
-    let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
+        ended = accept_all(&mut connection, &start) => ended,
+        () = client_gone(pings, &heard_at, limits.http.idle_timeout) => return,
         () = client.stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(()))
+            connection.graceful_shutdown();
+            timeout(SHUTDOWN_TIMEOUT, accept_all(&mut connection, &start)).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
@@ -108,41 +76,61 @@ pub(super) async fn serve(
     }
 }
 
-/// Answers every request of an HTTP/2 connection with status 429. The caller must put a time limit on this future.
-pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, tasks: Tasks) -> hyper::Result<()> {
-    let refusal =
-        move |_| std::future::ready(Response::builder().status(StatusCode::TOO_MANY_REQUESTS).body(Body::from(text)));
-    builder(tasks).serve_connection(TokioIo::new(stream), hyper::service::service_fn(refusal)).await
+/// Drives a connection until it ends.
+async fn accept_all<T: AsyncRead + AsyncWrite + Unpin>(
+    connection: &mut Connection<T, Bytes>,
+    start: impl Fn(Stream),
+) -> Result<(), h2::Error> {
+    while let Some(accepted) = connection.accept().await {
+        start(Stream::new(accepted?));
+    }
+    Ok(())
 }
 
-fn builder(tasks: Tasks) -> hyper::server::conn::http2::Builder<Executor> {
-    let mut http = hyper::server::conn::http2::Builder::new(Executor(tasks));
+/// Pings a client that has been silent for `idle_time`, and returns when it does not answer.
+async fn client_gone(pings: Option<PingPong>, heard_at: &Mutex<Instant>, idle_time: Duration) {
+    let Some(mut pings) = pings else { return pending().await };
+    loop {
+        let silent_since = *heard_at.lock();
+        sleep_until(silent_since + idle_time).await;
+        let is_silent = *heard_at.lock() == silent_since;
+        if is_silent && !matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+            return;
+        }
+    }
+}
+
+/// Answers the first requests of a connection with status 429, and then closes it. The client may pause for `pause_max`.
+pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, pause_max: Duration, tasks: Tasks) {
+    let handshake = builder(REFUSED_HEAD_BYTES_MAX).handshake::<_, Bytes>(stream);
+    let Ok(Ok(mut connection)) = timeout(pause_max, handshake).await else { return };
+    let refusals = async {
+        loop {
+            match timeout(pause_max, connection.accept()).await {
+                Ok(Some(Ok(accepted))) => {
+                    let response = (StatusCode::TOO_MANY_REQUESTS, Body::from(text)).into_response();
+                    tasks.spawn("http/2 refusal", Stream::new(accepted).refuse(response, pause_max).boxed());
+                    connection.graceful_shutdown();
+                }
+                Err(_) if connection.has_streams() => {}
+                _ => return,
+            }
+        }
+    };
+    let _ = timeout(linger::TIME_MAX, refusals).await;
+}
+
+fn builder(head_bytes_max: usize) -> Builder {
+    let mut http = Builder::new();
     http.max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(CANCELLED_MAX)
         // These count for the whole life of a connection, such as the rest of each body that was refused.
         .max_local_error_reset_streams(None)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES_MAX)
+        .max_header_list_size(u32::try_from(head_bytes_max).unwrap_or(u32::MAX))
+        .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     http
-}
-
-/// Copies `:authority` to `Host`, where the handlers look for it.
-fn with_host<B>(mut request: Request<B>) -> Request<B> {
-    if let Some(host) = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
-        request.headers_mut().insert(HOST, host);
-    }
-    request
-}
-
-/// Executes a write to its end, as Consul does, also if the client cancels its request.
-async fn complete(write: BoxFuture<'static, Response>, writes: Arc<Semaphore>, tasks: Tasks) -> Response {
-    let permit = writes.acquire_owned().await;
-    let (answer, answered) = oneshot::channel();
-    tasks.spawn("http/2 write", async move {
-        let _ = answer.send(write.await);
-        drop(permit);
-    });
-    answered.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
 }
 
 #[cfg(test)]
@@ -173,11 +161,14 @@ mod tests {
         let sent = [preface, frame(SETTINGS, 0, 0, &[]), frames, request(LAST, false)].concat();
         let (mut client, server) = tokio::io::duplex(1 << 20);
         client.write_all(&sent).await.expect("written");
-        let respond = |_| std::future::ready(Response::builder().body(Body::empty()));
         let tasks = Tasks::new();
-        let connection =
-            builder(tasks.clone()).serve_connection(TokioIo::new(server), hyper::service::service_fn(respond));
-        tasks.spawn("connection", connection.map(drop));
+        let requests = tasks.clone();
+        let respond =
+            move |stream: Stream| requests.spawn("request", stream.refuse(().into_response(), Duration::ZERO));
+        let handshake = builder(REFUSED_HEAD_BYTES_MAX).handshake(server);
+        tasks.spawn("connection", async move {
+            let _ = accept_all(&mut handshake.await.expect("a connection"), respond).await;
+        });
         loop {
             let length_and_kind = client.read_u32().await.expect("a frame");
             let _flags = client.read_u8().await.expect("flags");
@@ -201,5 +192,27 @@ mod tests {
         const PIECE_BYTES: usize = 30;
         let pieces = frame(DATA, 0, 1, &[0; PIECE_BYTES]).repeat(usize::from(u16::MAX) / PIECE_BYTES);
         check_connection_outlasts([request(1, true), pieces].concat()).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_gone_when_it_has_been_silent_and_answers_no_ping() {
+        const IDLE_TIME: Duration = Duration::from_secs(60);
+        let (client, server) = tokio::io::duplex(1 << 10);
+        let (_requests, mut client) = h2::client::handshake(client).await.expect("a connection");
+        let mut server = builder(REFUSED_HEAD_BYTES_MAX).handshake(server).await.expect("a connection");
+        let heard_at = Mutex::new(Instant::now());
+        let mut gone = client_gone(server.ping_pong(), &heard_at, IDLE_TIME).boxed();
+        let mut serving = accept_all(&mut server, drop).boxed();
+        let answering = async {
+            let _ = timeout(IDLE_TIME / 2, &mut client).await;
+            *heard_at.lock() = Instant::now();
+            pending::<()>().await;
+        };
+        let began = Instant::now();
+        tokio::select! {
+            () = &mut gone => assert_eq!(began.elapsed().as_secs(), (IDLE_TIME / 2 + IDLE_TIME + PING_TIMEOUT).as_secs()),
+            _ = &mut serving => panic!("the connection has ended"),
+            () = answering => {}
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! Escapes in the `:path` of HTTP/2 requests what `request_target` escapes in HTTP/1, such as the quotes of a `?filter=`
-//! that was typed for curl. `http2` puts a [`PathEscaper`] between the connection and hyper.
+//! that was typed for curl. `http2` puts a [`PathEscaper`] between the connection and h2.
 //!
 //! Only a path that stays out of HPACK's dynamic table can be changed without decoding all headers. curl sends it so;
 //! libraries escape their paths themselves.
@@ -53,7 +53,7 @@ impl Decoder for PathEscaper {
     }
 }
 
-/// Returns the frame with its path escaped. None if it needs no change or permits none; hyper reports malformed frames.
+/// Returns the frame with its path escaped. None if it needs no change or permits none; h2 reports malformed frames.
 fn escape_path(frame: &[u8]) -> Option<Vec<u8>> {
     let flags = *frame.get(4)?;
     let start = HEADER_BYTES

@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_tls::{Certificates, Purpose, handshake};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use futures_util::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
+use super::linger;
+
 /// The time limit of a handshake if `limits.https_handshake_timeout` is 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
-/// How much of a plain HTTP request on the HTTPS port is read before the answer. Closing with unread bytes would reset
-/// the connection, and could lose the answer.
-const PLAIN_BYTES_MAX: usize = 16 << 10;
 /// Consul's answer to a plain HTTP request on the HTTPS port, which has the version HTTP/1.0.
 const PLAIN_ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
@@ -33,21 +33,22 @@ impl Https {
 /// Performs the handshake over `shared`, which is the same socket as `stream`. None when it fails.
 pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     https: &Https,
-    mut shared: S,
+    shared: S,
     stream: &TcpStream,
     peer: SocketAddr,
 ) -> Option<TlsStream<S>> {
+    let mut is_plain = false;
     let accepted = async {
-        if handshake::begins_with_tls(stream).await? {
-            return handshake::accept(&https.certificates, Purpose::Https, shared, peer).await;
-        }
-        handshake::log_failure(Purpose::Https, peer, "the peer does not speak TLS");
-        let _ = shared.read(&mut vec![0; PLAIN_BYTES_MAX]).await;
-        let _ = shared.write_all(PLAIN_ANSWER).await;
-        let _ = shared.shutdown().await;
-        None
+        is_plain = !handshake::begins_with_tls(stream).await?;
+        if is_plain { None } else { handshake::accept(&https.certificates, Purpose::Https, shared, peer).await }
     };
     let accepted = timeout(https.timeout, accepted).await;
+    if is_plain {
+        handshake::log_failure(Purpose::Https, peer, "the peer does not speak TLS");
+        // A new connection has room for the whole answer.
+        let _ = stream.writable().await.and_then(|()| stream.try_write(PLAIN_ANSWER));
+        linger::close(stream, linger::PAUSE_MAX).boxed().await;
+    }
     accepted.unwrap_or_else(|_| {
         handshake::log_failure(Purpose::Https, peer, "no handshake within limits.https_handshake_timeout");
         None

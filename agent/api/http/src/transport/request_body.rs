@@ -1,68 +1,73 @@
-//! Drains the unread rest of a request's body before the response. Otherwise HTTP/1 would close the connection, and
-//! HTTP/2 reset the stream, at which some clients discard the response.
+//! Drains the unread rest of a request's body: a short one before the response, so that HTTP/1 keeps its connection,
+//! and a long one after it.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::BoxError;
 use axum::body::Bytes;
 use axum::http::Request;
 use axum::http::header::EXPECT;
 use axum::response::Response;
 use http_body_util::BodyExt;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
+use super::linger;
 use super::service::{Origin, Service};
 
-/// Limits for draining an unread body. If the connection is closed while the client still sends, the client gets a
-/// connection error instead of the response.
+/// Limits for draining an unread body before the response.
 const DRAIN_BYTES: usize = 1 << 20;
 const DRAIN_TIME: Duration = Duration::from_millis(500);
 
-/// Serves a request. Also returns whether its body was received to the end.
-pub(super) async fn respond(
+/// Serves a request. Also returns the rest of its body, unless that was received to the end.
+pub(super) async fn respond<B>(
     service: Arc<impl Service>,
     origin: Origin,
-    request: Request<Incoming>,
-) -> (Response, bool) {
+    request: Request<B>,
+) -> (Response, Option<RequestBody<B>>)
+where
+    B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
+{
     let (head, body) = request.into_parts();
     if body.is_end_stream() {
-        return (service.respond(origin, Request::from_parts(head, axum::body::Body::empty())).await, true);
+        return (service.respond(origin, Request::from_parts(head, axum::body::Body::empty())).await, None);
     }
-    let expects_continue = head.headers.contains_key(EXPECT);
-    let body = RequestBody::new(body);
-    let response = service.respond(origin, Request::from_parts(head, axum::body::Body::new(body.clone()))).await;
-    (response, body.drain(expects_continue).await)
+    let mut body = RequestBody::new(body, head.headers.contains_key(EXPECT));
+    let shared = RequestBody(Arc::clone(&body.0));
+    let response = service.respond(origin, Request::from_parts(head, axum::body::Body::new(shared))).await;
+    let is_drained = body.drain().await;
+    (response, (!is_drained).then_some(body))
 }
 
-/// The body of a request, which clones share.
-#[derive(Clone)]
-struct RequestBody(Arc<Mutex<Shared>>);
+/// The body of a request, which its handler and the transport share.
+pub(super) struct RequestBody<B>(Arc<Mutex<Shared<B>>>);
 
-struct Shared {
-    body: Incoming,
-    is_read: bool,
+struct Shared<B> {
+    body: B,
+    /// The client waits for `100 Continue`, which the first read sends.
+    is_withheld: bool,
 }
 
-impl RequestBody {
-    fn new(body: Incoming) -> Self {
-        Self(Arc::new(Mutex::new(Shared { body, is_read: false })))
+impl<B: Body<Data = Bytes> + Send + Unpin> RequestBody<B> {
+    pub(super) fn new(body: B, expects_continue: bool) -> Self {
+        Self(Arc::new(Mutex::new(Shared { body, is_withheld: expects_continue })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+    fn lock(&self) -> MutexGuard<'_, Shared<B>> {
         self.0.lock()
     }
 
-    /// Discards the unread rest. Returns false if some of it remains, so that the connection must be closed. With
-    /// `expects_continue` the client has not sent a body that no handler read: reading it now would request it.
-    async fn drain(mut self, expects_continue: bool) -> bool {
+    /// Discards the unread rest if it is short. Returns false if some of it remains.
+    async fn drain(&mut self) -> bool {
         if self.is_end_stream() {
             return true;
         }
-        if expects_continue && !self.lock().is_read {
+        let is_withheld = self.lock().is_withheld;
+        if is_withheld || self.size_hint().lower() > DRAIN_BYTES as u64 {
             return false;
         }
         let rest = async {
@@ -77,15 +82,24 @@ impl RequestBody {
         };
         matches!(timeout(DRAIN_TIME, rest).await, Ok(Some(())))
     }
+
+    /// Discards what the client still sends after the response.
+    pub(super) async fn linger(mut self, pause_max: Duration) {
+        if self.lock().is_withheld {
+            return;
+        }
+        let mut skip = |cx: &mut Context<'_>| Pin::new(&mut self).poll_frame(cx).map(|it| matches!(it, Some(Ok(_))));
+        linger::discard(pause_max, &mut skip).await;
+    }
 }
 
-impl Body for RequestBody {
+impl<B: Body<Data = Bytes> + Send + Unpin> Body for RequestBody<B> {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = B::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let mut shared = self.lock();
-        shared.is_read = true;
+        shared.is_withheld = false;
         Pin::new(&mut shared.body).poll_frame(cx)
     }
 

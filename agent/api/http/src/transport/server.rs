@@ -5,6 +5,7 @@
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
@@ -32,7 +33,7 @@ use super::service::Service;
 use super::shared_stream::SharedStream;
 use super::unix_socket::UnixSocket;
 use super::wire::Wire;
-use super::{fast_path, http2, request_body};
+use super::{fast_path, http2, linger, request_body};
 
 /// The size up to which hyper's buffers grow, unless a head may be larger.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -45,6 +46,7 @@ const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
 const HALF_CLOSED_MAX: usize = 256;
 /// The most connections beyond a client's limit that are being answered with status 429. Further ones are only closed.
 const REFUSALS_MAX: usize = 32;
+/// How long the client of such a connection may pause.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for sending the closing TLS alert, which a client that reads nothing would hold up.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -112,8 +114,8 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
                     "connection refused: limits.http_max_conns_per_client reached");
             }
             if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-                let refusal = timeout(REFUSAL_TIMEOUT, refuse(stream, peer, https.clone(), tasks.clone()));
-                tasks.spawn("http refusal", refusal.map(|_| drop(permit)).boxed());
+                let refusal = refuse(stream, peer, https.clone(), tasks.clone());
+                tasks.spawn_until_end("http refusal", refusal.map(|()| drop(permit)).boxed());
             }
             continue;
         };
@@ -138,13 +140,23 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
 }
 
 /// Answers 429 on a connection beyond the limit.
-async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>, tasks: Tasks) -> std::io::Result<()> {
-    let Some(https) = https else { return write_refusal(stream).await };
+async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>, tasks: Tasks) {
     let stream = Arc::new(stream);
-    match accept(&https, SharedStream(Arc::clone(&stream)), &stream, peer).await {
-        Some(accepted) if accepted.get_ref().1.alpn_protocol() != Some(b"h2") => write_refusal(accepted).await,
-        Some(accepted) => http2::refuse(accepted, REFUSAL, tasks).await.map_err(std::io::Error::other),
-        None => Ok(()),
+    let shared = SharedStream(Arc::clone(&stream));
+    let written = match https {
+        None => timeout(REFUSAL_TIMEOUT, write_refusal(shared)).await,
+        Some(https) => {
+            let Ok(Some(accepted)) = timeout(REFUSAL_TIMEOUT, accept(&https, shared, &stream, peer)).await else {
+                return;
+            };
+            if accepted.get_ref().1.alpn_protocol() == Some(b"h2") {
+                return http2::refuse(accepted, REFUSAL, REFUSAL_TIMEOUT, tasks).await;
+            }
+            timeout(REFUSAL_TIMEOUT, write_refusal(accepted)).await
+        }
+    };
+    if matches!(written, Ok(Ok(()))) {
+        linger::close(&stream, REFUSAL_TIMEOUT).await;
     }
 }
 
@@ -153,9 +165,7 @@ async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::
     stream.read_u8().await?;
     let head = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close";
     stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{REFUSAL}", REFUSAL.len()).as_bytes()).await?;
-    stream.shutdown().await?;
-    // Closing with unread data would reset the connection, and lose the response.
-    tokio::io::copy(&mut stream.take(BUFFER_BYTES as u64), &mut tokio::io::sink()).await.map(drop)
+    stream.shutdown().await
 }
 
 async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listener<impl Service>) {
@@ -165,7 +175,8 @@ async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listene
     let mut wire = Wire::Plain(Arc::clone(&stream));
     if let Some(buffer) = serve_fast_path(&mut wire, &stream, client, listener).await {
         let io = TargetEscaper::after(buffer, SharedStream(Arc::clone(&stream)));
-        serve_with_hyper(io, &stream, &CloseDelimited::new(&stream), client, listener).boxed().await;
+        let ending = serve_with_hyper(io, &stream, &CloseDelimited::new(&stream), client, listener).boxed().await;
+        ending.close(&stream, client).boxed().await;
     }
 }
 
@@ -189,16 +200,33 @@ async fn serve_https(
     let mut wire = Wire::Tls(Box::new(accepted));
     let unserved = serve_fast_path(&mut wire, &stream, client, listener).await;
     let Wire::Tls(mut accepted) = wire else { return };
+    let mut ending = Ending::Close;
     if let Some(buffer) = unserved {
         let last_body = CloseDelimited::new(&stream);
         let io = TargetEscaper::after(buffer, &mut *accepted);
-        serve_with_hyper(io, &stream, &last_body, client, listener).boxed().await;
+        ending = serve_with_hyper(io, &stream, &last_body, client, listener).boxed().await;
         if last_body.is_incomplete() {
             return;
         }
     }
     // Without `close_notify`, OpenSSL takes the end of the connection for an attack.
     let _ = timeout(CLOSE_TIMEOUT, accepted.shutdown()).await;
+    ending.close(&stream, client).boxed().await;
+}
+
+/// How a connection ends after its last response.
+enum Ending {
+    Close,
+    /// The client may still be sending its request.
+    Linger,
+}
+
+impl Ending {
+    async fn close(self, stream: &TcpStream, client: &Client) {
+        if matches!(self, Self::Linger) {
+            client.stop.run_until_cancelled(linger::close(stream, linger::PAUSE_MAX)).await;
+        }
+    }
 }
 
 /// Returns the bytes read so far when a request needs hyper.
@@ -267,11 +295,12 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     last_body: &CloseDelimited<'_>,
     client: &Client,
     listener: &Listener<impl Service>,
-) {
+) -> Ending {
+    let has_unread_body = AtomicBool::new(false);
     let service = service_fn(|request: hyper::Request<Incoming>| {
         client.set_request(RequestKind::of(&request));
         let version = request.version();
-        let response = respond(request, client, &listener.service).boxed();
+        let response = respond(request, client, &listener.service, &has_unread_body).boxed();
         response.inspect(move |response| last_body.begin(version, response)).map(Ok::<_, Infallible>)
     });
     let limits = listener.service.limits();
@@ -287,24 +316,38 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     let ended = tokio::select! {
         biased;
         ended = connection.as_mut() => ended,
-        () = abandoned(stream, client, listener) => return,
+        () = abandoned(stream, client, listener) => return Ending::Close,
         () = client.stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             match timeout(SHUTDOWN_TIMEOUT, connection).await {
                 Ok(ended) => ended,
-                Err(_) => return,
+                Err(_) => return Ending::Close,
             }
         }
     };
-    match ended {
-        Ok(()) => last_body.complete(),
-        Err(error) => tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended"),
-    }
+    let is_answered_early = match ended {
+        Ok(()) => {
+            last_body.complete();
+            has_unread_body.load(Ordering::Relaxed)
+        }
+        Err(error) => {
+            tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
+            // hyper itself answers a head that is invalid or too large.
+            error.is_parse()
+        }
+    };
+    if is_answered_early { Ending::Linger } else { Ending::Close }
 }
 
-async fn respond(request: hyper::Request<Incoming>, client: &Client, service: &Arc<impl Service>) -> Response {
-    let (mut response, is_drained) = request_body::respond(Arc::clone(service), client.origin(), request).await;
-    if !is_drained {
+async fn respond(
+    request: hyper::Request<Incoming>,
+    client: &Client,
+    service: &Arc<impl Service>,
+    has_unread_body: &AtomicBool,
+) -> Response {
+    let (mut response, rest) = request_body::respond(Arc::clone(service), client.origin(), request).await;
+    if rest.is_some() {
+        has_unread_body.store(true, Ordering::Relaxed);
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response
