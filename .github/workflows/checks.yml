@@ -108,7 +108,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [conformance, drills manual, hosts, cloud, clients, vagrant, alerts upgrade doctor pictures bench]
+        steps: [conformance, transports, drills manual, hosts, cloud, clients, vagrant, alerts upgrade doctor pictures bench]
     runs-on: ubuntu-latest
     container: *privileged
     timeout-minutes: 75

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from conformance import compare, later, side, steps
 from conformance.compare import Result, Verdict
+from conformance.transport import PLAIN, TRANSPORTS
 from lab import hosts, programs
 
 HERE = Path(__file__).resolve().parent
@@ -27,6 +28,9 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--jobs", type=int, default=6, help="scenarios at a time (default: %(default)s)")
     parser.add_argument("--out", type=Path, help="keep the logs and files of all hosts in this directory")
+    parser.add_argument(
+        "--transport", action="append", choices=TRANSPORTS, help=f"of requests; may be repeated (default: {PLAIN})"
+    )
     parser.add_argument("--verbose", action="store_true", help="print every step")
     parser.add_argument("--list", action="store_true", help="list the scenarios and run nothing")
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all")
@@ -43,7 +47,11 @@ def interrupt(_number: int, _frame: object) -> None:
                 hosts.send(hosts.Lab(name).pids(host), signal.SIGKILL)
 
 
-def report(scenario: steps.Scenario, results: Sequence[Result], seconds: float, is_verbose: bool) -> str:
+def run_name(scenario: steps.Scenario, transport: str) -> str:
+    return scenario.name if transport == PLAIN else f"{scenario.name}.{transport}"
+
+
+def report(scenario: steps.Scenario, name: str, results: Sequence[Result], seconds: float, is_verbose: bool) -> str:
     lines = []
     for result in results:
         if is_verbose or result.has_failed():
@@ -52,9 +60,7 @@ def report(scenario: steps.Scenario, results: Sequence[Result], seconds: float, 
             lines += [f"    {line}" for line in result.lines[:30] or [verdict.value] * result.has_failed()]
     same, known = (sum(one.verdict is verdict for one in results) for verdict in (Verdict.PASS, Verdict.KNOWN))
     counts = f"{same} same, {known} known differences, {len(results) - same - known} failed"
-    return "\n".join(
-        [*lines, f"{scenario.name}: {counts}, {len(scenario.steps) - len(results)} not run, {seconds:.0f} s"]
-    )
+    return "\n".join([*lines, f"{name}: {counts}, {len(scenario.steps) - len(results)} not run, {seconds:.0f} s"])
 
 
 def main() -> int:
@@ -71,7 +77,13 @@ def main() -> int:
     if args.list:
         print("\n".join(f"{one.name:<18} {len(one.steps):>3} steps  {one.about}" for one in scenarios))
         return 0
-    for directory in (args.out / one.name for one in scenarios if args.out):
+    transports = dict.fromkeys(args.transport or [PLAIN])
+    # The scenarios with the most hosts start first, because they wait longest for gossip.
+    scenarios.sort(key=lambda one: -one.hosts)
+    planned = [(one, transport) for one in scenarios for transport in transports if transport in one.transports]
+    if not planned:
+        sys.exit("none of these scenarios runs over that --transport")
+    for directory in (args.out / run_name(*one) for one in planned if args.out):
         if os.path.lexists(directory) and not (directory / MARK).exists():
             sys.exit(f"{directory} is not from an earlier run: move it, or choose another --out")
     if os.geteuid() != 0:
@@ -82,7 +94,9 @@ def main() -> int:
         if signal.getsignal(number) != signal.SIG_IGN:  # A signal that is ignored, as under `nohup`, stays ignored.
             signal.signal(number, interrupt)
 
-    def run(scenario: steps.Scenario, directory: Path) -> list[Result]:
+    def run(scenario: steps.Scenario, transport: str, top: Path) -> list[Result]:
+        name = run_name(scenario, transport)
+        directory = top / name
         earlier: list[Result] = []
         while True:
             side.end_if_interrupted()
@@ -90,8 +104,8 @@ def main() -> int:
             directory.mkdir(parents=True, exist_ok=True)
             (directory / MARK).touch()
             began = time.monotonic()
-            results = compare.run(scenario, consul, agent, known, additions, directory, earlier)
-            text = report(scenario, results, time.monotonic() - began, args.verbose) + "\n"
+            results = compare.run(scenario, consul, agent, known, additions, directory, earlier, transport)
+            text = report(scenario, name, results, time.monotonic() - began, args.verbose) + "\n"
             if not compare.is_repeated(results, earlier):
                 print(text, end="", flush=True)
                 return results
@@ -100,16 +114,15 @@ def main() -> int:
 
     with tempfile.TemporaryDirectory(prefix="conformance-") as temporary, ThreadPoolExecutor(args.jobs) as pool:
         top = (args.out or Path(temporary)).resolve()
-        # The scenarios with the most hosts start first, because they wait longest for gossip.
-        runs = [pool.submit(run, one, top / one.name) for one in sorted(scenarios, key=lambda one: -one.hosts)]
+        runs = [pool.submit(run, one, transport, top) for one, transport in planned]
         results = [result for done in as_completed(runs) for result in done.result()]
     failed = sum(result.has_failed() for result in results)
-    for addition in additions if not args.scenarios else []:
+    for addition in additions if not args.scenarios and PLAIN in transports else []:
         if not addition.uses:
             print(f"STALE later.toml: no step has {addition.what}")
             failed += 1
     listed = sum(result.verdict is Verdict.KNOWN for result in results)
-    not_run = sum(len(one.steps) for one in scenarios) - len(results)
+    not_run = sum(len(one.steps) for one, _ in planned) - len(results)
     print(f"{listed} steps differ as listed in differences.toml")
     print(f"{not_run} steps were not run, because their scenarios ended early")
     print(f"{len(results) - failed - listed} passed, {failed} failed")

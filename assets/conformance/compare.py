@@ -14,6 +14,7 @@ from pathlib import Path
 from conformance import later, normalise
 from conformance.side import Side, has_timed_out
 from conformance.steps import Answer, Scenario, Step
+from conformance.transport import PLAIN
 from lab.hosts import Lab
 
 # State needs time to spread, so a read that differs is repeated for this long.
@@ -157,6 +158,7 @@ def run(
     additions: list[later.Addition],
     directory: Path,
     earlier: Sequence[Result],
+    transport: str = PLAIN,
 ) -> list[Result]:
     """Runs one attempt of a scenario.
 
@@ -169,7 +171,8 @@ def run(
             lab = Lab(f"{LAB_PREFIX}{os.urandom(4).hex()}")
             lab.up(scenario.hosts)
             stack.callback(lab.down)
-            sides.append(Side(program, consul, lab, scenario.hosts, directory / role))
+            sides.append(Side(program, consul, lab, scenario.hosts, directory / role, transport))
+            stack.callback(sides[-1].close)
         # Entered last, so that no step starts a process while the labs are removed.
         pool = stack.enter_context(ThreadPoolExecutor(2))
         for step in scenario.steps:

@@ -13,14 +13,16 @@ import ssl
 import subprocess
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from concurrent.futures import wait as wait_for_futures
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from conformance import normalise
 from conformance.steps import Answer, Step
+from conformance.transport import PLAIN, Caller, draw_manner, listener_settings
 from lab.hosts import Lab, address
 from lab.http_client import Client
 from lab.launcher import Launcher, Process, wait_for
@@ -41,15 +43,22 @@ class Agent:
 
 
 class Side:
-    def __init__(self, program: str, reference: str, lab: Lab, hosts: int, directory: Path) -> None:
-        self.program, self.lab, self.directory = program, lab, directory
+    def __init__(
+        self, program: str, reference: str, lab: Lab, hosts: int, directory: Path, transport: str = PLAIN
+    ) -> None:
+        self.program, self.lab, self.directory, self.transport = program, lab, directory, transport
         self.hosts = [f"n{number}" for number in range(1, hosts + 1)]
         self.agents: dict[str, Agent] = {}
+        self.idle_callers: dict[str, list[Caller]] = {host: [] for host in self.hosts}
         self.begun: dict[str, tuple[Process, Step]] = {}
         self.saved: dict[str, Any] = {"reference": reference, **{host: address(host) for host in self.hosts}}
         self.launcher = Launcher(directory, dict(ENVIRONMENT))
         for host in self.hosts:
             (directory / host).mkdir(parents=True)
+
+    def close(self) -> None:
+        for host in self.hosts:
+            self.close_callers(host)
 
     def do(self, step: Step) -> Answer:
         end_if_interrupted()
@@ -186,7 +195,13 @@ class Side:
         return [*shlex.split(self.fill(step.what, step.host)), *(f"-config-file={path}" for path in paths)]
 
     def do_start(self, step: Step) -> Answer:
-        return self.start(step, self.flags(step), self.fill(step.client, step.host))
+        flags, client = self.flags(step), self.fill(step.client, step.host)
+        if settings := listener_settings(self.transport, self.listener_directory(step.host), client):
+            flags.append(f"-config-file={self.write(step.host, 'transport/listener.json', settings)}")
+        return self.start(step, flags, client)
+
+    def listener_directory(self, host: str) -> Path:
+        return self.directory / host / "transport"
 
     def do_restart(self, step: Step) -> Answer:
         return self.start(step, self.agents[step.host].flags, self.agents[step.host].client)
@@ -194,6 +209,7 @@ class Side:
     def start(self, step: Step, flags: list[str], client: str) -> Answer:
         if step.host in self.agents and not self.has_exited(step.host):
             raise RuntimeError(f"an agent already runs on {step.host}")
+        self.close_callers(step.host)
         name = f"{step.host}/agent-{len(self.launcher.processes) + 1}"
         # The launcher adds no settings to the scenario's, since the programs' defaults are compared too.
         command = self.lab.command(step.host, [self.program, "agent", *flags])
@@ -277,8 +293,7 @@ class Side:
     def client_address(self, host: str) -> str:
         return self.agents[host].client if host in self.agents else "127.0.0.1"
 
-    def connect(self, step: Step) -> socket.socket:
-        port = 8500 if step.tls is None else 8501
+    def connect(self, step: Step, port: int) -> socket.socket:
         sock = self.lab.connect(step.host, port, step.timeout, self.client_address(step.host))
         try:
             return sock if step.tls is None else with_tls(sock, step.tls, self.directory / step.host)
@@ -286,13 +301,36 @@ class Side:
             sock.close()
             raise
 
+    @contextlib.contextmanager
+    def caller(self, step: Step) -> Iterator[Caller]:
+        """Lends a connection. They are kept, as by real clients, so that a handshake delays no step that is timed."""
+        if self.has_exited(step.host):
+            self.close_callers(step.host)
+        idle = self.idle_callers[step.host]
+        try:
+            caller = idle.pop()
+        except IndexError:
+            caller = Caller(self.transport, self.listener_directory(step.host), partial(self.connect, step), 0)
+        caller.timeout_s = step.timeout
+        try:
+            yield caller
+        finally:
+            idle.append(caller)
+
+    def close_callers(self, host: str) -> None:
+        while self.idle_callers[host]:
+            self.idle_callers[host].pop().close()
+
     def request(self, step: Step) -> tuple[int, list[tuple[str, str]], bytes]:
         method, _, target = self.fill(step.what, step.host).partition(" ")
         body = self.fill(step.body, step.host)
         if step.body_from:
             body = (self.directory / step.host / step.body_from).read_bytes()
         headers = self.fill({**step.headers, **({"X-Consul-Token": step.token} if step.token else {})}, step.host)
-        with self.connect(step) as sock:
+        if self.transport != PLAIN:
+            with self.caller(step) as caller:
+                return caller.request(method, target, body, headers, draw_manner(f"{step.line} {step.what}"))
+        with self.connect(step, 8500 if step.tls is None else 8501) as sock:
             host, port = sock.getpeername()[:2]
             client = Client(host, port, timeout_s=step.timeout, connect=lambda _: sock)
             response = client.request(method, target, body, headers=headers)

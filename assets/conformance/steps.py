@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from conformance.transport import TRANSPORTS
+
 
 @dataclass
 class Answer:
@@ -108,6 +110,7 @@ class Scenario:
     about: str
     hosts: int
     steps: list[Step]
+    transports: Sequence[str] = TRANSPORTS  # A scenario that sets up listeners of its own names fewer.
 
 
 _loading: list[Step] = []
@@ -120,7 +123,9 @@ def load(path: Path) -> Scenario:
     for step in _loading:
         heading = step.section = step.what if step.kind == "section" else heading
     steps = [step for step in _loading if step.kind != "section"]
-    return Scenario(path.stem, names["__doc__"].splitlines()[0], names["hosts"], steps)
+    return Scenario(
+        path.stem, names["__doc__"].splitlines()[0], names["hosts"], steps, names.get("transports", TRANSPORTS)
+    )
 
 
 def _add(kind: str, host: str = "", what: str = "", **options: Any) -> Step:

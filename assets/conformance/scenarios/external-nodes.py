@@ -26,7 +26,7 @@ one_server()
 client("n2", "two")
 
 section("statuses")
-for node, status in [("a", "unknown"), ("b", "maintenance"), ("c", "passing")]:
+for node, status in [("a", "unknown"), ("b", "maintenance"), ("c", "passing"), ("d", "critical")]:
     http("n2", "PUT /v1/catalog/register", body=register(node, status), status=200)
 read_statuses()
 http("n2", "PUT /v1/session/create", body={"Node": "a", "NodeChecks": ["c"]}, status=200)
@@ -41,7 +41,7 @@ blocking(
 )
 
 section("coordinates")
-for node, place in [("a", 0.9), ("b", 0.1), ("c", 0.5)]:
+for node, place in [("a", 0.9), ("b", 0.1), ("d", 0.7), ("c", 0.5)]:
     coordinate = {"Vec": [place, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5, "Adjustment": 0, "Height": 0.001}
     http("n2", "PUT /v1/coordinate/update", body={"Node": node, "Coord": coordinate}, status=200)
 wait(http("n1", "GET /v1/coordinate/node/c"), until='"Coord"', timeout=30)

@@ -14,8 +14,10 @@ from conformance.steps import (
     start,
     wait,
 )
+from conformance.transport import PLAIN
 
 hosts = 3
+transports = [PLAIN]
 
 SERVER = "-server -bootstrap-expect 1 -data-dir {data} -node=one -bind={ip}"
 FAST = {"performance": {"raft_multiplier": 1}}

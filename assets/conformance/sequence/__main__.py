@@ -18,6 +18,7 @@ from conformance.sequence.generate import Case, draw_case
 from conformance.sequence.judge import Judge
 from conformance.sequence.lockstep import Dispute, Outcome
 from conformance.sequence.shrink import shrink
+from conformance.transport import TRANSPORTS
 from lab import programs
 from lab.isolation import isolate
 
@@ -39,6 +40,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=0, help="of the first sequence; the next ones count up")
     parser.add_argument("--count", type=int, default=24, help="of sequences")
     parser.add_argument("--steps", type=int, default=50, help="of a sequence")
+    parser.add_argument("--transport", choices=TRANSPORTS, help="of all sequences, instead of the one of each seed")
     parser.add_argument("--jobs", type=int, default=6, help="sequences at a time")
     parser.add_argument("--shrink", type=int, default=100, help="the most runs to shrink each kind of difference")
     return parser.parse_args()
@@ -52,15 +54,16 @@ def kind_of(outcome: Outcome) -> str:
 def describe(title: str, outcome: Outcome) -> str:
     steps = [f"  {step}" for step in outcome.case.steps]
     lines = [f"    {line}" for line in outcome.lines[:LINES_MAX]]
-    return "\n".join([f"{title}, {'with' if outcome.case.has_acls else 'without'} ACLs", *steps, *lines])
+    set_up = f"{'with' if outcome.case.has_acls else 'without'} ACLs, over {outcome.case.transport}"
+    return "\n".join([f"{title}, {set_up}", *steps, *lines])
 
 
-def decide(run: Run, seed: int, steps: int) -> Outcome:
+def decide(run: Run, seed: int, steps: int, transport: str | None = None) -> Outcome:
     """Repeats a sequence until it passes, Quorate fails, or the same step has differed `SIGHTINGS_MIN` times."""
     disputes: list[Dispute] = []
     sightings = Counter[int]()
     for number in range(1, RUNS_MAX + 1):
-        outcome = run(draw_case(seed, steps), disputes)
+        outcome = run(draw_case(seed, steps, transport), disputes)
         outcome.is_unsteady = bool(sightings)
         if not outcome.lines or outcome.is_fatal or INTERRUPTED.is_set():
             break
@@ -87,7 +90,7 @@ def explore(run: Run, args: argparse.Namespace) -> dict[int, Outcome]:
 
     def work(_job: int) -> None:
         for seed in itertools.takewhile(lambda _: time.monotonic() < deadline and not INTERRUPTED.is_set(), seeds):
-            outcomes[seed] = outcome = decide(run, seed, args.steps)
+            outcomes[seed] = outcome = decide(run, seed, args.steps, args.transport)
             if outcome.lines and not INTERRUPTED.is_set():
                 print(f"DIFF seed {seed}, {first_difference(outcome)}", flush=True)
 
@@ -112,7 +115,7 @@ def smallest(found: Outcome, run: Run, args: argparse.Namespace) -> Outcome:
 
 def main() -> int:
     args = parse()
-    programs.require("ip", "dig")
+    programs.require("ip", "dig", "openssl")
     agent, consul = args.agent or programs.built("agent"), programs.real_consul()
     isolate()
     for number in signal.SIGINT, signal.SIGTERM:

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
+from conformance.transport import PLAIN, TRANSPORTS
+
 HOSTS = ("server", "client")
 # Nodes without an agent. Anti-entropy would undo a catalog write to an agent's node at a random time.
 EXTERNAL_NODES = ("ext1", "ext2")
@@ -52,6 +54,7 @@ class Step:
 class Case:
     has_acls: bool
     steps: tuple[Step, ...]
+    transport: str = PLAIN
 
 
 class Draw:
@@ -232,7 +235,7 @@ WEIGHTS: dict[Callable[[Draw], Step], int] = {
 }
 
 
-def draw_case(seed: int, length: int) -> Case:
+def draw_case(seed: int, length: int, transport: str | None = None) -> Case:
     """Odd seeds have ACLs. Each case leaves some kinds of steps out, and so goes deeper into the others."""
     draw = Draw(seed)
     has_acls = seed % 2 == 1
@@ -245,4 +248,4 @@ def draw_case(seed: int, length: int) -> Case:
         if has_acls and step.verb in ("PUT", "DELETE") and draw.chance(0.3):
             step = replace(step, token="app" if draw.chance(0.9) else "anonymous")
         steps.append(step)
-    return Case(has_acls, tuple(steps))
+    return Case(has_acls, tuple(steps), transport or TRANSPORTS[seed % len(TRANSPORTS)])

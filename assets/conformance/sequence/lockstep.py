@@ -53,10 +53,10 @@ class Outcome:
 
 
 class Pair:
-    def __init__(self, stack: contextlib.ExitStack, programs: dict[str, str], has_acls: bool) -> None:
+    def __init__(self, stack: contextlib.ExitStack, programs: dict[str, str], case: Case) -> None:
         self.sides = {}
         for name, program in programs.items():
-            cluster = stack.enter_context(contextlib.closing(SequenceSide(program, has_acls)))
+            cluster = stack.enter_context(contextlib.closing(SequenceSide(program, case.has_acls, case.transport)))
             self.sides[name] = cluster, stack.enter_context(ThreadPoolExecutor(1, initializer=isolate_thread))
 
     def both(self, call: Callable[[SequenceSide], Observation]) -> tuple[Observation, Observation]:
@@ -123,7 +123,7 @@ def run(case: Case, disputes: Sequence[Dispute] = (), *, consul: str, agent: str
     outcome = Outcome(replace(case, steps=()))
     with contextlib.ExitStack() as stack:
         # Quorate comes first, so that its failure is the one reported if both programs fail.
-        pair = Pair(stack, {"Quorate": agent, "Consul": consul}, case.has_acls)
+        pair = Pair(stack, {"Quorate": agent, "Consul": consul}, case)
         try:
             try:
                 compare(pair, case, judge, disputes, outcome)

@@ -12,7 +12,8 @@ def with_fewer_steps(case: Case) -> Iterator[Case]:
     """Yields the case with some steps left out. The last step is the one that fails, and always stays."""
     *before, last = case.steps
     if case.has_acls:
-        yield Case(False, tuple(replace(it, token="root") for it in case.steps if not it.target.startswith("acl/")))
+        as_root = tuple(replace(it, token="root") for it in case.steps if not it.target.startswith("acl/"))
+        yield replace(case, has_acls=False, steps=as_root)
     family = last.target.partition("/")[0]
     yield replace(case, steps=tuple(it for it in case.steps if it.target.startswith(family) and it.host == last.host))
     yield from (replace(case, steps=(*fewer, last)) for fewer in shrinking.without_spans(before))

@@ -5,14 +5,17 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from conformance import normalise
 from conformance.sequence.generate import EXTERNAL_NODES, HOSTS, SECRETS, SERVICE_NAMES, TAGS, Step
+from conformance.transport import AT_ONCE, PLAIN, Caller, Manner, draw_manner, listener_settings
 from lab.cluster import Cluster
 from lab.credentials import acl
+from lab.http_client import Client
 from lab.launcher import Settings, wait_for
 
 ADDRESSES = {"server": "127.0.0.1", "client": "127.0.0.2"}
@@ -50,14 +53,26 @@ Observation = dict[str, Any]
 class SequenceSide(Cluster):
     """All methods but `close` must be called in the thread that has the loopback."""
 
-    def __init__(self, program: str, has_acls: bool) -> None:
+    def __init__(self, program: str, has_acls: bool, transport: str) -> None:
         super().__init__(program, ADDRESSES, [ADDRESSES["server"]], env={"PATH": os.environ["PATH"]})
         self.has_acls = has_acls
-        self.connections = {it: self.client(it, LIMIT_S) for it in HOSTS}
+        self.transport = transport
+        self.connections = {it: self.connection(it) for it in HOSTS}
         # The IDs that the servers have chosen: the latest for each name, and a label for each that both sides share.
         self.ids: dict[str, str] = {}
         self.labels: dict[str, str] = {}
         self.starts = dict.fromkeys(HOSTS, 0)
+
+    def listener_directory(self, host: str) -> Path:
+        return self.directory / f"{host}-transport"
+
+    def connection(self, host: str) -> Client | Caller:
+        def connect(port: int) -> socket.socket:
+            return socket.create_connection((ADDRESSES[host], port), LIMIT_S)
+
+        if self.transport == PLAIN:
+            return self.client(host, LIMIT_S)
+        return Caller(self.transport, self.listener_directory(host), connect, LIMIT_S)
 
     def form(self) -> None:
         for host in HOSTS:
@@ -76,7 +91,9 @@ class SequenceSide(Cluster):
         """Returns once the new process has written its node, and the running agents reach the server."""
         self.starts[host] += 1
         settings = SETTINGS | {"node_meta": {"start": str(self.starts[host])}, "acl": ACL if self.has_acls else None}
-        self.configure(host, settings)
+        self.configure(
+            host, settings | listener_settings(self.transport, self.listener_directory(host), ADDRESSES[host])
+        )
         self.start_agent(host, self.agent, "-config-file", str(self.definitions(host)))
 
         def is_ready(name: str) -> bool:
@@ -104,13 +121,23 @@ class SequenceSide(Cluster):
         self.start(host)
 
     def send(
-        self, host: str, method: str, target: str, body: str | None = None, token: str = "root"
+        self,
+        host: str,
+        method: str,
+        target: str,
+        body: str | None = None,
+        token: str = "root",
+        manner: Manner = AT_ONCE,
     ) -> tuple[int, Any]:
-        response = self.connections[host].request(method, f"/v1/{target}", body, token=SECRETS[token])
-        text = normalise.UUID.sub(lambda it: self.labels.get(it[0], it[0]), response.body.decode())
+        connection, headers = self.connections[host], {"X-Consul-Token": SECRETS[token]}
+        if isinstance(connection, Caller):
+            status, _, data = connection.request(method, f"/v1/{target}", body, headers, manner)
+        else:
+            _, status, _, data = connection.request(method, f"/v1/{target}", body, headers=headers)
+        text = normalise.UUID.sub(lambda it: self.labels.get(it[0], it[0]), data.decode())
         with contextlib.suppress(ValueError):
-            return response.status, json.loads(text)
-        return response.status, text
+            return status, json.loads(text)
+        return status, text
 
     def fill(self, text: str) -> str:
         if "{index}" in text:
@@ -126,7 +153,9 @@ class SequenceSide(Cluster):
             self.definitions(step.host).write_text(json.dumps(step.body))
             return self.perform(Step(step.host, "PUT", "agent/reload"))
         body = None if step.body is None else self.fill(json.dumps(step.body))
-        status, answer = self.send(step.host, step.verb, self.fill(step.target), body, step.token)
+        status, answer = self.send(
+            step.host, step.verb, self.fill(step.target), body, step.token, draw_manner(str(step))
+        )
         if status == 200 and step.target in ("session/create", "acl/policy"):
             name = step.body.get("Name", "")
             self.ids[name] = answer["ID"]
