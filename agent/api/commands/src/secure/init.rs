@@ -216,7 +216,7 @@ export CONSUL_CLIENT_KEY=\"$PWD/{CLI_KEY_FILE}\"
 2. Install a certificate and the settings on each server, and on each client:
        {program} secure issue -server{install}
        {program} secure issue -client{install}
-3. Restart the agents, the servers first.
+3. Restart all agents together.
 4. On a server, make the first token, which may do everything. The manual's page on security goes on from here:
        {program} acl bootstrap
 {tokens}",
