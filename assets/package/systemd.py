@@ -70,9 +70,10 @@ class Machines(Installation):
         self.machines[host].run("useradd --system --user-group --home-dir /etc/consul.d --shell /bin/false consul")
 
     def install_version(self, is_earlier: bool) -> None:
-        """Installs the one package again, which runs its scripts as an upgrade does."""
-        for machine in self.machines.values():
-            machine.run(INSTALL)
+        """There is only one package. An upgrade installs it again, which runs its scripts."""
+        if not is_earlier:
+            for machine in self.machines.values():
+                machine.run(INSTALL)
 
     def as_root(self, host: str, script: str, seconds: float) -> subprocess.CompletedProcess[str]:
         command = [*self.machines[host].enter, "timeout", str(seconds), "bash", "-ec", f"cd\n{script}"]
