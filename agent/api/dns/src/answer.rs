@@ -29,7 +29,7 @@ const TCP_SRV_MAX: usize = 1024;
 const ANSWER_SIZE_MIN: usize = 16;
 /// The bytes of a 512-byte UDP response that stay unused once the limit on the number of answers has cut the response,
 /// as in Consul. Consul 1.21 leaves them unused in every UDP response.
-const NUMBER_LIMIT_SPARE: usize = 8;
+const NUMBER_LIMIT_SPARE: usize = 7;
 
 /// Settings of the answers. TTLs are in seconds.
 #[derive(Clone, Debug)]

@@ -543,6 +543,19 @@ fn an_uncompressed_srv_answer_leaves_room_for_edns_and_keeps_its_addresses() {
 }
 
 #[test]
+fn an_answer_that_is_limited_by_number_may_have_505_uncompressed_bytes() {
+    let config = AnswerConfig { udp_answer_limit: 4, ..config() };
+    let on_own_node = |at: u16| instance(&format!("n{at}"), &format!("fd00::{at}"), "", 80, CheckStatus::Passing);
+    let instances: Vec<_> = (1..=5).map(on_own_node).collect();
+    // Four answers have 505 bytes with the first name, and 510 with the second.
+    for (length, expected) in [(60, 4), (61, 3)] {
+        let request = request(&format!("{}.service.consul.", "s".repeat(length)), RecordType::AAAA, None);
+        let message = exchange(&request, Transport::Udp, &config, |it| it.service("s", &instances, &mut rng()));
+        assert_eq!(message.answers.len(), expected, "a name of {length} letters");
+    }
+}
+
+#[test]
 fn the_a_record_limit_applies_to_every_transport() {
     let config = AnswerConfig { a_record_limit: 2, ..config() };
     for transport in [Transport::Udp, Transport::Tcp] {
