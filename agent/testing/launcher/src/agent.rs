@@ -271,7 +271,8 @@ impl Agent {
     /// Waits until the Raft configuration has this many voters. `/v1/status/peers` would count learners too.
     #[track_caller]
     pub fn wait_for_voters(&self, count: usize) {
-        let configuration = || self.get("/v1/operator/raft/configuration?stale").body;
+        // `-dev` indents its responses.
+        let configuration = || self.get("/v1/operator/raft/configuration?stale").body.replace(' ', "");
         eventually("the voters", configuration, |body| body.matches(r#""Voter":true"#).count() == count);
     }
 }
