@@ -300,8 +300,8 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     let watches = watch_definitions(&start.config)?;
     let restore_index = seed.as_ref().map(|seed| seed.store.restore_index());
     let mut running = build(start, seed, tasks).await?;
-    if let Some((raft, index)) = running.raft.clone().zip(restore_index) {
-        let finish = bootstrap_snapshot::finish(raft, index, bootstrap_snapshot::found_file(start));
+    if let Some(raft) = running.raft.clone() {
+        let finish = bootstrap_snapshot::finish(raft, restore_index, bootstrap_snapshot::found_file(start));
         running.workers.spawn_until_end("bootstrap snapshot", finish);
     }
     if start.snapshot.is_some() {

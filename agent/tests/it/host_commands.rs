@@ -71,9 +71,12 @@ fn a_server_starts_once_from_a_snapshot_that_was_written_before_its_directory_ex
         eventually("the saved value", || server.get("/v1/kv/key?raw").body, |value| value == "saved");
         eventually("the file's removal", || host.join("data/bootstrap.snap").exists(), |exists| !exists);
     }
+    server.put("/v1/kv/key", "later");
     server.stop(Signal::KILL);
+    check(host, "data write bootstrap.snap", &snapshot, 0, "Wrote");
     server.start_again();
-    eventually("the saved value", || server.get("/v1/kv/key?raw").body, |value| value == "saved");
+    eventually("the later value", || server.get("/v1/kv/key?raw").body, |value| value == "later");
+    eventually("the file's new name", || host.join("data/bootstrap.snap.unused").exists(), |exists| *exists);
 }
 
 #[test]
@@ -113,6 +116,8 @@ fn root_writes_for_the_agents_user_and_no_further_than_that_user_could() {
     check(host, "secure install", &issued, 1, "permission denied");
     fs::remove_dir_all(host.join("data")).unwrap();
     check(host, "data write bootstrap.snap", b"new", 1, "install -d -o 54321");
+    symlink("roots", host.join("data")).unwrap();
+    check(host, "data write bootstrap.snap", b"new", 1, "permission denied");
     assert_eq!(crate::bootstrap_snapshot::names(&host.join("roots")), ["file"]);
     assert_eq!(fs::read_to_string(host.join("roots/file")).unwrap(), "root's");
 }

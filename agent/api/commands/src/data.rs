@@ -9,7 +9,7 @@ use shared_files::Access;
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::error_text;
 
-use super::service_user::{self, CONFIG_DIR};
+use super::service_user::{self, CONFIG_DIR, User};
 use super::{Call, Command, Entry, Group, Output, RaftWork, Target};
 
 pub(super) const GROUP: Group = Group {
@@ -90,6 +90,13 @@ fn configured(call: &Call, advice: &str) -> Result<PathBuf, Output> {
     service_user::data_dir(&settings).ok_or_else(|| failed(format!("{config_dir} sets no absolute data_dir")))
 }
 
+/// Returns the user as whom root works. That is not root in a directory that another user's configuration has named.
+fn worker(call: &Call, directory: &Path) -> Option<User> {
+    let is_configured = call.flags.text("data-dir").is_empty();
+    let author = || service_user::owner(Path::new(call.flags.text("config-dir"))).filter(|_| is_configured);
+    service_user::of_data(directory).or_else(author)
+}
+
 fn path(call: &Call) -> Result<Output, Output> {
     call.no_arguments()?;
     Ok(Output::success(format!("{}\n", configured(call, "give -config-dir")?.display())))
@@ -99,7 +106,7 @@ fn set_aside(call: &Call) -> Result<Output, Output> {
     call.no_arguments()?;
     let directory = directory(call)?;
     let work = call.raft_work;
-    service_user::run_as(service_user::of_data(&directory).as_ref(), || work(&directory, RaftWork::SetAside))
+    service_user::run_as(worker(call, &directory).as_ref(), || work(&directory, RaftWork::SetAside))
         .map_err(|error| Output::failure(format!("Error setting the Raft data aside: {error}")))
 }
 
@@ -113,7 +120,7 @@ fn write(call: &Call) -> Result<Output, Output> {
     let path = directory.join(name);
     let options = Options { access: Access::Owner, is_synced: true };
     let copy = || atomic_file::replace_with(&path, options, |file| io::copy(&mut io::stdin(), file).map(drop));
-    let written = service_user::run_as(service_user::of_data(&directory).as_ref(), copy).and_then(|done| Ok(done?));
+    let written = service_user::run_as(worker(call, &directory).as_ref(), copy).and_then(|done| Ok(done?));
     written.map_err(|cause| Output::failure(format!("Error writing {}: {}", path.display(), error_text(&cause))))?;
     Ok(Output::success(format!("Wrote {}\n", path.display())))
 }

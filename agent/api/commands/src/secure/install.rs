@@ -10,7 +10,7 @@ use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings, TRANSITION_FILE, con
 use agent_runtime::atomic_file::{self, Options};
 use agent_tls::pki::Pair;
 use shared_files::Access;
-use shared_files::input::{SETTINGS_BYTES_MAX, read_stream};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_file, read_stream};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::error_text;
 
@@ -69,12 +69,16 @@ pub(super) fn install(issued: &Issued, config_dir: &str, is_transition: bool) ->
     let is_renewal = root.join(SECURE_FILE).exists();
     if is_renewal {
         check_renewal(&existing, config_dir, is_transition)?;
+        check_ca(&certificates.join(CA_FILE), &issued.ca)?;
     } else {
         let text = secure_text(issued, &existing, config_dir)?;
-        if let Some((path, _)) = files.iter().find(|(path, _)| path.exists()) {
-            return Err(refusal(&format!("{} exists without {SECURE_FILE}: move it away", path.display())));
+        let transition = root.join(TRANSITION_FILE);
+        let paths = files.iter().map(|(path, _)| path).chain([&transition]);
+        let taken: Vec<_> = paths.filter(|path| path.exists()).map(|path| path.display().to_string()).collect();
+        if !taken.is_empty() {
+            return Err(refusal(&format!("without {SECURE_FILE}, first move these files away: {}", taken.join(" "))));
         }
-        files.extend(is_transition.then(|| (root.join(TRANSITION_FILE), configuration::transition(&existing))));
+        files.extend(is_transition.then(|| (transition, configuration::transition(&existing))));
         // This file comes last, so that an agent which starts meanwhile finds the others.
         files.push((root.join(SECURE_FILE), text));
     }
@@ -131,6 +135,21 @@ fn check_renewal(existing: &Settings, config_dir: &str, is_transition: bool) -> 
     Ok(())
 }
 
+/// Refuses the output for another cluster, which would cut this host off. Each round of a rotation keeps one CA.
+fn check_ca(path: &Path, issued: &str) -> Result<(), Output> {
+    let Ok(trusted) = read_file(path, SETTINGS_BYTES_MAX) else { return Ok(()) };
+    let trusted = String::from_utf8_lossy(&trusted);
+    let mut certificates = issued.split_inclusive("-----END CERTIFICATE-----").map(str::trim);
+    if certificates.any(|certificate| !certificate.is_empty() && trusted.contains(certificate)) {
+        return Ok(());
+    }
+    Err(refusal(&format!(
+        "{} has another CA: use the directory with which this host was secured, or see \"Rotate the CA\" in \
+         security.md",
+        path.display()
+    )))
+}
+
 /// Returns the text of a new `secure.hcl`, unless another file of the host contradicts it.
 fn secure_text(issued: &Issued, existing: &Settings, config_dir: &str) -> Result<String, Output> {
     let cluster_lines = match text_of(existing, "encrypt") {
@@ -166,8 +185,13 @@ fn write_all(config_dir: &Path, existing: &Settings, files: &[(PathBuf, String)]
     let recipient = user.filter(|_| owner.is_none());
     let write_each = || {
         files.iter().try_for_each(|(path, text)| {
-            write(path, text, recipient.as_ref())
-                .map_err(|cause| Output::failure(format!("Error writing {}: {}", path.display(), error_text(&cause))))
+            write(path, text, recipient.as_ref()).map_err(|cause| {
+                Output::failure(format!(
+                    "Error writing {}: {}; repeat the command before the agent restarts",
+                    path.display(),
+                    error_text(&cause)
+                ))
+            })
         })
     };
     service_user::run_as(owner.as_ref(), write_each).map_err(|error| refusal(&error.to_string()))?

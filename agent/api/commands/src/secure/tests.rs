@@ -166,6 +166,21 @@ fn a_host_is_secured_and_a_second_installation_replaces_only_its_certificate() {
 }
 
 #[test]
+fn a_renewal_must_keep_a_ca_that_the_host_trusts() {
+    let host = Host::new(&[], "");
+    assert_eq!(host.install("-client", false).code, 0);
+    let old = host.read("secured/authority/ca.pem");
+    let validity = Validity { now: agent_runtime::clock::wall(), days: 999 };
+    let new = pki::create_ca(pki::CaOptions::default(), validity).expect("a CA");
+    host.write("secured/authority/ca-key.pem", &new.key);
+    for (others, code) in [("", 1), (old.as_str(), 0), ("", 0)] {
+        host.write("secured/authority/ca.pem", &format!("{}{others}", new.certificate));
+        assert_eq!(host.install("-client", false).code, code);
+        host.config();
+    }
+}
+
+#[test]
 fn a_client_with_auto_encrypt_gets_no_certificate() {
     let host = Host::new(&[], "-auto-encrypt");
     assert_eq!(host.install("-client", false).code, 0);
@@ -193,7 +208,8 @@ fn what_would_not_secure_the_host_is_refused_and_changes_nothing() {
         ("etc/server.hcl", "verify_outgoing = false", "-client", "server.hcl:1 overrides"),
         ("etc/consul.hcl", "tls { defaults { verify_incoming = false } }", "-client", "consul.hcl:1 overrides"),
         ("etc/consul.hcl", r#"ca_file = "own.pem""#, "-client", "consul.hcl:1"),
-        ("etc/tls/agent-key.pem", "own", "-client", "agent-key.pem exists"),
+        ("etc/tls/agent-key.pem", "own", "-client", "tls/agent-key.pem"),
+        ("etc/transition.hcl", "verify_incoming = false", "-client", "move these files away"),
         ("etc/secure.hcl", "acl { enabled = true }", "-client", "ca_file is not from"),
     ] {
         let host = Host::new(&[(name, text)], "");
