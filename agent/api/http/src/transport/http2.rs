@@ -24,7 +24,6 @@ use tokio_util::io::StreamReader;
 use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_stream::Stream;
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
-use super::linger;
 use super::service::Service;
 use super::shared_stream::SharedStream;
 
@@ -101,23 +100,21 @@ async fn client_gone(pings: Option<PingPong>, heard_at: &Mutex<Instant>, idle_ti
 }
 
 /// Answers the first requests of a connection with status 429, and then closes it. The client may pause for `pause_max`.
+/// The caller must put a time limit on this future.
 pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, pause_max: Duration, tasks: Tasks) {
     let handshake = builder(REFUSED_HEAD_BYTES_MAX).handshake::<_, Bytes>(stream);
     let Ok(Ok(mut connection)) = timeout(pause_max, handshake).await else { return };
-    let refusals = async {
-        loop {
-            match timeout(pause_max, connection.accept()).await {
-                Ok(Some(Ok(accepted))) => {
-                    let response = (StatusCode::TOO_MANY_REQUESTS, Body::from(text)).into_response();
-                    tasks.spawn("http/2 refusal", Stream::new(accepted).refuse(response, pause_max).boxed());
-                    connection.graceful_shutdown();
-                }
-                Err(_) if connection.has_streams() => {}
-                _ => return,
+    loop {
+        match timeout(pause_max, connection.accept()).await {
+            Ok(Some(Ok(accepted))) => {
+                let response = (StatusCode::TOO_MANY_REQUESTS, Body::from(text)).into_response();
+                tasks.spawn("http/2 refusal", Stream::new(accepted).refuse(response, pause_max).boxed());
+                connection.graceful_shutdown();
             }
+            Err(_) if connection.has_streams() => {}
+            _ => return,
         }
-    };
-    let _ = timeout(linger::TIME_MAX, refusals).await;
+    }
 }
 
 fn builder(head_bytes_max: usize) -> Builder {

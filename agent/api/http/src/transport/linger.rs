@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::shared_stream;
 
 /// How long a client may go on sending after its response, and how long it may pause. Both are nginx's defaults.
-pub(super) const TIME_MAX: Duration = Duration::from_secs(30);
+const TIME_MAX: Duration = Duration::from_secs(30);
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES_MAX: usize = 32 << 10;
 

@@ -46,6 +46,8 @@ const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
 const HALF_CLOSED_MAX: usize = 256;
 /// The most connections beyond a client's limit that are being answered with status 429. Further ones are only closed.
 const REFUSALS_MAX: usize = 32;
+/// How long such a connection lasts at most, so that slow uploads do not keep the 429 from other clients.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long the client of such a connection may pause.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for sending the closing TLS alert, which a client that reads nothing would hold up.
@@ -114,8 +116,8 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
                     "connection refused: limits.http_max_conns_per_client reached");
             }
             if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-                let refusal = refuse(stream, peer, https.clone(), tasks.clone());
-                tasks.spawn_until_end("http refusal", refusal.map(|()| drop(permit)).boxed());
+                let refusal = timeout(REFUSAL_TIME_MAX, refuse(stream, peer, https.clone(), tasks.clone()));
+                tasks.spawn_until_end("http refusal", refusal.map(|_| drop(permit)).boxed());
             }
             continue;
         };
