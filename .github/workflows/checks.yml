@@ -95,7 +95,7 @@ jobs:
         run: |
           docker compose up --wait --wait-timeout 120
           curl -fsS -X PUT -d hello http://127.0.0.1:8500/v1/kv/greeting
-          test "$(dig +short -p 8600 @127.0.0.1 consul.service.consul | wc -l)" -ge 1
+          dig +short -p 8600 @127.0.0.1 consul.service.consul | grep -Ex '[0-9.]+'
           docker compose down
           docker compose up --wait --wait-timeout 120
           test "$(curl -fsS 'http://127.0.0.1:8500/v1/kv/greeting?raw')" = hello

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Takes the arguments and the environment of the official Consul image:
-#   agent [FLAGS]      an agent on CONSUL_DATA_DIR and CONSUL_CONFIG_DIR
+#   [agent] FLAGS      an agent on CONSUL_DATA_DIR and CONSUL_CONFIG_DIR
 #   VERB [FLAGS]       any other verb of the agent
 #   PROGRAM [...]      anything else that is in the image
 # install.md lists the variables. Runs with the tools of BusyBox and of Debian.
@@ -76,8 +76,10 @@ agent_may() { "$setpriv" --reuid "$user" --regid "$group" --groups "$groups" tes
 # An error does not matter here: the agent names a file that it needs and cannot use.
 own_data() {
     mkdir -p "$data" 2>/dev/null || true
-    find "$(readlink -f "$data")" -xdev -path "$(readlink -f "$config")" -prune \
-        -o ! -user "$user" -exec chown -h "$user:$group" {} + 2>/dev/null || true
+    find "$data/." -maxdepth 0 ! -user "$user" -exec chown "$user:$group" {} + 2>/dev/null || true
+    # The configuration may be inside it, or be the same directory, also by another mount.
+    if [ -e "$config" ]; then set -- -samefile "$config/." -prune -o; fi
+    find "$data/." -xdev "$@" ! -user "$user" -exec chown -h "$user:$group" {} + 2>/dev/null || true
 }
 
 # Gives the configuration directory, but no file in it, to the agent's user if that cannot use it otherwise.
@@ -91,8 +93,11 @@ open_config() {
 }
 
 case ${1:-} in
-    agent)
-        shift
+    '') set -- consul --help ;;
+    -h | -help | --help | -v | -version | --version) set -- consul "$@" ;;
+    agent | -*)
+        # Without `agent`, the default must not override a data_dir of the configuration.
+        if [ "$1" = agent ]; then shift; data_flag=$data; else data_flag=${CONSUL_DATA_DIR:-}; fi
         if [ -z "${CONSUL_BIND:-}" ] && [ -n "${CONSUL_BIND_INTERFACE:-}" ]; then
             CONSUL_BIND=-bind=$(address_of "$CONSUL_BIND_INTERFACE" CONSUL_BIND_INTERFACE)
         fi
@@ -100,10 +105,9 @@ case ${1:-} in
             CONSUL_CLIENT=-client=$(address_of "$CONSUL_CLIENT_INTERFACE" CONSUL_CLIENT_INTERFACE)
         fi
         # shellcheck disable=SC2086 # each holds flags
-        set -- consul agent "-data-dir=$data" "-config-dir=$config" ${CONSUL_BIND:-} ${CONSUL_CLIENT:-} "$@"
+        set -- "-config-dir=$config" ${CONSUL_BIND:-} ${CONSUL_CLIENT:-} "$@"
+        set -- consul agent ${data_flag:+"-data-dir=$data_flag"} "$@"
         ;;
-    -*) set -- consul "$@" ;;
-    '') set -- consul --help ;;
     consul) ;;
     *) if consul "$1" --help >/dev/null 2>&1; then set -- consul "$@"; fi ;;
 esac

@@ -36,6 +36,8 @@ runtime = "runc"
 cgroup_manager = "cgroupfs"
 events_logger = "file"
 lock_type = "file"
+# Otherwise two processes of each `docker compose exec` stay for five minutes.
+exit_command_delay = 30
 tmp_dir = "{0}/libpod"
 """
 DOCKER = """#!/bin/sh

@@ -22,7 +22,8 @@ from lab.credentials import certify
 from lab.launcher import wait_for
 
 IMAGE = os.environ.get("QUORATE_IMAGE", "quorate")
-LIMIT_S = 120
+# Consul may take over a minute to make a returned server a voter again.
+LIMIT_S = 300
 TOKEN = "7d1a1b52-43c4-4d0e-9a43-5b1f0c6e2a11"
 ACLS = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": TOKEN, "agent": TOKEN}}}
 WITH_ACLS = f"--env=CONSUL_LOCAL_CONFIG={json.dumps(ACLS)}"
@@ -145,6 +146,15 @@ class Mounts(Case):
         self.assert_has_acls(container)
         self.assertEqual(container.run("consul catalog datacenters"), "fra")
         self.assertEqual(state_of(project), before)
+
+    def test_a_configuration_keeps_its_owner_inside_the_mounted_data(self) -> None:
+        data = self.folder()
+        (data / "config").mkdir()
+        (data / "config/.env").touch()
+        before = state_of(data / "config")
+        mounts = [f"--volume={data}:/consul/data", f"--volume={data}/config:/consul/config"]
+        self.start(*mounts, IMAGE, "-server", "-bootstrap", "-bind=127.0.0.1", "-data-dir=/consul/data")
+        self.assertEqual(state_of(data / "config"), before)
 
     def test_files_may_be_read_only(self) -> None:
         secrets = self.folder()
@@ -317,7 +327,7 @@ class Migration(Project):
         followers = " ".join(it for it in self.SERVERS if it != leader)
         for text in texts:
             block = next(it for it in blocks if text in it)
-            run(*self.shell(f"leader={leader} followers='{followers}'\n{block}"), limit_s=300)
+            run(*self.shell(f"leader={leader} followers='{followers}'\n{block}"))
 
     def test_three_servers_move_there_and_back(self) -> None:
         self.edit(self.consul)

@@ -81,9 +81,16 @@ class Entrypoint(unittest.TestCase):
         self.start(CONFIG_DIR="my data/config")
         self.assertEqual([self.owner("my data"), self.owner("my data/config")], [(100, 1000), (0, 0)])
 
+    def test_one_directory_for_both_changes_only_its_own_owner(self) -> None:
+        (self.root / "my config/.env").touch()
+        self.start(DATA_DIR="my config")
+        self.assertEqual([self.owner("my config"), self.owner("my config/.env")], [(100, 1000), (0, 0)])
+
     def test_the_directories_have_defaults(self) -> None:
         started = self.start(DATA_DIR="", CONFIG_DIR="", DISABLE_PERM_MGMT="1")
         self.assertEqual(started, "0:0 0 agent -data-dir=/consul/data -config-dir=/consul/config")
+        started = self.start("-server", DATA_DIR="", CONFIG_DIR="", DISABLE_PERM_MGMT="1")
+        self.assertEqual(started, "0:0 0 agent -config-dir=/consul/config -server")
 
     def test_a_missing_configuration_directory_is_left_for_the_agent_to_refuse(self) -> None:
         self.assertIn("-config-dir=typo", self.start(CONFIG_DIR="typo", LOCAL_CONFIG=VARIABLE))
@@ -118,10 +125,10 @@ class Entrypoint(unittest.TestCase):
 
     def test_every_command_for_an_agent_reads_the_configuration(self) -> None:
         for arguments, expected in [
-            ("-dev", "-dev -config-dir my config"),
+            ("-dev -config-file a", f"{AGENT} -dev -config-file a"),
             ("consul", "-config-dir my config"),
             ("consul agent -dev", "agent -dev -config-dir my config"),
-            ("-config-dir other", "-config-dir other -config-file my config/local.json"),
+            ("consul -config-dir other", "-config-dir other -config-file my config/local.json"),
             ("consul agent --config-file=a", "agent --config-file=a -config-file my config/local.json"),
             ("--version", "--version"),
             ("members -wan", "members -wan"),
