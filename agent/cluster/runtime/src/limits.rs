@@ -113,12 +113,12 @@ limits! {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
+    use shared_testing::{assert_sections, table};
 
     use super::*;
     use crate::scope::Scope;
 
-    fn row(limit: &Limit) -> String {
+    fn row(limit: &Limit) -> Vec<String> {
         let grouped = |count: usize| match count {
             ..1_000 => count.to_string(),
             _ => format!("{},{:03}", count / 1_000, count % 1_000),
@@ -130,22 +130,13 @@ mod tests {
             Size::CoresWithout(0) => "one for each core".to_owned(),
             Size::CoresWithout(spared) => format!("the cores minus {spared}, at least 1"),
         };
-        format!("| `{}` | {} | {size} | {} |\n", limit.name, limit.subject, limit.beyond)
+        vec![format!("`{}`", limit.name), limit.subject.to_owned(), size, limit.beyond.to_owned()]
     }
 
     #[test]
     fn the_manual_has_the_table_of_limits() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../assets/docs/limits.md");
-        let page = std::fs::read_to_string(&path).unwrap();
-        let (before, rest) = page.split_once("<!-- generated: limits -->").unwrap();
-        let (_, after) = rest.split_once("<!-- end -->").unwrap();
-        let head = "| name | counts | size | further ones |\n|---|---|---|---|\n";
-        let rows: String = ALL.iter().copied().map(row).collect();
-        let current = format!("{before}<!-- generated: limits -->\n\n{head}{rows}\n<!-- end -->{after}");
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            return std::fs::write(&path, current).unwrap();
-        }
-        assert!(page == current, "limits.md is outdated: run `UPDATE_DOCS=1 cargo test -p agent-runtime`");
+        let limits = table(&["name", "counts", "size", "further ones"], ALL.iter().copied().map(row));
+        assert_sections("limits.md", &[("limits", limits)]);
     }
 
     #[test]
