@@ -230,8 +230,8 @@ fn advice_for_two_clusters(Identity { clusters, .. }: &Identity) -> Option<Strin
     (clusters.len() > 1).then(|| {
         format!(
             "the join addresses lead to different clusters, which never merge: {}; if one is a mistake, stop each of \
-             its servers, move its data directory aside, and start it without bootstrap; to keep both, correct \
-             retry_join",
+             its servers, move the contents of its data directory aside, and start it without bootstrap; to keep \
+             both, correct retry_join",
             clusters.join(", and ")
         )
     })
@@ -250,7 +250,7 @@ async fn stop_if_copy(raft: Raft, data_dir: PathBuf, tasks: Tasks) {
     tracing::error!(
         target: "agent.server.raft",
         "the servers list another live member with this node ID, so this server takes no part in Raft: if its data \
-         directory is a copy of that one's, stop it and move that directory aside; if it was moved, restart it when \
-         that member has failed"
+         directory is a copy of that one's, stop it and move the contents of that directory aside; if it was moved, \
+         restart it when that member has failed"
     );
 }

@@ -17,7 +17,8 @@ const NOTES_PER_AGE: u32 = 20;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "refusing to rejoin cluster because server has been offline for more than the configured server_rejoin_age_max \
-     ({age_max}): move the data directory aside to join as a new server, or delete {} to rejoin as before",
+     ({age_max}): move the contents of the data directory aside to join as a new server, or delete {} to rejoin as \
+     before",
     file.display()
 )]
 pub(super) struct TooOld {

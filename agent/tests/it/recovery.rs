@@ -190,7 +190,7 @@ fn a_server_whose_raft_directory_is_gone_says_what_to_do_and_comes_back_when_tha
     fs::remove_dir_all(raft(&cluster, wiped)).expect("wiped");
     let ended = cluster.servers[wiped].refused_again();
     assert_eq!(ended.code, Some(1));
-    for words in ["is gone, but this server had one", "move its data directory aside"] {
+    for words in ["is gone, but this server had one", "move the contents of its data directory aside"] {
         assert!(ended.output.contains(words), "{words}: {}", ended.output);
     }
     fs::remove_dir_all(cluster.dirs[wiped].path().join("data")).expect("emptied");
@@ -245,7 +245,10 @@ fn check_server_ahead(restarts: usize) {
     let ended = cluster.servers[2].refused_again();
     assert!(ended.code == Some(1) && ended.output.contains(&expected), "{ended:?}");
     let log = eventually("the line", || cluster.servers[leader].log(), |log| log.contains(&expected));
-    assert!(log.contains("move its data directory aside") && log.matches(&expected).count() == 1, "{log}");
+    assert!(
+        log.contains("move the contents of its data directory aside") && log.matches(&expected).count() == 1,
+        "{log}"
+    );
     fs::remove_dir_all(data(&cluster, 2)).expect("emptied");
     cluster.servers[2].start_again();
     has(&cluster.servers[2], "after", 25, "&stale");

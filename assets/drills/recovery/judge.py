@@ -174,7 +174,7 @@ REASONS = [
         "exit",
         has_rolled_back_server,
         "a server returns with an older image of its data",
-        r"diverged.*move its data directory aside",
+        r"diverged.*move the contents of its data directory aside",
     ),
 ]
 

@@ -127,7 +127,7 @@ pub(super) fn two_leaders(facts: &Facts<'_>) -> Vec<Finding> {
         Some(t!("{leader} leads {agents}", leader = facts.server_at(leader), agents = names(agents)))
     };
     let fix = t!(
-        "these are separate clusters: save a snapshot of each, then stop the servers of one, remove `bootstrap`, move their data directories aside and start them"
+        "these are separate clusters: save a snapshot of each, then stop the servers of one, remove `bootstrap`, move the contents of their data directories aside and start them"
     );
     vec![Finding::new(Critical, CLUSTER, joined(sides.into_iter().map(side)), fix)]
 }

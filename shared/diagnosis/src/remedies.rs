@@ -73,14 +73,14 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             t!("correct its `datacenter` or its `retry_join`; datacenters join each other by `retry_join_wan`")
         }
         Kind::NodeIdConflict => {
-            t!("on the copy, stop the agent and move aside its data directory, which holds `node-id`")
+            t!("on the copy, stop the agent and move aside the contents of its data directory, with `node-id`")
         }
         Kind::NodeNameConflict => t!("give one of them another `node_name`"),
         Kind::Stranger => t!(
-            "stop it, or correct its `retry_join`; to make it a server of this cluster, move its data directory aside and start this version without `-dev` and `bootstrap`"
+            "stop it, or correct its `retry_join`; to make it a server of this cluster, move the contents of its data directory aside and start this version without `-dev` and `bootstrap`"
         ),
         Kind::TwoClusters => t!(
-            "stop the servers of the wrong cluster, move their data directories aside, and start them without `bootstrap`; to keep both, correct `retry_join`"
+            "stop the servers of the wrong cluster, move the contents of their data directories aside, and start them without `bootstrap`; to keep both, correct `retry_join`"
         ),
         Kind::NameServer => t!("check the name servers in its /etc/resolv.conf, and the path to them"),
         Kind::JoinFailed => {

@@ -33,7 +33,7 @@ fn against_majority(difference: &StateDifference) -> Finding {
     let tables = names(difference.tables.iter().map(String::as_str));
     let evidence = t!("state differs from the majority's in {tables}; it serves no reads of its own", tables);
     let fix = t!(
-        "while the other servers are healthy, run `agent leave` on {node}, move its data directory aside, and start it again",
+        "while the other servers are healthy, run `agent leave` on {node}, move the contents of its data directory aside, and start it again",
         node
     );
     Finding::new(Critical, node, evidence, fix).listed("differs").about(node)

@@ -293,7 +293,7 @@ impl Driver {
                 let (identity, fix) = if is_copy {
                     (
                         "name and node ID",
-                        "the data directory is a copy of that node's: move it aside and give this node \
+                        "the data directory is a copy of that node's: move its contents aside and give this node \
                          another name, so that it joins as a new node",
                     )
                 } else {

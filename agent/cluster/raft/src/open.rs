@@ -100,7 +100,7 @@ fn open_dir(
         return Err(OpenError::Damaged(format!(
             "the Raft log in {} is gone, but there are snapshots in {}; nothing was changed. Restore the data \
              directory from a backup, or, where other servers have the data, remove this server from the \
-             configuration, move its data directory aside and let it join again",
+             configuration, move the contents of its data directory aside and let it join again",
             log_disk.place(),
             snapshot_disk.place()
         )));

@@ -42,7 +42,7 @@ pub struct AdmissionPolicy {
 pub enum Rejection {
     #[error(
         "Member '{name}' has conflicting node ID '{id}' with this agent's ID; where the data directory of one is a copy \
-         of the other's, stop the copy, move its data directory aside and start it again"
+         of the other's, stop the copy, move the contents of its data directory aside and start it again"
     )]
     OwnNodeId { name: String, id: String },
     #[error("Member '{name}' has conflicting node ID '{id}' with member '{holder}'")]
@@ -65,7 +65,8 @@ pub enum Rejection {
     #[error(
         "Member '{}' is a server of another cluster, and two clusters never merge: {}; to replace one cluster by the \
          other, stop all servers of the old one and run the command join on a new one with each client's address; to \
-         add a server to the other cluster, move its data directory aside, and start it without bootstrap",
+         add a server to the other cluster, move the contents of its data directory aside, and start it without \
+         bootstrap",
         .0.name,
         .0.cluster
     )]

@@ -329,8 +329,8 @@ impl VoterPlanner {
             let Some(first) = duplicate_of else { continue };
             let text = format!(
                 "{name} at {address} has the node ID {id} of {first}, which is alive and keeps its place: the data \
-                 directory of {name} is a copy. Stop {name}, move its data directory aside and start it \
-                 again: it then joins as a new server"
+                 directory of {name} is a copy. Stop {name}, move the contents of its data directory aside and start \
+                 it again: it then joins as a new server"
             );
             self.warn(address, text, warnings);
         }

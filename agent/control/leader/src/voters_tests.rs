@@ -169,7 +169,7 @@ fn a_copied_server_is_never_added_and_warned_of_once() {
     assert_eq!((plan.change, plan.warnings.len(), plan.retry_in), (None, 0, Some(RETRY_INTERVAL)));
     let warnings = world.plan(30).warnings;
     assert!(warnings[0].contains("a at 10.0.0.4:8300 has the node ID id-3 of n3"), "{warnings:?}");
-    assert!(warnings[0].contains("move its data directory aside"), "{warnings:?}");
+    assert!(warnings[0].contains("move the contents of its data directory aside"), "{warnings:?}");
     assert_eq!(world.plan(31), Plan { retry_in: Some(RETRY_INTERVAL), ..Plan::default() }, "not repeated");
     world.status(3, MemberStatus::Failed);
     world.check(32, None);

@@ -84,7 +84,7 @@ pub enum Error {
     )]
     LaterWrites { file: PathBuf, path: PathBuf, writes: u64 },
     #[error(
-        "data directory {path} has Raft state of an earlier run, so the snapshot would be ignored: check data_dir, or move it aside"
+        "data directory {path} has Raft state of an earlier run, so the snapshot would be ignored: check data_dir, or move its contents aside"
     )]
     HasState { path: PathBuf },
     #[error("snapshot {file} does not list node {id} among its servers: save one of this server's cluster")]
@@ -93,7 +93,7 @@ pub enum Error {
     NoServerCount { file: PathBuf },
     #[error(
         "data directory {path} is a copy of that of another server, and lacks what that one has acknowledged since: \
-         move it aside and start again, then this agent joins as a new server. Only if the other server is \
+         move its contents aside and start again, then this agent joins as a new server. Only if the other server is \
          lost for good, delete the file {COPY} alone"
     )]
     Copy { path: PathBuf },

@@ -58,7 +58,11 @@ const ADVICE: [Advice; 9] = [
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
     Advice { name: "correct retry_join", text: "and restart this client", follow: restart_client },
     Advice { name: "stop the old cluster", text: "stop all servers of the old one", follow: replace_cluster },
-    Advice { name: "move the data aside", text: "move its data directory aside", follow: move_data_aside },
+    Advice {
+        name: "move the data aside",
+        text: "move the contents of its data directory aside",
+        follow: move_data_aside,
+    },
     Advice { name: "empty this server", text: "with an empty data directory", follow: empty_server },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
     Advice { name: "bootstrap again", text: "start the new ones again with bootstrap_expect", follow: bootstrap_again },

@@ -71,8 +71,8 @@ pub(crate) fn describe(server: &str, leader: &str, index: u64) -> String {
     format!(
         "{server} takes no entries from its leader {leader} and stops: their Raft logs have diverged at entry {index} or \
          earlier, as when servers were restored from backups of different ages. It may have writes that the cluster \
-         lacks. If the other servers are healthy, move its data directory aside and start {server} again: it joins with \
-         the leader's data"
+         lacks. If the other servers are healthy, move the contents of its data directory aside and start {server} \
+         again: it joins with the leader's data"
     )
 }
 

@@ -167,7 +167,7 @@ impl Snapshots {
             return Err(OpenSnapshotsError::Refused(format!(
                 "the Raft log begins after entry {} and no valid snapshot in {} reaches that far: {why}; nothing was \
                  changed. Restore the data directory from a backup, or, where other servers have the data, remove this \
-                 server from the configuration, move its data directory aside and let it join again",
+                 server from the configuration, move the contents of its data directory aside and let it join again",
                 consul_index_of(purged.as_ref()),
                 disk.place()
             )));

@@ -128,7 +128,8 @@ fn numbers(disk: &dyn Disk) -> Result<Vec<u64>, RecoverError> {
 }
 
 const WHAT_TO_DO: &str = "Restore the data directory from a backup, or, where other servers have the data, remove \
-                          this server from the configuration, move its data directory aside and let it join again";
+                          this server from the configuration, move the contents of its data directory aside and let \
+                          it join again";
 
 struct Scan<'a> {
     disk: &'a dyn Disk,
