@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from . import pages
 from .installation import HOSTS, Installation
 from .procedures import PROCEDURES
-from .procedures.common import Procedure
+from .procedures.procedure import Procedure
 from .reader import Kind, ProcedureError, Reader, expect
 from .testbed import OPERATOR
 

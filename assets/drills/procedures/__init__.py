@@ -4,7 +4,7 @@ The commands are those of the pages.
 """
 
 from . import datacenters, migrations, operations, security
-from .common import Procedure
+from .procedure import Procedure
 
 # The slowest come first.
 PROCEDURES = [

@@ -6,7 +6,15 @@ from .. import kinds
 from ..kinds import FEDERATE, REPLICATE, START
 from ..reader import Reader
 from ..testbed import CLIENT, FAR_SERVERS, SERVERS
-from .common import NEW_SERVERS, expect_registration, expect_replication, form, lose_servers, procedure, restart_in_turn
+from .procedure import (
+    NEW_SERVERS,
+    expect_registration,
+    expect_replication,
+    form,
+    lose_servers,
+    procedure,
+    restart_in_turn,
+)
 
 LOSE_PRIMARY = "operations#lose-the-primary"
 MOVE_PRIMARY = "operations#move-the-primary"

@@ -6,7 +6,7 @@ from .. import kinds
 from ..kinds import CLIENTS, GO_BACK, MIGRATE, PREPARE, REHEARSE
 from ..reader import Kind, Reader, expect
 from ..testbed import CLIENT, FAR_SERVERS, OPERATOR
-from .common import BY_HAND, NEW_SERVERS, expect_no_snapshot_left, expect_registration, expect_replication, procedure
+from .procedure import BY_HAND, NEW_SERVERS, expect_no_snapshot_left, expect_registration, expect_replication, procedure
 
 
 @procedure(MIGRATE, on=[Kind.SECURED], is_quick=False)

@@ -10,7 +10,7 @@ from ..differences import FREQUENT_SNAPSHOTS, PLANTED_KEY, RIGHT_VALUE, plant_di
 from ..kinds import START
 from ..reader import Kind, Reader, expect
 from ..testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS
-from .common import (
+from .procedure import (
     ADD,
     BACKUP,
     BY_HAND,

@@ -10,7 +10,7 @@ from .. import kinds
 from ..kinds import SECURE
 from ..reader import Reader, expect
 from ..testbed import CLIENT, OPERATOR, SERVERS
-from .common import AGENTS, UNSECURED_KINDS, add_server, expect_registration, form, procedure, restart_in_turn
+from .procedure import AGENTS, UNSECURED_KINDS, add_server, expect_registration, form, procedure, restart_in_turn
 
 ACLS = "security#acls"
 AUTO_ENCRYPT = "security#certificates-from-the-servers"
