@@ -11,7 +11,7 @@ from pathlib import Path
 from drills.installation import HOME, HOSTS, Installation
 from lab.hosts import address
 
-from .machine import Machine, boot, nspawn, output
+from .machine import SLOW_LIMIT_S, Machine, boot, nspawn, output
 
 INSTALL = "dpkg -i /OUT/quorate_*.deb"
 # A failure of the service, unless the drill has killed it.
@@ -27,11 +27,14 @@ CONSUL = "opt/consul-program"
 
 def install_into(root: Path, debian: Path, packages: Path, consul: str) -> None:
     """Makes `root` a copy of `debian` with the package installed, which spares each machine the unpacking."""
-    output(["cp", "--archive", str(debian), str(root)])
+    output(["cp", "--archive", str(debian), str(root)], SLOW_LIMIT_S)
     shutil.copy(consul, root / CONSUL)
     with nspawn(root, "install", volatile="no") as command:
         script = f"{INSTALL}; systemctl mask {IDLE_UNITS}"
-        output([*command, f"--bind-ro={packages}:/OUT", "--private-network", "--console=pipe", "sh", "-ec", script])
+        output(
+            [*command, f"--bind-ro={packages}:/OUT", "--private-network", "--console=pipe", "sh", "-ec", script],
+            SLOW_LIMIT_S,
+        )
 
 
 class Machines(Installation):
