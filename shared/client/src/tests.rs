@@ -215,10 +215,10 @@ fn a_request_that_another_node_refused_is_sent_again_up_to_a_limit() {
 fn a_refusal_of_the_agent_between_is_not_that_of_the_node() {
     let refusal = "HTTP/1.1 502 Bad Gateway\r\nX-Quorate-Relay-Error: refused\r\nContent-Length: 0\r\n\r\n";
     let (address, server) = serve(vec![refusal]);
-    let ask = || run(client(&format!("{address}#a")).get("/v1/agent/self").send()).expect_err("no answer");
-    assert!(matches!(ask().failure(), Some(Failure::Refused { .. })));
+    let ask = |at: &str| run(client(&format!("{at}#a")).get("/v1/agent/self").send()).expect_err("no answer");
+    assert!(matches!(ask(&address).failure(), Some(Failure::Refused { .. })));
     server.join().expect("the server");
-    assert!(matches!(ask().failure(), Some(Failure::Unreachable { .. })));
+    assert!(matches!(ask("127.0.0.1:1").failure(), Some(Failure::Unreachable { .. })));
 }
 
 #[test]
