@@ -83,6 +83,12 @@ impl<'a> CatalogEntries<'a> {
             checks: checks.map(|check| (catalog_key(&check.fields.id), check)).collect(),
         }
     }
+
+    fn ids(&self) -> impl Iterator<Item = EntryId> {
+        let services = self.services.values().map(|service| EntryId::Service(service.id.clone()));
+        let checks = self.checks.values().map(|check| EntryId::Check(check.fields.id.clone()));
+        services.chain(checks)
+    }
 }
 
 /// Returns the key under which the catalog finds an ID, which ignores case.
@@ -94,13 +100,17 @@ fn mark(state: &mut LocalState, entry: EntryId, is_same: bool) {
     if is_same { state.mark_found(&entry) } else { state.mark_out_of_sync(entry) }
 }
 
+/// The entries to remove from the catalog. As in Consul, a pending removal stays until it is written, since ACLs may
+/// hide its entry from the comparison.
 fn orphans(state: &LocalState, catalog: &CatalogEntries<'_>) -> BTreeSet<EntryId> {
-    let registered: BTreeSet<_> = state.services().keys().map(|id| catalog_key(id)).collect();
-    let services = catalog.services.iter().filter(|(key, s)| s.id != LEADERS_SERVICE && !registered.contains(*key));
-    let registered: BTreeSet<_> = state.checks().keys().map(|id| catalog_key(id)).collect();
-    let checks = catalog.checks.iter().filter(|(key, c)| c.fields.id != SERF_HEALTH && !registered.contains(*key));
-    let services = services.map(|(_, service)| EntryId::Service(service.id.clone()));
-    services.chain(checks.map(|(_, check)| EntryId::Check(check.fields.id.clone()))).collect()
+    let services: BTreeSet<_> = state.services().keys().map(|id| catalog_key(id)).collect();
+    let checks: BTreeSet<_> = state.checks().keys().map(|id| catalog_key(id)).collect();
+    let is_orphan = |entry: &EntryId| match entry {
+        EntryId::Node => false,
+        EntryId::Service(id) => id != LEADERS_SERVICE && !services.contains(&catalog_key(id)),
+        EntryId::Check(id) => id != SERF_HEALTH && !checks.contains(&catalog_key(id)),
+    };
+    catalog.ids().chain(state.orphans().cloned()).filter(is_orphan).collect()
 }
 
 /// The writes that make the catalog match the local state, in order.
@@ -232,7 +242,7 @@ mod tests {
     use std::sync::Arc;
 
     use agent_store::Store;
-    use agent_store::command::{CheckStatus, Outcome};
+    use agent_store::command::{CheckStatus, Outcome, Secret};
     use agent_store::query::Node;
     use shared_time::{Moment, WallTime};
 
@@ -375,6 +385,27 @@ mod tests {
         assert_eq!(catalog.sync(&mut state), ["+w"]);
         catalog.write(Command::Deregister(Deregistration::Node { node: "one".to_owned() }));
         assert_eq!(catalog.sync(&mut state), ["+node", "+w", "+service:w:1", "+service:w:2"]);
+    }
+
+    #[test]
+    fn a_removal_outlasts_a_comparison_that_may_not_read_its_entry() {
+        let mut catalog = Catalog::default();
+        let mut state = registered(web(80));
+        catalog.sync(&mut state);
+        let service = EntryId::Service("w".to_owned());
+        let token = Secret::from("of the request");
+        state.set_remover(service.clone(), Some(&token));
+        state.remove_check("service:w:1");
+        state.remove_check("service:w:2");
+        state.remove_service("w");
+
+        let readable = catalog.node().map(|node| NodeHealth { services: Vec::new(), checks: Vec::new(), ..node });
+        compare(&mut state, readable.as_ref());
+
+        let removed: Vec<_> = pending_writes(&state).into_iter().flat_map(|write| write.entries).collect();
+        let check = |id: &str| EntryId::Check(id.to_owned());
+        assert_eq!(removed, [service.clone(), check("service:w:1"), check("service:w:2")]);
+        assert_eq!(state.remover_of(&service), Some(&token));
     }
 
     #[test]

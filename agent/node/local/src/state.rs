@@ -25,7 +25,7 @@ pub struct LocalState {
     check_info: BTreeMap<String, CheckInfo>,
     /// The entries that are registered here, and not known to be in the catalog as registered.
     out_of_sync: BTreeSet<EntryId>,
-    /// The entries that the catalog has on this node, and that are not registered here.
+    /// The entries that the catalog has or may have on this node, and that are not registered here.
     orphans: BTreeSet<EntryId>,
     /// For each check whose output has changed while its status has not, the time at which the new output is due to be
     /// written to the catalog.
