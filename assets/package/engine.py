@@ -81,6 +81,13 @@ def configure(directory: Path) -> None:
     )
 
 
+def unmount(path: Path) -> None:
+    # Podman binds the directory to itself, which os.path.ismount does not see.
+    is_mounted = subprocess.call(["mountpoint", "--quiet", path]) == 0
+    if is_mounted:
+        subprocess.run(["umount", "--lazy", path], check=True)
+
+
 def main() -> int:
     if len(sys.argv) < 2:
         sys.exit(f"usage: python3 -m package.engine COMMAND...\n\n{__doc__}")
@@ -99,8 +106,7 @@ def main() -> int:
             subprocess.run(remove, stdout=subprocess.DEVNULL, check=False, timeout=120)
             service.terminate()
             service.wait(60)
-            if os.path.ismount(directory / "images/overlay"):
-                subprocess.run(["umount", "--lazy", directory / "images/overlay"], check=True)
+            unmount(directory / "images/overlay")
 
 
 if __name__ == "__main__":
