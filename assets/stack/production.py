@@ -65,6 +65,8 @@ def start_cluster(rights: list[str]) -> str:
 
     with step("the manual's token may not write its settings, and nobody reads them without it", is_needed=True):
         token = CLUSTER.create_token("web", "\n".join(rights))
+        for name in SERVERS:
+            wait_for_token(name, token)
         wait(lambda: CLUSTER.request(f"kv/{GREETING_KEY}?raw", "client", None, token), (200, b"hello"))
         expect(CLUSTER.request(f"kv/{GREETING_KEY}", "client", "other", token)[0], 403)
         expect(CLUSTER.request(f"kv/{GREETING_KEY}", "client", None, None)[0], 403)
@@ -74,6 +76,11 @@ def start_cluster(rights: list[str]) -> str:
 def wait_for_acls(host: str) -> None:
     """Waits until an agent of Consul 1.8 has left its legacy ACLs, in which it starts."""
     wait(lambda: bool(CLUSTER.get("acl/policies", host)), True)
+
+
+def wait_for_token(server: str, token: str) -> None:
+    """Waits until a server has applied a new token, since Consul's clients look tokens up by a stale read."""
+    wait(lambda: CLUSTER.request("acl/token/self?stale", server, None, token)[0], 200)
 
 
 def wait_for_client() -> None:
