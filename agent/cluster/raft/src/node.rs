@@ -187,6 +187,7 @@ impl Raft {
             timing,
             contact: observed.contact.clone(),
             campaigns,
+            removal: Arc::default(),
         };
         observed.replicas.start(id, options.dir.clone(), reconfiguration.clone(), tasks).await;
         let inner = Inner {

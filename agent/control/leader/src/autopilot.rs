@@ -139,9 +139,7 @@ impl Autopilot {
         let Leadership { planner, health, config, .. } = leadership;
         let assessed = health.assess((clock::now(), clock::wall()), config, &view, members);
         duties.backend.publish_health(state.term, assessed);
-        if raft.is_changing() {
-            raft.finish_change().await?;
-        }
+        raft.finish_change().await?;
         let plan = planner.plan(clock::now(), config, &view, members, health);
         for warning in plan.warnings {
             tracing::error!(target: "agent.server", "{warning}");

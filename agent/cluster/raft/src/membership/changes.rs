@@ -1,6 +1,7 @@
 //! Membership changes and leadership transfers, executed on the leader. `leader` and operators request them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::{Pool, Priority};
@@ -8,9 +9,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::raft::ClientWriteResponse;
 use openraft::{ChangeMembers, Instant as _, ServerState};
 use shared_events::RaftState;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -29,6 +31,8 @@ use crate::types::{Config, LogId, Peer, ServerId, consul_index};
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Within this time a new leader is known: the target, or the winner of an election if the target fails to take over.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Proposed = Result<ClientWriteResponse<Config>, RaftError<Config, ClientWriteError<Config>>>;
 
 /// Why the configuration or the leadership was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,6 +78,8 @@ pub struct Reconfiguration {
     pub(crate) contact: LeaderContact,
     /// Cancelling this token stops the election timer.
     pub(crate) campaigns: CancellationToken,
+    /// Held during the removal of a voter, so that nobody else ends its joint configuration.
+    pub(crate) removal: Arc<Mutex<()>>,
 }
 
 impl Reconfiguration {
@@ -117,13 +123,6 @@ impl Reconfiguration {
         follower.last_contact.is_some_and(|age| age < self.timing.current().silence())
     }
 
-    /// Whether more than half of these voters answer. The leader counts as one that does.
-    fn answers_as_quorum(&self, voters: &[ServerId]) -> bool {
-        let answering = self.followers().into_iter().filter(|follower| self.answers(follower));
-        let answering = answering.map(|follower| follower.id.into()).chain([*self.core.node_id()]);
-        answering.filter(|id| voters.contains(id)).count() > voters.len() / 2
-    }
-
     /// Runs `work` for at most `limit` plus two rounds of replication. The duration of those rounds is determined only
     /// once `limit` has passed, since a disk may turn out slow meanwhile.
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Result<T, Duration> {
@@ -136,14 +135,18 @@ impl Reconfiguration {
     }
 
     /// Whether a change of the configuration was begun and is not complete.
-    pub fn is_changing(&self) -> bool {
+    pub(super) fn is_changing(&self) -> bool {
         let metrics = self.core.metrics().borrow_watched().clone();
         metrics.membership_config.membership().get_joint_config().len() > 1
             || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id()
     }
 
-    /// Completes a change that an earlier leader began.
+    /// Completes a change that an earlier leader began, if there is one.
     pub async fn finish_change(&self) -> Result<(), ChangeError> {
+        drop(self.removal.lock().await);
+        if !self.is_changing() {
+            return Ok(());
+        }
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
@@ -162,49 +165,24 @@ impl Reconfiguration {
         self.change(ChangeMembers::SetNodes(node(id, name, address))).await
     }
 
-    /// Refuses to remove a voter that the quorum needs, since that change would never be committed, and would leave the
-    /// cluster without a leader until a dead voter returns.
-    pub fn remove(&self, id: Uuid) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move {
-            let id = ServerId::from(id);
-            let membership = self.core.metrics().borrow_watched().membership_config.clone();
-            let is_voter = membership.voter_ids().any(|voter| voter == id);
-            let remaining: Vec<ServerId> = membership.voter_ids().filter(|voter| *voter != id).collect();
-            let loses_quorum = || is_voter && self.has_lease() && !self.answers_as_quorum(&remaining);
-            self.await_answers_while(loses_quorum).await;
-            if loses_quorum() {
-                return Err(ChangeError::Refused(format!(
-                    "without {}, too few voters answer for a quorum; start or remove the dead ones first",
-                    self.peers.name_of(id)
-                )));
-            }
-            let ids = BTreeSet::from([id]);
-            self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await
-        })
+    pub(super) async fn change(&self, change: ChangeMembers<ServerId, Peer>) -> Result<(), ChangeError> {
+        self.propose(self.core.change_membership(change, false).boxed()).await.map(drop)
     }
 
-    /// Keeps this server from starting elections. Called after its removal from the configuration, of which it never
-    /// learns from the log.
-    pub fn disable_elections(&self) {
-        self.campaigns.cancel();
-    }
-
-    fn change(&self, change: ChangeMembers<ServerId, Peer>) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move {
-            let metrics = self.core.metrics().borrow_watched().clone();
-            // A removed leader keeps leading until the transfer is complete, but only its successor may change the
-            // configuration.
-            if metrics.membership_config.membership().get_node(&metrics.id).is_none() || !self.has_lease() {
-                return Err(ChangeError::NotLeader);
-            }
-            let changed = self.within(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
-            match changed {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(RaftError::APIError(error))) => Err(change_error(error)),
-                Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
-                Err(waited) => Err(ChangeError::Unknown(format!("no answer from Raft within {waited:.0?}"))),
-            }
-        })
+    /// Waits for the commit of a change of the configuration, and returns the index of its last entry.
+    pub(super) async fn propose(&self, proposal: BoxFuture<'_, Proposed>) -> Result<u64, ChangeError> {
+        let membership = self.core.metrics().borrow_watched().membership_config.clone();
+        // A removed leader keeps leading until the transfer is complete, but only its successor may change the
+        // configuration.
+        if membership.membership().get_node(self.core.node_id()).is_none() || !self.has_lease() {
+            return Err(ChangeError::NotLeader);
+        }
+        match self.within(CHANGE_TIMEOUT, proposal).await {
+            Ok(Ok(response)) => Ok(consul_index(response.log_id.index)),
+            Ok(Err(RaftError::APIError(error))) => Err(change_error(error)),
+            Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
+            Err(waited) => Err(ChangeError::Unknown(format!("no answer from Raft within {waited:.0?}"))),
+        }
     }
 
     /// Transfers the leadership to `to`, or to the voter with the longest log. Returns the new leader's name once it
@@ -277,7 +255,7 @@ impl Reconfiguration {
     }
 
     /// Gives a new leader the time to hear from its followers.
-    async fn await_answers_while(&self, lacks_answers: impl Fn() -> bool) {
+    pub(super) async fn await_answers_while(&self, lacks_answers: impl Fn() -> bool) {
         let mut metrics = self.core.metrics();
         let answer = async { while lacks_answers() && metrics.changed().await.is_ok() {} };
         let _ = timeout(self.timing.current().silence(), answer).await;
@@ -307,8 +285,7 @@ fn change_error(error: ClientWriteError<Config>) -> ChangeError {
     use ChangeMembershipError::{InProgress, UncommittedLeaderLog};
     match error {
         ClientWriteError::ForwardToLeader(_) => ChangeError::NotLeader,
-        // A membership change has two entries. `PreconditionFailed` means that autopilot has completed the joint
-        // configuration before the second entry was proposed.
+        // `PreconditionFailed`: another change came first, such as autopilot's completion of a joint configuration.
         ClientWriteError::ChangeMembershipError(InProgress(_) | UncommittedLeaderLog(_))
         | ClientWriteError::PreconditionFailed(_) => ChangeError::Busy,
         ClientWriteError::ChangeMembershipError(error) => ChangeError::Refused(error.to_string()),

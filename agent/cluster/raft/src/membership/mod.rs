@@ -7,3 +7,4 @@ pub(super) mod divergence;
 pub(super) mod maintenance;
 pub(super) mod operator;
 pub(super) mod peer_directory;
+mod removal;
