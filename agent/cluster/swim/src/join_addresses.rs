@@ -51,7 +51,9 @@ impl Swim {
         let is_peer = |server: &Server| server.address == peer;
         let speakers = servers.iter().filter(|server| is_peer(server) || server.cluster != Cluster::New);
         let cluster = speakers.max_by_key(|it| (is_peer(it), size(it))).and_then(|server| match &server.cluster {
-            // Every pool admits a server without data, so only its own choice counts.
+            // The choice of a server without data may come to nothing, so no agent gives up its cluster for it.
+            Cluster::New if self.choice.own.is_some() => None,
+            // Every pool admits such a server, so only its own choice counts.
             Cluster::New => server.joins.clone().filter(|id| id != JOINS_LOST).map(Cluster::Id),
             cluster => Some(cluster.clone()),
         });

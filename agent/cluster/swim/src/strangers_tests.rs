@@ -178,6 +178,21 @@ fn a_member_is_hidden_while_it_is_a_stranger() {
 }
 
 #[test]
+fn a_lost_client_follows_a_server_at_its_join_address_only_once_that_has_data() {
+    let undecided = format!("{NEW} joins=other");
+    for (at_join_address, cluster) in [(undecided.as_str(), "ours"), (OTHER, "other")] {
+        let mut client = Agent::start(CLIENT, true);
+        client.accepts(&[(1, OURS)]);
+        let pool = [(8, at_join_address), (9, OTHER)];
+        client.running = pool.iter().map(|(host, tags)| (*host, (*tags).to_owned())).collect();
+        let preflight = client.begin_join(8, false);
+        let state = client.state(&pool);
+        client.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
+        assert_eq!(client.swim.identity().membership.unwrap().cluster_id, cluster);
+    }
+}
+
+#[test]
 fn a_dev_server_joins_only_its_like() {
     let mut dev = Agent::new(&format!("{NEW} in_memory=1"));
     assert!(!dev.accepts(&[(1, OURS)]) && !dev.accepts(&[(1, EARLIER)]));
