@@ -46,6 +46,7 @@ pub(crate) const CASES: &[(&str, &str)] = &[
         "form s1 s2 s3 c1 join-name; interrupt s3; wait 3; kill s1 s2; retire s2; move s1 s4; peers s3 s4; start s3 s4",
     ),
     // Replacements
+    ("passed", "form s1 c1 dead-join; rebuild s2; await; stop s2; wait 41; wipe s2"),
     (
         "passed",
         "form s1 s2 s3 c1; kill s1 s2 s3; move s1 s4; move s2 s5; retire s3; wait 30; peers s4 s5; \

@@ -391,11 +391,20 @@ impl Run {
 
     fn wipe(&mut self, host: &str) {
         if self.site.has_stopped(host) {
+            // Nobody contacts a server that has left or was removed, and its join addresses may not lead to its cluster.
+            self.needs_joins |= self.site.form.has("no-join") && self.site.has_begun_leave(host);
+            self.needs_joins |= self.has_joined_former_server(host);
             self.before_destroying(host);
             remove_directory(&data_dir(host));
-            // Nobody contacts a server that has left, and it may have no join address.
-            self.needs_joins |= self.site.form.has("no-join") && self.site.has_begun_leave(host);
         }
+    }
+
+    /// Whether a server is in one cluster with a server that it was to replace, and which still runs.
+    fn has_joined_former_server(&mut self, host: &str) -> bool {
+        let Some(cluster) = cluster_of(host).filter(|_| is_server(host)) else { return false };
+        let mut former = self.site.with_role(Role::Outsider);
+        former.retain(|it| is_server(it) && !self.site.machines[it].is_copy);
+        former.iter().any(|it| cluster_of(it).as_ref() == Some(&cluster) && self.site.is_running(it))
     }
 
     fn roll_back(&mut self, host: &str) {
