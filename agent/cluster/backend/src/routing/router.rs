@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_gossip::Gossip;
-use shared_events::Role;
 use uuid::Uuid;
 
 use crate::acl::identity::Identity;
@@ -137,7 +136,7 @@ impl Router {
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.local().is_some_and(|server| server.status().raft.is_some_and(|raft| raft.role == Role::Leader))
+        self.local().is_some_and(|server| server.is_leader())
     }
 
     pub(crate) fn is_server(&self) -> bool {

@@ -36,6 +36,11 @@ impl LocalServer {
         self.role_in(&self.state.borrow())
     }
 
+    /// Whether this server has the role in Raft, be it confirmed or not.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.state.borrow().role == Role::Leader
+    }
+
     fn role_in(&self, state: &RaftState) -> LocalRole {
         match (state.role, &state.leader_id) {
             // A quarantined leader counts as a follower without a leader, so that requests wait for its successor.
