@@ -18,6 +18,7 @@ from . import (
     actions,
     bulkheads,
     by_hand,
+    caching,
     dependents,
     healthy,
     loopback_client,
@@ -45,6 +46,7 @@ from .testbed import ROUTES, Maker, Testbed
 
 DRILLS = (
     "bulkheads",
+    "cache",
     "console",
     "faults",
     "healthy",
@@ -233,7 +235,7 @@ def main() -> bool:
     programs.require("ip", "ss", "openssl")
     if args.drill == "soak":
         return soak.run(args.agent or programs.built("agent"), args.console or programs.built("console"), args)
-    if args.drill not in ("hiccups", "limits", "recovery", "strangers"):
+    if args.drill not in ("cache", "hiccups", "limits", "recovery", "strangers"):
         programs.require("haproxy", "ssh", "sshd")
     programs.require(
         *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
@@ -268,6 +270,9 @@ def main() -> bool:
             sys.exit(f"no such hang: {', '.join(unknown)}; there are: {', '.join(bulkheads.HANGS)}")
         with maker(args.kind or "Quorate")("bulkheads", False) as cluster:
             return bulkheads.run(cluster, args.names or list(bulkheads.HANGS))
+    if args.drill == "cache":
+        programs.require("strace", "tc")
+        return caching.run(makers, args.names)
     if args.drill == "console":
         return console_drills(makers, args)
     if args.drill == "manual":

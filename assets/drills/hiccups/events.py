@@ -68,7 +68,7 @@ def disconnect_client(site: Site, _: Observation) -> None:
 
 
 def stall_disk(site: Site, seen: Observation) -> None:
-    with faults.delayed_syncs(site, 2 * DISK_FAULT_S):
+    with faults.delayed_syncs(site, site.servers, 2 * DISK_FAULT_S):
         # A sync may have begun just before the stall.
         since = time.monotonic() + 1
         time.sleep(DISK_FAULT_S)
@@ -76,7 +76,7 @@ def stall_disk(site: Site, seen: Observation) -> None:
 
 
 def slow_disk(site: Site, seen: Observation) -> None:
-    with faults.delayed_syncs(site, SLOW_SYNC_S):
+    with faults.delayed_syncs(site, site.servers, SLOW_SYNC_S):
         since = time.monotonic() + 1
         time.sleep(DISK_FAULT_S)
         times = [it.seconds for _, it in seen.writes.results(since) if not it.error]

@@ -4,7 +4,7 @@ import contextlib
 import re
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from lab.hosts import address
@@ -82,16 +82,16 @@ def reject(site: Site, host: str, hook: str) -> None:
 
 
 @contextlib.contextmanager
-def delayed_syncs(site: Site, delay_s: float) -> Iterator[None]:
-    """Delays each sync of each server. The end releases the syncs that still wait."""
+def delayed_syncs(site: Testbed, hosts: Sequence[str], delay_s: float) -> Iterator[None]:
+    """Delays each sync of these agents. The end releases the syncs that still wait."""
     trace = site.directory / "syncs"
     inject = f"inject=fsync,fdatasync:delay_enter={round(delay_s * 1000)}ms"
-    targets = [f"--attach={site.processes[host].pid}" for host in site.servers]
+    targets = [f"--attach={site.processes[host].pid}" for host in hosts]
     site.launch("strace", ["strace", "-f", "-o", str(trace), "-e", "trace=fsync,fdatasync", "-e", inject, *targets])
 
     def is_attached() -> bool:
         site.check_running("strace")
-        return all(process_status(site, host, "TracerPid") != "0" for host in site.servers)
+        return all(process_status(site, host, "TracerPid") != "0" for host in hosts)
 
     wait_for("strace has attached", is_attached, EFFECT_LIMIT_S, every_s=0.02)
     yield
