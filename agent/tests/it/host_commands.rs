@@ -161,24 +161,30 @@ fn certificates_are_renewed_before_and_after_their_expiry_without_a_failed_write
     let failed = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(&client, &ends, &written));
         let guard = EndsWriter(&ends);
+        let await_writes = || {
+            let count = || written.load(Ordering::Relaxed);
+            let before = count();
+            eventually("two more writes", count, |now| *now >= before + 2 || writer.is_finished());
+        };
         let renew = |agents: &[Agent]| {
             for (at, agent) in agents.iter().enumerate() {
                 install(at);
                 agent.signal(Signal::HUP);
-                let count = || written.load(Ordering::Relaxed);
-                let before = count();
-                eventually("two more writes", count, |now| *now >= before + 2 || writer.is_finished());
+                await_writes();
             }
         };
         renew(&agents);
+        // Only a new connection notices the expiry, so the client must have left this follower by then.
+        let follower = (leader_among(&agents[..3], &agents[3]) + 1) % 3;
+        agents[follower].stop(Signal::TERM);
+        await_writes();
         for (at, agent) in agents.iter().enumerate() {
             let role = if kinds[at] == "server" { Role::Server } else { Role::Client };
             expire(&dir.path().join("secured"), &hosts[at], role, &format!("{}.prod.consul", kinds[at]));
-            reload(agent);
+            if at != follower {
+                reload(agent);
+            }
         }
-        // Only a new connection notices the expiry.
-        let follower = (leader_among(&agents[..3], &agents[3]) + 1) % 3;
-        agents[follower].stop(Signal::TERM);
         agents[follower].start_again();
         assert_ne!(agents[follower].get("/v1/kv/first").status, 200);
         renew(&agents);
