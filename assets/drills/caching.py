@@ -36,6 +36,8 @@ REQUEST_LIMIT_S = 60
 OUTAGE_S = 3
 FILTERS_GROWTH_MAX_MIB = 128
 WAKE_LIMIT_S = 1
+# The list takes 4 s on the slow link, and may be read a second time.
+LIST_LIMIT_S = 15
 
 
 class Outcome(NamedTuple):
@@ -53,11 +55,15 @@ def instance(service: str, number: int, tag: str) -> object:
     return {"Service": {"Verb": "set", "Node": "external", "Service": fields}}
 
 
+def await_replicas(cluster: Testbed) -> None:
+    until("all servers have the changes", lambda: cluster.replicas() == set(SERVERS))
+
+
 def transact(cluster: Testbed, operations: Sequence[object]) -> None:
     """Returns when all servers have the changes."""
     for first in range(0, len(operations), OPERATIONS_MAX):
         cluster.put("txn", operations[first : first + OPERATIONS_MAX])
-    until("all servers have the changes", lambda: cluster.replicas() == set(SERVERS))
+    await_replicas(cluster)
 
 
 def write_keys(cluster: Testbed, keys: Iterable[str], value: str) -> None:
@@ -152,7 +158,7 @@ def many_filters(cluster: Testbed) -> Outcome:
 def four_tokens(cluster: Testbed) -> Outcome:
     paths = [f"{it}?cached" for it in register_large(cluster, 220)]
     tokens = [cluster.create_token(f"reader-{it}", RULES["dns"]) for it in range(4)]
-    until("all servers have the tokens", lambda: cluster.replicas() == set(SERVERS))
+    await_replicas(cluster)
     for token in tokens:
         read_all(cluster, paths, token)
     memory = memory_mib(cluster)
@@ -191,7 +197,7 @@ def trailing_follower(
 ) -> Outcome:
     leader, follower = cluster.leader(), cluster.followers()[0]
     write_keys(cluster, ["lock"], "before")
-    connection = send(cluster, follower, f"kv/lock?index={cluster.get('kv/lock')[0]['ModifyIndex']}&wait=30s")
+    connection = send(cluster, follower, f"kv/lock?raw&index={cluster.get('kv/lock')[0]['ModifyIndex']}&wait=30s")
     time.sleep(1)
     with fault(cluster, follower), lasting(1):
         # A follower still applies the first few writes that it cannot sync.
@@ -199,9 +205,11 @@ def trailing_follower(
             cluster.put("kv/other", number, leader)
         cluster.put("kv/lock", "after", leader)
         written_at = time.monotonic()
-        status, _ = receive(connection)
+        status, body = receive(connection)
         seconds = time.monotonic() - written_at
-    return Outcome(status == 200 and seconds < WAKE_LIMIT_S, f"{status} after {seconds:.2f} s")
+    has_change = (status, body) == (200, b"after")
+    found = "the change" if has_change else f"{status} without the change"
+    return Outcome(has_change and seconds < WAKE_LIMIT_S, f"{found} after {seconds:.2f} s")
 
 
 def bytes_from_servers(cluster: Testbed) -> Counter[str]:
@@ -217,7 +225,7 @@ def broken_list(cluster: Testbed, how: int) -> Outcome:
     keys = 96
     for number in range(keys):
         cluster.put(f"kv/large/{number}", "x" * 250_000)
-    until("all servers have the keys", lambda: cluster.replicas() == set(SERVERS))
+    await_replicas(cluster)
     slow = f"qdisc add dev p-{CLIENT} root tbf rate 50mbit burst 64k latency 200ms"
     run_checked(cluster, SWITCH, "tc", *slow.split())
     before = bytes_from_servers(cluster)
@@ -232,12 +240,13 @@ def broken_list(cluster: Testbed, how: int) -> Outcome:
         cluster.processes[server].send_signal(how)
         broken_at = time.monotonic()
         status, body = reply.result()
-    after = f"after {time.monotonic() - broken_at:.1f} s"
+    seconds = time.monotonic() - broken_at
+    is_in_time, after = seconds < LIST_LIMIT_S, f"after {seconds:.1f} s"
     if status != 200:
-        return Outcome(True, f"error {status} {after}")
+        return Outcome(is_in_time, f"error {status} {after}")
     with contextlib.suppress(ValueError):
         if len(json.loads(body)) == keys:
-            return Outcome(True, f"the whole list {after}")
+            return Outcome(is_in_time, f"the whole list {after}")
     return Outcome(False, f"200 with a part of the list {after}")
 
 
