@@ -40,7 +40,7 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     // Only s3 has the last writes, and s4 and s5 are a quorum without it.
     ("passed", "form s1 s2 s3 s4 s5 c1; kill s4 s5; wait 3; kill s1 s2 s3; retire s1 s2; peers s3 s4 s5"),
     ("passed", "form s1 s2 s3 c1 bootstrap; join s1 c1; kill s1 s2 s3; wipe s1; start s1; wait 30; start s2 s3"),
-    // s3 does not learn of its removal, and is the only listed server that keeps its address.
+    // s3 has left, and is the only listed server that keeps its address.
     (
         "passed",
         "form s1 s2 s3 c1 join-name; interrupt s3; wait 3; kill s1 s2; retire s2; move s1 s4; peers s3 s4; start s3 s4",

@@ -36,7 +36,7 @@ impl LocalServer {
         self.role_in(&self.state.borrow())
     }
 
-    /// Whether this server has the role in Raft, be it confirmed or not.
+    /// Whether this server leads in Raft, even if no quorum has confirmed that.
     pub(crate) fn is_leader(&self) -> bool {
         self.state.borrow().role == Role::Leader
     }

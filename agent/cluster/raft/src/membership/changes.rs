@@ -141,7 +141,7 @@ impl Reconfiguration {
             || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id()
     }
 
-    /// Completes a change that an earlier leader began, if there is one.
+    /// Completes a change that an earlier leader began, if there is one. Waits for a removal by this leader first.
     pub async fn finish_change(&self) -> Result<(), ChangeError> {
         drop(self.removal.lock().await);
         if !self.is_changing() {
@@ -254,7 +254,7 @@ impl Reconfiguration {
         })))
     }
 
-    /// Gives a new leader the time to hear from its followers.
+    /// Gives the followers the time to answer, but no more than the silence after which one counts as lost.
     pub(super) async fn await_answers_while(&self, lacks_answers: impl Fn() -> bool) {
         let mut metrics = self.core.metrics();
         let answer = async { while lacks_answers() && metrics.changed().await.is_ok() {} };
