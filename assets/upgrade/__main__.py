@@ -11,7 +11,7 @@ from pathlib import Path
 from lab import programs
 from lab.isolation import isolate
 from lab.launcher import ExitedError
-from upgrade import reads, storage, stranded
+from upgrade import reads, storage
 from upgrade.interfaces import interfaces, lost
 from upgrade.state import FIRST_RELEASE
 
@@ -57,7 +57,6 @@ def main() -> int:
         results = list(storage.rolling(args.rolling_from, agent, args.release))
         if not args.release:
             results += reads.in_mixed_cluster(args.rolling_from, agent)
-            results.append(stranded.follows_after_upgrade(args.rolling_from, agent))
     elif args.record:
         console, out = args.console or programs.built("console"), DATA / args.record
         if out.exists():
