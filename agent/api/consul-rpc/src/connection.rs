@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
 use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxLink};
-use agent_runtime::bulk;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::limits::RPC_STREAMS;
 use agent_runtime::tasks::Tasks;
+use agent_runtime::{bulk, presence};
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt};
 use serde::Deserialize;
@@ -119,12 +119,23 @@ pub(super) async fn serve_stream(
             Ok(None) => break,
             Err(error) => return error.count(),
         };
-        let Some(reply) = answer(peer, context, call, None).await else { return };
+        let reply =
+            presence::serve(answer(peer, context, call, None).boxed(), until_closed(&mut stream, &mut received));
+        let Some(reply) = reply.await else { return };
         if !link.send(&mut stream, reply).await {
             return;
         }
     }
     let _ = stream.shutdown().await;
+}
+
+/// Returns when the client ends the stream, as Consul does with a call that has timed out. Never returns if the next
+/// call begins instead.
+async fn until_closed(stream: &mut (impl AsyncRead + Unpin), received: &mut BytesMut) {
+    if let Ok(byte) = stream.read_u8().await {
+        received.extend_from_slice(&[byte]);
+        std::future::pending().await
+    }
 }
 
 /// Serves a client that has shown no certificate. It may make one small call, within a short time, and only to request

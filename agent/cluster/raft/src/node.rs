@@ -284,6 +284,7 @@ impl Raft {
             }
             let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
             self.until_space(u64::from(size).max(in_flight as u64)).await?;
+            agent_runtime::presence::check()?;
             let restored_index = match command.bare() {
                 Command::Restore(
                     RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agent_runtime::limits::RPC_CALLS;
+use agent_runtime::presence::{self, Presence};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use agent_tls::RpcClient;
@@ -30,9 +31,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::liveness::{Liveness, Watched};
 use super::outbox::{Outbox, WRITE_BYTES, write_frames};
+use super::send_buffer::{Retractions, SendBuffer};
 use super::stream::{Halves, ReadHalf, Stream};
 use super::wire::{
-    Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_INTERLEAVED, VERSION_TAGGED, WireError, hello, read_welcome,
+    Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_ABANDON, VERSION_INTERLEAVED, VERSION_TAGGED, WireError, hello,
+    read_welcome,
 };
 use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent, legacy};
 
@@ -84,6 +87,7 @@ struct Shared {
     liveness: Arc<Liveness>,
     /// Like `liveness`, but only by the bytes that arrive.
     replies: Arc<Liveness>,
+    retractions: Retractions,
     closed: CancellationToken,
 }
 
@@ -99,10 +103,17 @@ struct PendingCalls {
 
 struct PendingCall {
     outcome: oneshot::Sender<CallOutcome>,
+    is_write: bool,
     /// Set when the request begins to leave.
     sent_at: Option<Instant>,
     /// Set when the next frame begins to leave. An earlier version has then got the whole request.
     followed_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct NewCall {
+    id: u64,
+    is_write: bool,
 }
 
 enum CallOutcome {
@@ -120,6 +131,7 @@ impl Connection {
         (source, tls): (Option<IpAddr>, Option<RpcClient>),
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
+        let start = Instant::now();
         let (socket, within) = connect(address, source, tls.as_ref(), calls).await?;
         let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
         let negotiated = negotiated.map_err(|_| DialError::TimedOut(within))?;
@@ -129,11 +141,24 @@ impl Connection {
             Err(_) => {}
         }
         let (stream, version) = negotiated?;
-        Ok(Self::start(address, stream.into_split(), version, priority, tasks))
+        let carries_writes = priority == Priority::Bulk;
+        let buffer =
+            carries_writes.then(|| SendBuffer::of(&stream, start.elapsed())).transpose().map_err(dial_error)?;
+        if let Some(buffer) = &buffer {
+            // The callers of a killed agent go on elsewhere.
+            buffer.discard_at_close().map_err(dial_error)?;
+        }
+        Ok(Self::start(address, (stream.into_split(), buffer), version, priority, tasks))
     }
 
     /// Starts the task of a connection after its handshakes.
-    pub(super) fn start(address: SocketAddr, halves: Halves, version: u8, priority: Priority, tasks: &Tasks) -> Self {
+    pub(super) fn start(
+        address: SocketAddr,
+        (halves, buffer): (Halves, Option<SendBuffer>),
+        version: u8,
+        priority: Priority,
+        tasks: &Tasks,
+    ) -> Self {
         let Halves { read, write, is_encrypted } = halves;
         let pending = PendingCalls {
             calls: BTreeMap::new(),
@@ -147,6 +172,7 @@ impl Connection {
             has_frames: Notify::new(),
             liveness: Arc::default(),
             replies: Arc::default(),
+            retractions: Retractions::default(),
             closed: CancellationToken::new(),
         });
         let read = Watched::new(read, Arc::clone(&shared.replies));
@@ -156,9 +182,17 @@ impl Connection {
         let calls = Arc::clone(&shared);
         tasks.spawn("rpc client connection", async move {
             let expects_more = || priority != Priority::Urgent && calls.lock().calls.len() > 1;
+            let traffic = async {
+                tokio::select! {
+                    () = read_frames(read, &calls) => {}
+                    () = write_frames(write, &calls.has_frames, expects_more, |bytes| calls.fill(bytes)) => {}
+                }
+            };
+            // The buffer is examined before the notice of a retraction enters it.
             tokio::select! {
-                () = read_frames(read, &calls) => {}
-                () = write_frames(write, &calls.has_frames, expects_more, |bytes| calls.fill(bytes)) => {}
+                biased;
+                () = calls.retractions.until_stuck(buffer, &calls.liveness) => {}
+                () = traffic => {}
                 () = calls.closed.cancelled() => {}
                 () = token.cancelled() => {}
             }
@@ -203,14 +237,39 @@ impl Connection {
     /// Sends a request and returns the response. The handler has the time until `deadline`; the time on the link is
     /// added while the peer is heard.
     pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        if !self.is_legacy() {
-            return self.send(service, payload, deadline).await;
-        }
-        // The future is boxed, so that the many blocking queries take no memory for it.
-        legacy::call(self.address(), service, payload, |sent| self.send(service, sent, deadline)).boxed().await
+        self.call_as(self.new_call(false), service, payload, deadline).await
     }
 
-    async fn send(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
+    /// Like [`Self::call`], for a request that must not arrive once it is given up, or its caller is gone.
+    pub(super) async fn call_write(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
+        presence::check()
+            .map_err(|gone| Error::NeverSent { address: self.address(), reason: Unsent::Abandoned(gone) })?;
+        let call = self.new_call(true);
+        let mut response = std::pin::pin!(self.call_as(call, service, payload, deadline));
+        if let Some(caller) = presence::current() {
+            tokio::select! {
+                biased;
+                response = &mut response => return response,
+                () = self.inner.pass_on_departure(call.id, &caller) => {}
+            }
+        }
+        response.await
+    }
+
+    fn new_call(&self, is_write: bool) -> NewCall {
+        NewCall { id: self.inner.next.fetch_add(1, Ordering::Relaxed), is_write }
+    }
+
+    async fn call_as(&self, call: NewCall, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
+        if !self.is_legacy() {
+            return self.send(call, service, payload, deadline).await;
+        }
+        // The future is boxed, so that the many blocking queries take no memory for it.
+        legacy::call(self.address(), service, payload, |sent| self.send(call, service, sent, deadline)).boxed().await
+    }
+
+    async fn send(&self, call: NewCall, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
+        let NewCall { id, is_write } = call;
         let inner = &*self.inner;
         let address = inner.address;
         let never = |reason| Error::NeverSent { address, reason };
@@ -222,9 +281,8 @@ impl Connection {
             return Err(never(Unsent::Deadline));
         }
         let left_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX).max(1);
-        let id = inner.next.fetch_add(1, Ordering::Relaxed);
         let request = Frame::Request { id, service: service as u8, left_ms, payload };
-        let mut outcome = inner.shared.register(request).map_err(never)?;
+        let mut outcome = inner.shared.register(request, is_write).map_err(never)?;
         let _guard = CallGuard { shared: &inner.shared, id };
         let start = Instant::now();
         let mut expiry = start + within;
@@ -250,6 +308,22 @@ impl Connection {
 }
 
 impl Inner {
+    /// Tells the peer when the caller of a write is gone. At the cutoff, withdraws what has not left.
+    async fn pass_on_departure(&self, id: u64, caller: &Presence) {
+        let has_notice = self.version >= VERSION_ABANDON;
+        let grace = caller.until_gone().await;
+        if has_notice && !grace.is_zero() {
+            self.shared.abandon(id, grace);
+        }
+        caller.until_cutoff().await;
+        let has_left = !self.shared.lock().outbox.holds(id);
+        if has_notice && has_left {
+            self.shared.abandon(id, Duration::ZERO);
+        } else {
+            self.shared.give_up(id);
+        }
+    }
+
     /// The end of a call, as far as is known now.
     fn expiry(&self, id: u64, start: Instant, within: Duration) -> Instant {
         let pending = self.shared.lock();
@@ -287,7 +361,7 @@ impl Shared {
         self.pending.lock()
     }
 
-    fn register(&self, request: Frame) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
+    fn register(&self, request: Frame, is_write: bool) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
         let mut pending = self.lock();
         if pending.is_closed {
             return Err(Unsent::Closed);
@@ -298,7 +372,7 @@ impl Shared {
             return Err(Unsent::TooMany(RPC_CALLS.max()));
         }
         let (sender, outcome) = oneshot::channel();
-        pending.calls.insert(request.id(), PendingCall { outcome: sender, sent_at: None, followed_at: None });
+        pending.calls.insert(request.id(), PendingCall { outcome: sender, is_write, sent_at: None, followed_at: None });
         pending.outbox.push(request, ());
         drop(pending);
         self.has_frames.notify_one();
@@ -313,7 +387,7 @@ impl Shared {
                 previous.followed_at = Some(now);
             }
             if let Some(call) = calls.get_mut(&id) {
-                call.sent_at = Some(now);
+                call.sent_at.get_or_insert(now);
             }
         });
     }
@@ -327,12 +401,27 @@ impl Shared {
         }
     }
 
+    /// Sends the notice that the caller of a write is gone. The call goes on waiting for its response.
+    fn abandon(&self, id: u64, grace: Duration) {
+        let mut pending = self.lock();
+        let Some(call) = pending.calls.get(&id) else { return };
+        if let Some(sent_at) = call.sent_at.filter(|_| grace.is_zero()) {
+            self.retractions.add(sent_at);
+        }
+        let grace_ms = u32::try_from(grace.as_millis()).unwrap_or(u32::MAX);
+        pending.outbox.push_behind(Frame::Abandon { id, grace_ms }, ());
+        self.has_frames.notify_one();
+    }
+
     /// Ends a call that has no outcome yet: withdraws its request, and cancels it if it has begun to leave.
     fn give_up(&self, id: u64) {
         let mut pending = self.lock();
         let Some(call) = pending.calls.remove(&id) else { return };
         let sent = call.sent_at.is_some();
         pending.outbox.withdraw(id);
+        if let Some(sent_at) = call.sent_at.filter(|_| call.is_write) {
+            self.retractions.add(sent_at);
+        }
         if sent {
             pending.outbox.push(Frame::Cancel { id }, ());
             self.has_frames.notify_one();
@@ -455,7 +544,7 @@ async fn read_frames(read: ReadHalf, shared: &Shared) {
             Ok(Frame::Expired { id }) => shared.complete(id, CallOutcome::Expired { sent: true }),
             // The peer's process ended without closing the TLS session, or the network failed.
             Err(WireError::Io(_)) => return,
-            Ok(Frame::Request { .. } | Frame::Cancel { .. }) | Err(_) => {
+            Ok(Frame::Request { .. } | Frame::Cancel { .. } | Frame::Abandon { .. }) | Err(_) => {
                 metrics::counter!("quorate.rpc.garbage").increment(1);
                 return;
             }

@@ -17,6 +17,7 @@ pub mod msgpack;
 mod outbox;
 pub mod payload;
 mod pool;
+mod send_buffer;
 mod server;
 #[cfg(test)]
 mod slow_link_tests;
@@ -30,6 +31,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::presence::CallerGone;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
@@ -144,7 +146,8 @@ pub enum RefusalCode {
 
 pub type HandlerResult = Result<Bytes, Refusal>;
 
-/// Handles the requests of one service. Its future is dropped at the deadline, or when the caller gives up.
+/// Handles the requests of one service. Its future is dropped at the deadline, or when the peer cancels the call.
+/// It runs with the [presence](agent_runtime::presence) of the caller that the peer works for.
 pub type Handler = Arc<dyn Fn(Call) -> BoxFuture<'static, HandlerResult> + Send + Sync>;
 
 /// The handlers of the services that an agent offers.
@@ -212,6 +215,8 @@ pub enum Unsent {
     TooMany(usize),
     #[error("a payload of {0} bytes exceeds the frame limit")]
     TooLarge(usize),
+    #[error(transparent)]
+    Abandoned(CallerGone),
 }
 
 /// The reason why a connection could not be opened.

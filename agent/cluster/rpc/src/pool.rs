@@ -233,19 +233,38 @@ impl Pool {
         self.call_over((address, Priority::Bulk, 2 + LONG_CALL_CONNECTIONS), service, payload, within).await
     }
 
-    /// Like [`Pool::call`], for a request that must not be repeated. Such calls have a separate connection, which
+    /// Like [`Pool::call`], for a write. It is not delivered once it is given up, or the
+    /// [caller](agent_runtime::presence) of this task is gone. Unrepeatable writes have a separate connection, which
     /// outlasts a short partition.
-    pub async fn call_once(
+    pub async fn call_write(
         &self,
-        address: SocketAddr,
+        (address, calls): (SocketAddr, Calls),
         service: Service,
         payload: Bytes,
         within: Duration,
     ) -> Result<Bytes, Error> {
-        self.call_over((address, Priority::Bulk, UNREPEATABLE), service, payload, within).await
+        let number = if calls == Calls::Unrepeatable { UNREPEATABLE } else { 0 };
+        let call = |connection: Connection, deadline| {
+            let payload = payload.clone();
+            async move { connection.call_write(service, payload, deadline).await }
+        };
+        self.with_connection((address, Priority::Bulk, number), within, call).await
     }
 
     async fn call_over(&self, key: Key, service: Service, payload: Bytes, within: Duration) -> Result<Bytes, Error> {
+        let call = |connection: Connection, deadline| {
+            let payload = payload.clone();
+            async move { connection.call(service, payload, deadline).await }
+        };
+        self.with_connection(key, within, call).await
+    }
+
+    async fn with_connection<F: Future<Output = Result<Bytes, Error>>>(
+        &self,
+        key: Key,
+        within: Duration,
+        call: impl Fn(Connection, Moment) -> F,
+    ) -> Result<Bytes, Error> {
         let address = key.0;
         let deadline = clock::now() + within;
         let never = |reason| Error::NeverSent { address, reason };
@@ -256,7 +275,7 @@ impl Pool {
                 Ok(connection) => connection.map_err(|why| never(Unsent::Dial(why)))?,
                 Err(_) => return Err(never(Unsent::Deadline)),
             };
-            match connection.call(service, payload.clone(), deadline).await {
+            match call(connection, deadline).await {
                 // The pooled connection had ended while it was idle, so the call is retried once on a new connection.
                 Err(Error::NeverSent { reason: Unsent::Closed, .. }) if !is_retry => is_retry = true,
                 result => return result,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
 use agent_runtime::limits::RPC_CALLS;
+use agent_runtime::presence::Presence;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
@@ -254,10 +255,15 @@ struct ServerConnection {
     has_responses: Notify,
     /// Limits the memory of the requests in progress, with one permit for each KiB.
     memory: Arc<Semaphore>,
-    /// The requests in progress, by ID. Dropping an entry cancels the request's handler.
-    requests: Mutex<BTreeMap<u64, oneshot::Sender<()>>>,
+    requests: Mutex<BTreeMap<u64, RunningRequest>>,
     requests_total: metrics::Counter,
     refused_total: metrics::Counter,
+}
+
+/// A request in progress. Dropping it cancels its handler.
+struct RunningRequest {
+    _cancel: oneshot::Sender<()>,
+    caller: Presence,
 }
 
 /// The permits of a request. Its response keeps them while it waits for the writer, which limits that queue.
@@ -333,6 +339,11 @@ async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerCon
                 connection.lock().remove(&id);
                 connection.responses.lock().withdraw(id);
             }
+            Ok(Frame::Abandon { id, grace_ms }) => {
+                if let Some(request) = connection.lock().get(&id) {
+                    request.caller.leave(Duration::from_millis(u64::from(grace_ms)));
+                }
+            }
             // The peer's process ended without closing the TLS session, or the network failed.
             Err(WireError::Io(_)) => return,
             Ok(Frame::Reply { .. } | Frame::Refusal { .. } | Frame::Expired { .. }) | Err(_) => {
@@ -384,9 +395,10 @@ fn start_request(
         RPC_CALLS.reached();
         RefusalCode::Busy
     })?;
-    let (cancel, cancelled) = oneshot::channel();
+    let (_cancel, cancelled) = oneshot::channel();
+    let caller = Presence::default();
     // An ID that is in use is refused: the client could not tell the two responses apart.
-    if connection.lock().insert(id, cancel).is_some() {
+    if connection.lock().insert(id, RunningRequest { _cancel, caller: caller.clone() }).is_some() {
         return Err(RefusalCode::Malformed);
     }
     // The messages of Raft are not counted as requests, as in Consul.
@@ -398,7 +410,7 @@ fn start_request(
     let is_legacy = connection.version < wire::VERSION_TAGGED;
     let response = if is_legacy { legacy::answer(handler, call).boxed() } else { handler(call) };
     let permits = Permits { _memory: memory, _of_address: Some(permit) };
-    let request = run_request(Arc::clone(connection), id, response, cancelled, time_left, permits);
+    let request = run_request(Arc::clone(connection), id, caller.scope(response), cancelled, time_left, permits);
     server.tasks.spawn("rpc request", request);
     Ok(())
 }
@@ -412,9 +424,10 @@ async fn run_request(
     permits: Permits,
 ) {
     let response = tokio::select! {
-        response = timeout(time_left, response) => Some(response),
-        // The peer cancelled the request, or the connection ended.
+        biased;
+        // The peer cancelled the request, or the connection ended. The handler may not even have begun.
         _ = cancelled => None,
+        response = timeout(time_left, response) => Some(response),
     };
     connection.lock().remove(&id);
     let bytes_max = wire::reply_bytes_max(connection.version);
@@ -433,7 +446,7 @@ async fn run_request(
 }
 
 impl ServerConnection {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<()>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, RunningRequest>> {
         self.requests.lock()
     }
 

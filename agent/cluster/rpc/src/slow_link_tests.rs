@@ -129,14 +129,14 @@ impl Fixture {
         let tasks = Tasks::new();
         let cut = CancellationToken::new();
         let (near, far) = link(&tasks, cut.clone());
-        let agent = |near, version| Connection::start(ADDRESS, halves(near), version, Priority::Bulk, &tasks);
+        let agent = |near, version| Connection::start(ADDRESS, (halves(near), None), version, Priority::Bulk, &tasks);
         let (client, server) = match peer {
             Peer::Current => {
                 (Client::Agent(agent(near, VERSION_INTERLEAVED)), serve_current(far, tasks.clone()).boxed())
             }
             Peer::Earlier => (Client::Agent(agent(near, VERSION_TAGGED)), serve_earlier(far).boxed()),
             Peer::Yamux => {
-                let connection = consul_calls::Connection::start(Box::new(near), false, &tasks);
+                let connection = consul_calls::Connection::start(Box::new(near), None, false, &tasks);
                 (Client::Yamux(connection), serve_yamux(far, tasks.clone()).boxed())
             }
         };
@@ -150,7 +150,17 @@ impl Fixture {
             Client::Agent(agent) => agent.call(Service::Backend, request.into(), clock::now() + LIMIT).await?,
             Client::Yamux(yamux) => {
                 let stream = yamux.open_stream().await.expect("a stream");
-                yamux.call(ADDRESS, stream, consul_calls::request("Test", request), LIMIT, 1 << 20).await?.body
+                yamux
+                    .call(
+                        ADDRESS,
+                        stream,
+                        consul_calls::request("Test", request),
+                        LIMIT,
+                        1 << 20,
+                        std::future::pending(),
+                    )
+                    .await?
+                    .body
             }
         };
         assert_eq!(decode::<Bytes>(&body).ok().map(|body| body.len()), reply);

@@ -243,13 +243,13 @@ async fn invalid_connections_are_closed_and_others_still_served() {
     }
     // An unsupported version, an unknown priority.
     for hello in [[0x40, 9, 12, 0], [0x40, 1, 1, 7]] {
-        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 1, 3]);
+        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 1, 4]);
     }
     let mut reply = BytesMut::from(&b"\x40\x01\x01\x01"[..]);
     reply.put_slice(b"\0\0\0\x09\x01\0\0\0\0\0\0\0\x01");
     for garbage in [&reply[..], b"\x40\x01\x01\x01\xff\xff\xff\xff", b"\x40\x01\x01\x01\0\0\0\x09\x09\0\0\0\0\0\0\0\0"]
     {
-        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 1, 1, 3], "{garbage:?}");
+        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 1, 1, 4], "{garbage:?}");
     }
     assert!(fixture.ask(Service::Raft, b"still", LONG).await.is_ok());
 }
@@ -276,7 +276,7 @@ async fn clients_that_connect_together_all_get_a_handshake() {
         stream.try_write(b"\x40\x01\x01\x01").expect("written");
     }
     for stream in &mut streams {
-        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 1, 1, 3]);
+        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 1, 1, 4]);
     }
 }
 
@@ -397,7 +397,7 @@ async fn payloads_are_translated_for_a_caller_of_version_1() {
         stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
         let mut welcome = [0; 4];
         stream.read_exact(&mut welcome).await.expect("a welcome");
-        assert_eq!(welcome, [0x40, 1, 1, 3]);
+        assert_eq!(welcome, [0x40, 1, 1, 4]);
         let mut frames = Framed::new(stream, wire::Codec::client());
         let request = wire::Frame::Request { id: 1, service: 1, left_ms: 30_000, payload: payload.to_vec().into() };
         frames.send(request).await.expect("sent");

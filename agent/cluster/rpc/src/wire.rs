@@ -19,7 +19,9 @@ pub(super) const VERSION_LOWEST: u8 = 1;
 pub(super) const VERSION_TAGGED: u8 = 2;
 /// The first version with parts, and with a notice for a request that expires.
 pub(super) const VERSION_INTERLEAVED: u8 = 3;
-pub(super) const VERSION_HIGHEST: u8 = 3;
+/// The first version with a notice for a write whose caller is gone.
+pub(super) const VERSION_ABANDON: u8 = 4;
+pub(super) const VERSION_HIGHEST: u8 = 4;
 pub(super) const HELLO_BYTES: usize = 4;
 
 /// The largest payload of a request, and of a reply in version 1. Holds the largest command of the Raft log.
@@ -59,6 +61,8 @@ const CANCEL: u8 = 3;
 const PART: u8 = 4;
 /// Empty: the time of the request has passed, and its handler was dropped. Since version 3.
 const EXPIRED: u8 = 5;
+/// `grace in ms u32`: the caller of a write is gone. Unlike a cancelled request, it is answered. Since version 4.
+const ABANDON: u8 = 6;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
@@ -67,6 +71,7 @@ pub(super) enum Frame {
     Refusal { id: u64, refusal: Refusal },
     Cancel { id: u64 },
     Expired { id: u64 },
+    Abandon { id: u64, grace_ms: u32 },
 }
 
 /// The size limit of the replies that a peer with this version of the protocol reads.
@@ -208,6 +213,7 @@ fn frame(mut bytes: Bytes) -> Result<Frame, WireError> {
         }
         CANCEL => Ok(Frame::Cancel { id }),
         EXPIRED => Ok(Frame::Expired { id }),
+        ABANDON => Ok(Frame::Abandon { id, grace_ms: bytes.try_get_u32().map_err(short)? }),
         other => Err(WireError::Kind(other)),
     }
 }
@@ -218,7 +224,8 @@ impl Frame {
         | Self::Reply { id, .. }
         | Self::Refusal { id, .. }
         | Self::Cancel { id }
-        | Self::Expired { id }) = self;
+        | Self::Expired { id }
+        | Self::Abandon { id, .. }) = self;
         *id
     }
 
@@ -229,6 +236,7 @@ impl Frame {
             Self::Reply { payload, .. } => HEAD_BYTES_MIN + payload.len(),
             Self::Refusal { refusal, .. } => HEAD_BYTES_MIN + 1 + refusal.text.len().min(REFUSAL_TEXT_BYTES_MAX),
             Self::Cancel { .. } | Self::Expired { .. } => HEAD_BYTES_MIN,
+            Self::Abandon { .. } => HEAD_BYTES_MIN + 4,
         }
     }
 
@@ -264,6 +272,10 @@ impl Frame {
             }
             Self::Cancel { id } => write_head(length, CANCEL, id, into),
             Self::Expired { id } => write_head(length, EXPIRED, id, into),
+            Self::Abandon { id, grace_ms } => {
+                write_head(length, ABANDON, id, into);
+                into.put_u32(grace_ms);
+            }
         }
         Bytes::new()
     }
@@ -382,6 +394,7 @@ mod tests {
         check_golden(Frame::Refusal { id: 7, refusal }, b"\0\0\0\x0c\x02\0\0\0\0\0\0\0\x07\x02no");
         check_golden(Frame::Cancel { id: 7 }, b"\0\0\0\x09\x03\0\0\0\0\0\0\0\x07");
         check_golden(Frame::Expired { id: 7 }, b"\0\0\0\x09\x05\0\0\0\0\0\0\0\x07");
+        check_golden(Frame::Abandon { id: 7, grace_ms: 0x0102 }, b"\0\0\0\x0d\x06\0\0\0\0\0\0\0\x07\0\0\x01\x02");
     }
 
     #[test]
@@ -415,11 +428,11 @@ mod tests {
 
     #[test]
     fn a_hello_negotiates_the_highest_common_version() {
-        assert_eq!(hello(Priority::Bulk), [0x40, 1, 3, 1]);
-        assert_eq!(read_hello([1, 9, 0]), Some((3, Priority::Urgent)));
+        assert_eq!(hello(Priority::Bulk), [0x40, 1, 4, 1]);
+        assert_eq!(read_hello([1, 9, 0]), Some((4, Priority::Urgent)));
         assert_eq!(read_hello([1, 2, 0]), Some((2, Priority::Urgent)));
         assert_eq!(read_hello([1, 1, 0]), Some((1, Priority::Urgent)));
-        assert_eq!(read_hello([4, 9, 0]), None);
+        assert_eq!(read_hello([5, 9, 0]), None);
         assert_eq!(read_hello([1, 1, 9]), None);
         assert_eq!(read_hello([9, 1, 0]), None);
         assert_eq!(read_welcome(welcome(1)), Ok(1));

@@ -11,6 +11,7 @@ pub mod connection_limit;
 pub mod exhaustion;
 pub mod limits;
 pub mod output_tail;
+pub mod presence;
 pub mod resolver;
 pub mod scope;
 pub mod sockets;

@@ -156,6 +156,10 @@ impl Kernel {
         Ok(length)
     }
 
+    pub(crate) fn unacknowledged_bytes(&mut self, id: ObjectId) -> Result<c_int> {
+        Ok(self.connection(id)?.outgoing_bytes as c_int)
+    }
+
     pub(crate) fn shut_down(&mut self, id: ObjectId, ends_reads: bool, ends_writes: bool) -> Result<()> {
         let connection = self.connection(id)?;
         if connection.has_failed {
@@ -185,10 +189,14 @@ impl Kernel {
         Ok(())
     }
 
-    /// Closes a connection with a reset.
+    /// Closes a connection with a reset. Segments that are on their way still arrive; stalled ones are discarded.
     pub(crate) fn abort(&mut self, id: ObjectId) {
         let Ok(connection) = self.connection(id) else { return };
         connection.is_closed = true;
+        if connection.stalled.is_some() {
+            connection.outgoing.clear();
+            connection.outgoing_bytes = 0;
+        }
         if connection.has_failed {
             self.fail(id, ECONNRESET);
         } else {

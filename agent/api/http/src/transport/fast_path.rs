@@ -10,6 +10,7 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use agent_runtime::{presence, sockets};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Method;
@@ -17,6 +18,7 @@ use axum::http::header::{HOST, HeaderName, HeaderValue};
 use axum::response::Response;
 use futures_util::FutureExt;
 use httparse::Status;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::connection::{Client, Listener, RequestKind};
@@ -40,6 +42,7 @@ const UNSUPPORTED_HEADERS: &[&str] = &["expect", "te", "transfer-encoding", "upg
 /// Serves requests until the connection ends. Returns the bytes read so far when a request needs hyper.
 pub(super) async fn serve(
     wire: &mut Wire,
+    stream: &TcpStream,
     client: &Client,
     listener: &Listener<impl Service>,
 ) -> io::Result<Option<Vec<u8>>> {
@@ -57,6 +60,9 @@ pub(super) async fn serve(
         let shared_watch = coalesced.as_ref().map(CoalescedRequest::shared_watch);
         // The future is boxed, so that idle connections take no memory for it.
         let mut response = listener.service.respond_fast(route, client.origin(), *request, shared_watch).boxed();
+        if client.has_request(RequestKind::Write) {
+            response = presence::serve(response, sockets::read_closed(stream)).boxed();
+        }
         let outcome = outcome(response.as_mut(), coalesced.as_ref()).await;
         drop(response);
         let keep_alive = match outcome {

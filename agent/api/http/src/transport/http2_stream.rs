@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use agent_runtime::presence;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{CONTENT_LENGTH, DATE, EXPECT, HOST, HeaderValue};
 use axum::http::{Method, Request, StatusCode};
@@ -48,7 +49,7 @@ impl Stream {
         Self { request: Request::from_parts(head, IncomingBody { data, remaining_bytes, awaits_continue }), reply }
     }
 
-    /// Answers the request. A write runs to its end, as in Consul, also if the client cancels it: `writes` limits those.
+    /// Answers the request. A write that has gone to a server runs on if the client cancels it: `writes` limits those.
     pub(super) async fn serve(self, service: Arc<impl Service>, origin: Origin, writes: Arc<Semaphore>) {
         let Self { request, reply } = self;
         let method = request.method().clone();
@@ -57,7 +58,7 @@ impl Stream {
             unless_cancelled(response, &reply).await
         } else {
             let Some(_permit) = unless_cancelled(writes.acquire(), &reply).await else { return };
-            Some(response.await)
+            Some(presence::serve(response, poll_fn(|cx| reply.lock().poll_reset(cx))).await)
         };
         let Some((response, rest)) = answered else { return };
         send(response, &method, &reply).await;

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::acl::identity::Resolved;
 use crate::requests::{AttemptError, Consistency, Error, RequestKind};
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::execute::Admitted;
+use crate::routing::execute::{Admitted, unless_gone};
 use crate::routing::route::{self, Destination, Origin, Route};
 use crate::routing::router::Router;
 use crate::routing::server_pool::response_unless_lost;
@@ -57,7 +57,11 @@ impl Admitted<'_> {
 
         if self.is_in_outage(&route) {
             let time_left = self.deadlines.hold_until.since(clock::now());
-            let _ = timeout(time_left, router.servers().outage().wait()).boxed().await;
+            let _ =
+                unless_gone(self.caller.as_ref(), timeout(time_left, router.servers().outage().wait())).boxed().await;
+        }
+        if !matches!(route, Route::Fail(_)) {
+            self.check_caller()?;
         }
         let is_sent = !is_confirmed && matches!(route, Route::ToLeader(_) | Route::ToServer(_) | Route::ToAnyServer);
         let _slot = match exchange.wait() {
@@ -69,7 +73,8 @@ impl Admitted<'_> {
             _ if router.may_reach_other_cluster(&route, self.kind) => Err(AttemptError::NotApplied(Error::NoLeader)),
             Route::Fail(error) => return Err(router.count_failure(error)),
             Route::Wait(_) | Route::WaitForState(_) => {
-                router.until_rerouted(route, staleness, self.deadlines.hold_until).boxed().await;
+                let rerouted = router.until_rerouted(route, staleness, self.deadlines.hold_until).boxed();
+                let _ = unless_gone(self.caller.as_ref(), rerouted).await;
                 return Ok(Ending::Rerouted);
             }
             Route::Local => self.execute_here(exchange, staleness).await,
@@ -135,7 +140,7 @@ impl Admitted<'_> {
     async fn write_permit(&self, route: &Route) -> Result<Option<SemaphorePermit<'_>>, Error> {
         match (route, self.router.local()) {
             (Route::Local | Route::ToLeader(_), Some(server)) if self.needs_write_permit => {
-                server.write_permit(self.write_deadline()).await.map(Some)
+                unless_gone(self.caller.as_ref(), server.write_permit(self.write_deadline())).await?.map(Some)
             }
             _ => Ok(None),
         }

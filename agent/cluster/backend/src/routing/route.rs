@@ -98,6 +98,11 @@ impl Attempts {
         RETRY_PAUSE * factor as u32
     }
 
+    /// The error of a write that gets no further attempt. Without a failure, it has waited for a leader.
+    pub(super) fn last_error(&self) -> Error {
+        self.last.as_ref().map_or(Error::NoLeader, |last| last.error().clone())
+    }
+
     /// Fails the request with the error of the last attempt, which says more than `default`, or with `default` if there
     /// was none.
     fn give_up(&self, default: Error) -> Route {

@@ -432,10 +432,10 @@ impl ServerPool {
             connections.call_long(address, Service::Backend, payload, within).await
         } else if exchange.is_scan() {
             connections.call_large(address, Service::Backend, payload, within).await
-        } else if exchange.is_repeatable() {
-            connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
+        } else if exchange.kind() == RequestKind::Write {
+            connections.call_write((address, exchange.calls()), Service::Backend, payload, within).boxed().await
         } else {
-            connections.call_once(address, Service::Backend, payload, within).boxed().await
+            connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
         };
         let undecodable =
             |error| AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {error}")));
