@@ -265,7 +265,7 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
         write(&Record::ClusterId(*id))?;
     }
     write_results.writers().try_for_each(|(writer, last)| write(&Record::Writer(writer, last)))?;
-    write_results.details().try_for_each(|detail| write(&Record::WriteOutcome(Borrowed(detail))))?;
+    write_results.saved_details().try_for_each(|detail| write(&Record::WriteOutcome(Borrowed(detail))))?;
     store.history_records().try_for_each(|record| write(&Record::History(record)))
 }
 

@@ -21,6 +21,13 @@ pub(super) const DETAIL_AGE_MAX: i64 = 120_000_000;
 /// The encoded size of all detailed outcomes, beyond which the oldest are dropped.
 pub(super) const DETAIL_BYTES_MAX: usize = 32 << 20;
 
+/// The most that details add to a snapshot. It is small beside any disk, because details expire only by further writes,
+/// and a snapshot that does not fit stops those for good.
+pub(super) const SAVED_DETAIL_BYTES_MAX: usize = 256 << 10;
+
+/// The size of a detail's record without its outcome, rounded up.
+const DETAIL_HEAD_BYTES: usize = 96;
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct WriteResults {
     writers: OrdMap<u64, LastWrite>,
@@ -118,11 +125,16 @@ impl WriteResults {
         self.writers.iter().map(|(writer, last)| (*writer, *last))
     }
 
-    pub(super) fn details(&self) -> impl Iterator<Item = &Detail> {
-        self.details.values().map(|detail| &**detail)
+    /// The newest details that fit into a snapshot. A server that loads it answers the others with `Forgotten`.
+    pub(super) fn saved_details(&self) -> impl Iterator<Item = &Detail> {
+        let mut room = SAVED_DETAIL_BYTES_MAX;
+        self.details.values().rev().filter_map(move |detail| {
+            room = room.checked_sub(detail.bytes.saturating_add(DETAIL_HEAD_BYTES))?;
+            Some(&**detail)
+        })
     }
 
-    /// The approximate size in a snapshot.
+    /// The approximate size in memory.
     pub(super) fn bytes(&self) -> usize {
         self.writers.len() * 2 * size_of::<LastWrite>() + self.detail_bytes
     }

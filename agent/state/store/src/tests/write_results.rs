@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::command::{LockFields, RestoreCommand, SessionCommand, SessionFields, TxnOp, TxnRead, WriteId};
-use crate::write_results::{DETAIL_AGE_MAX, DETAIL_BYTES_MAX, WRITERS_MAX};
+use crate::write_results::{DETAIL_AGE_MAX, DETAIL_BYTES_MAX, SAVED_DETAIL_BYTES_MAX, WRITERS_MAX};
 
 fn once(writer: u64, number: u64, command: Command) -> Command {
     command.with_id(WriteId { writer, number })
@@ -109,6 +109,34 @@ fn detailed_outcomes_keep_to_their_size_and_the_newest_stay() {
     assert!(replica.store.write_results.bytes() <= DETAIL_BYTES_MAX);
     let is_kept = [0, 1, 2, 3].map(|writer| matches!(replica.apply(write(writer)).0, Outcome::Txn(txn) if txn.is_ok()));
     assert_eq!(is_kept, [false, false, true, true]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+    #[test]
+    fn outcomes_add_little_to_a_snapshot_and_those_left_out_change_no_state(
+        value_bytes in prop::collection::vec(prop_oneof![0..100_usize, 0..2 * SAVED_DETAIL_BYTES_MAX], 1..40),
+    ) {
+        let mut replica = Replica::at(2);
+        let mut written = Vec::new();
+        for (writer, bytes) in (0..).zip(value_bytes.into_iter().chain([1])) {
+            replica.apply(set("read", &"v".repeat(bytes)));
+            let write = once(writer, 1, create_and_read(&writer.to_string()));
+            written.push((write.clone(), replica.apply(write).0));
+        }
+        let mut snapshot = Vec::new();
+        replica.store.dump(&mut snapshot).expect("dumped");
+        prop_assert!(snapshot.len() < SAVED_DETAIL_BYTES_MAX + (16 << 10), "{} bytes", snapshot.len());
+
+        let mut loaded = replica.clone();
+        loaded.store = reload(&replica.store);
+        for (age, (write, first)) in written.into_iter().rev().enumerate() {
+            prop_assert!(replica.apply(write.clone()).0 == first);
+            let outcome = loaded.apply(write).0;
+            prop_assert!(outcome == first || (age > 0 && outcome == Outcome::Forgotten));
+        }
+        prop_assert_eq!(loaded.store.digest(), replica.store.digest());
+    }
 }
 
 #[test]
