@@ -231,6 +231,71 @@ fn a_paused_follower_does_not_fill_the_disk_of_its_leader() {
 }
 
 #[test]
+#[ignore = "needs root"]
+fn the_results_of_transactions_do_not_keep_a_snapshot_from_fitting() {
+    let dir = scratch();
+    let disk = SmallDisk::new(dir.path().join("disk"), 32);
+    let agent = lone_server(dir.path(), &disk);
+    for key in 0..10 {
+        assert_eq!(agent.put(&format!("/v1/kv/tree/{key}"), &"v".repeat(100_000)).status, 200);
+    }
+    // Only concurrent writes have writers of their own, and each writer keeps one result.
+    let body = r#"[{"KV": {"Verb": "set", "Key": "a"}}, {"KV": {"Verb": "get-tree", "Key": "tree/"}}]"#;
+    let request = format!("PUT /v1/txn HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}", body.len());
+    agent.signal(Signal::STOP);
+    let mut streams: Vec<_> = (0..80).map(|_| TcpStream::connect(agent.http()).expect("a connection")).collect();
+    streams.iter_mut().for_each(|stream| write!(stream, "{request}\r\n\r\n{body}").expect("sent"));
+    agent.signal(Signal::CONT);
+    for mut stream in streams {
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).expect("an answer");
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer:.300}");
+    }
+    rewrite_key(&agent, 100_000, 600);
+    assert!(!agent.log().contains("failed to write a snapshot"), "{}", agent.log());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_follower_with_room_for_three_snapshots_installs_that_of_its_leader() {
+    const STATE_VALUES: usize = 52;
+    let dir = scratch();
+    let disk = SmallDisk::new(dir.path().join("disk"), DISK_MIB);
+    let dirs: Vec<_> = (0..3).map(|_| scratch()).collect();
+    let first = own_address();
+    let settings = r#"-hcl=autopilot { server_stabilization_time = "0s" cleanup_dead_servers = false }
+        raft_snapshot_threshold = 1 raft_snapshot_interval = "1s" raft_trailing_logs = 1"#;
+    let server = |at: usize| {
+        let data = if at == 2 { disk.path.join("data") } else { dirs[at].path().join("data") };
+        let (address, role) = match at {
+            0 => (first.clone(), "-bootstrap".to_owned()),
+            _ => (own_address(), format!("-retry-join={first}")),
+        };
+        let arguments = arguments(dirs[at].path(), &data, &format!("n{at}"));
+        launch(address, dirs[at].path(), arguments, &[role, settings.to_owned()])
+    };
+    let [leader, other, mut follower] = [0, 1, 2].map(server);
+    [&leader, &other, &follower].into_iter().for_each(Agent::wait_for_http);
+    wait_for_three_voters(&leader);
+    for key in 0..STATE_VALUES {
+        assert_eq!(leader.put(&format!("/v1/kv/state/{key}"), &"v".repeat(500 << 10)).status, 200);
+    }
+    let write_until_more_snapshots = |agent: &Agent, more: usize| {
+        let count = || agent.log().matches("snapshot complete").count();
+        let before = count();
+        let write = || leader.put("/v1/kv/key", "");
+        eventually("further snapshots", write, |_| count() >= before + more);
+    };
+    write_until_more_snapshots(&follower, 3);
+    follower.stop(Signal::KILL);
+    write_until_more_snapshots(&leader, 4);
+    leader.put("/v1/kv/key", "last");
+    follower.start_again();
+    eventually("the installation", || follower.log(), |log| log.contains("installed the snapshot"));
+    eventually("the last write", || follower.get("/v1/kv/key?raw&stale").body, |body| body == "last");
+}
+
+#[test]
 fn a_server_without_file_descriptors_names_that_cause() {
     let dir = scratch();
     let arguments = arguments(dir.path(), &dir.path().join("data"), "one");

@@ -49,6 +49,8 @@ pub(crate) struct SnapshotFile {
     file: Arc<dyn File>,
     offset: u64,
     length: u64,
+    /// The name of a received file among the snapshots, which [`Snapshots::adopt`] renames.
+    pub(crate) temporary_name: Option<String>,
 }
 
 impl SnapshotFile {
@@ -91,7 +93,7 @@ impl SnapshotFile {
     /// The snapshot of an empty state.
     pub(crate) fn empty() -> Self {
         let file = MemoryDisk::default().create(TEMPORARY_NAME, 0).expect("a new directory in memory takes any name");
-        Self { meta: SnapshotMetadata::default(), file, offset: 0, length: 0 }
+        Self { meta: SnapshotMetadata::default(), file, offset: 0, length: 0, temporary_name: None }
     }
 
     pub(crate) fn openraft_meta(&self) -> SnapshotMeta {
@@ -213,7 +215,12 @@ impl Snapshots {
                 return Err(error);
             }
         };
-        self.disk.rename(TEMPORARY_NAME, &name(meta.last.as_ref()))?;
+        self.keep(TEMPORARY_NAME, meta, file)
+    }
+
+    /// Gives a complete and synced file the name of a snapshot. The caller holds `writing`.
+    fn keep(&self, temporary_name: &str, meta: &SnapshotMetadata, file: Arc<dyn File>) -> io::Result<SnapshotFile> {
+        self.disk.rename(temporary_name, &name(meta.last.as_ref()))?;
         self.disk.sync()?;
         let body = open_head(file).map_err(io::Error::other)?;
         if self.newest().is_none_or(|old| old.meta.last <= meta.last) {
@@ -235,10 +242,19 @@ impl Snapshots {
         Ok(file)
     }
 
-    /// Copies a snapshot from another server; returns the existing one if it is the same.
+    /// Stores a snapshot from another server; returns the existing one if it is the same. A received file is renamed,
+    /// since a copy would need room for a fourth snapshot.
     pub(crate) fn adopt(&self, body: &SnapshotFile) -> io::Result<SnapshotFile> {
         if let Some(ours) = self.newest().filter(|ours| ours.meta == body.meta) {
             return Ok(ours);
+        }
+        if let Some(received) = &body.temporary_name {
+            let _writing = self.writing.lock();
+            match self.keep(received, &body.meta, Arc::clone(&body.file)) {
+                // A later transfer has removed the name. The file can still be read.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                kept => return kept,
+            }
         }
         self.write(&body.meta, |out| io::copy(&mut body.reader(), out).map(|_| ()))
     }
@@ -338,7 +354,7 @@ fn open_head(file: Arc<dyn File>) -> Result<SnapshotFile, SnapshotFileError> {
     read_exact_at(&*file, HEAD_BYTES as u64, &mut meta)?;
     let meta = if word(8) == LEGACY_FORMAT { Encoded::Positional(&meta) } else { Encoded::Tagged(&meta) };
     let meta = record::read_meta(meta).map_err(|_| SnapshotFileError::Damaged)?;
-    Ok(SnapshotFile { meta, file, offset, length })
+    Ok(SnapshotFile { meta, file, offset, length, temporary_name: None })
 }
 
 /// Writes the next part of a snapshot file, and syncs at each multiple of [`UNSYNCED_BYTES_MAX`].

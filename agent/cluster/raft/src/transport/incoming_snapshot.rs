@@ -8,18 +8,21 @@ use super::message::SnapshotChunk;
 use crate::storage::file::{Disk, File};
 use crate::storage::snapshot::{SnapshotFile, SnapshotFileError, SnapshotFileId, append, open_snapshot};
 
-/// The temporary file of a transfer. No finished snapshot can have this name.
-pub(crate) const NAME: &str = "incoming.tmp";
+/// The start of the name of a transfer's file. No finished snapshot can have such a name.
+const PREFIX: &str = "incoming";
 /// The largest snapshot that a sender may announce; no real state is larger.
 const SIZE_MAX: u64 = 1 << 40;
 
 pub(crate) struct IncomingSnapshot {
     disk: Arc<dyn Disk>,
     current: Option<Transfer>,
+    /// Gives each file its own name, so that an installation that outlasts its transfer cannot rename a later one's.
+    transfers_total: u64,
 }
 
 struct Transfer {
     id: SnapshotFileId,
+    name: String,
     file: Arc<dyn File>,
     received: u64,
 }
@@ -35,7 +38,7 @@ pub(crate) enum TransferProgress {
 
 impl IncomingSnapshot {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, current: None }
+        Self { disk, current: None, transfers_total: 0 }
     }
 
     /// Appends a chunk to the file, or ignores it if it does not continue what was received. Blocks on the disk.
@@ -55,7 +58,10 @@ impl IncomingSnapshot {
         }
         current.file.sync()?;
         match open_snapshot(Arc::clone(&current.file)) {
-            Ok(body) => Ok(TransferProgress::Complete(body)),
+            Ok(mut body) => {
+                body.temporary_name = Some(current.name.clone());
+                Ok(TransferProgress::Complete(body))
+            }
             Err(SnapshotFileError::Io(error)) => Err(error),
             Err(SnapshotFileError::Damaged | SnapshotFileError::Newer(_)) => {
                 self.discard()?;
@@ -69,18 +75,23 @@ impl IncomingSnapshot {
         if id.size > SIZE_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a snapshot of {} bytes", id.size)));
         }
-        let file = self.disk.create(NAME, 0)?;
-        self.current = Some(Transfer { id, file, received: 0 });
+        self.transfers_total += 1;
+        let name = format!("{PREFIX}-{}.tmp", self.transfers_total);
+        let file = self.disk.create(&name, 0)?;
+        self.current = Some(Transfer { id, name, file, received: 0 });
         Ok(())
     }
 
-    /// Deletes the temporary file.
+    /// Deletes the temporary file, also that of an earlier process.
     pub(crate) fn discard(&mut self) -> io::Result<()> {
         self.current = None;
-        match self.disk.remove(NAME) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
+        for name in self.disk.list()?.iter().filter(|name| name.starts_with(PREFIX)) {
+            match self.disk.remove(name) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
         }
+        Ok(())
     }
 }
 
@@ -90,9 +101,9 @@ mod tests {
 
     use super::*;
     use crate::storage::file::MemoryDisk;
-    use crate::storage::record::VoteRecord;
+    use crate::storage::record::{SnapshotMetadata, VoteRecord};
     use crate::storage::snapshot::Snapshots;
-    use crate::types::{ServerId, Vote};
+    use crate::types::{LogId, ServerId, Vote};
 
     fn body() -> SnapshotFile {
         let snapshots = Snapshots::open(Arc::new(MemoryDisk::default()), None, |_| ()).expect("opens");
@@ -130,6 +141,30 @@ mod tests {
         let mut text = String::new();
         complete.reader().read_to_string(&mut text).expect("readable");
         assert_eq!(text, "what there is");
+    }
+
+    #[test]
+    fn a_received_file_becomes_the_snapshot_unless_a_later_transfer_has_removed_it() {
+        for (has_later_transfer, files) in [(false, 1), (true, 2)] {
+            let meta = SnapshotMetadata { last: Some(LogId::new_term_index(1, 5)), ..Default::default() };
+            let sender = Snapshots::open(Arc::new(MemoryDisk::default()), None, |_| ()).expect("opens");
+            let body = sender.write(&meta, |out| out.write_all(b"state")).expect("written");
+            let disk = Arc::new(MemoryDisk::default());
+            let open = || Snapshots::open(disk.clone(), None, |damage| panic!("{damage}")).expect("opens");
+            let mut incoming = IncomingSnapshot::new(disk.clone());
+            let Ok(TransferProgress::Complete(complete)) = incoming.add(&chunk(&body, 0, usize::MAX)) else {
+                panic!("incomplete");
+            };
+            if has_later_transfer {
+                incoming.discard().expect("removed");
+                incoming.add(&chunk(&body, 0, 20)).expect("added");
+            }
+            open().adopt(&complete).expect("adopted");
+            assert_eq!(disk.list().expect("names").len(), files);
+            incoming.discard().expect("removed");
+            assert_eq!(disk.list().expect("names").len(), 1);
+            assert_eq!(open().newest().expect("kept").file_id().ok(), body.file_id().ok());
+        }
     }
 
     #[test]
