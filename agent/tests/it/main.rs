@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where and ends")]
 
+mod abandoned_writes;
 mod access_limits;
 mod agent_tokens;
 mod anti_entropy;

@@ -13,6 +13,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::history::{Action, Content, History, Operation, Outcome};
+use super::late_writes::Abandoned;
 use super::now;
 use super::progress::{Progress, Request, Slowness};
 use super::request::{RequestError, ask};
@@ -34,6 +35,9 @@ const BEAT: Duration = Duration::from_millis(250);
 pub(super) const BURST: Duration = Duration::from_millis(10);
 /// The turns that each client of keys takes in a burst. A turn has one or two requests.
 const BURST_TURNS: usize = 4;
+/// The number of further clients that soon give a write up, and write again elsewhere.
+pub(super) const IMPATIENT_CLIENTS: usize = 2;
+const SHORT_PATIENCE: Duration = Duration::from_millis(300);
 
 /// The consistency mode of reads. Every read is recorded as consistent, whatever the mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,6 +172,7 @@ pub(super) struct Recording {
     pub(super) seen: Vec<(String, u64, u64)>,
     /// Number of requests that certainly changed nothing.
     pub(super) refused: u64,
+    pub(super) abandoned: Vec<Abandoned>,
 }
 
 pub(super) fn merged(notes: &mut [Recording]) -> History {
@@ -186,13 +191,15 @@ pub(super) struct Client<'a> {
     known: BTreeMap<String, (Content, u64)>,
     /// For each agent that did not answer, the time until which it gets no requests.
     avoided: Vec<Option<Instant>>,
+    /// Replaces the workload's time limit of a response.
+    patience: Option<Duration>,
     notes: Recording,
 }
 
 impl<'a> Client<'a> {
     pub(super) fn new(number: usize, workload: &'a Workload, rng: SmallRng) -> Self {
         let avoided = vec![None; workload.agents.len()];
-        Self { number, workload, rng, known: BTreeMap::new(), avoided, notes: Recording::default() }
+        Self { number, workload, rng, known: BTreeMap::new(), avoided, patience: None, notes: Recording::default() }
     }
 
     pub(super) fn run(mut self) -> Recording {
@@ -206,6 +213,25 @@ impl<'a> Client<'a> {
                 continue;
             }
             self.workload.pace();
+        }
+        self.finish()
+    }
+
+    /// Under a heavy load, writes new values to a key at one agent after another, until one is acknowledged. A key with
+    /// an abandoned write is then left alone, so that the final read sees that write if it lands late.
+    pub(super) fn run_impatiently(mut self) -> Recording {
+        self.patience = Some(SHORT_PATIENCE);
+        let mut agents = (0..self.workload.agents.len()).cycle();
+        while self.workload.goes_on() {
+            let key = format!("retried/c{}/{}", self.number, self.notes.abandoned.len());
+            while self.workload.is_heavy.load(Ordering::Relaxed) && self.workload.goes_on() {
+                let write = Action::Write(self.workload.next_value());
+                if self.perform(&key, agents.next().expect("a cycle"), write, 0) {
+                    break;
+                }
+                std::thread::sleep(BURST);
+            }
+            std::thread::sleep(BEAT);
         }
         self.finish()
     }
@@ -264,7 +290,7 @@ impl<'a> Client<'a> {
             self.workload.agents[agent],
             &self.line(key, action, index),
             &self.body(action),
-            self.workload.answer_limit(),
+            self.patience.unwrap_or_else(|| self.workload.answer_limit()),
         );
         let ended = self.workload.micros();
         if answer.is_err() {
@@ -275,6 +301,9 @@ impl<'a> Client<'a> {
             std::thread::sleep(Duration::from_millis(2));
             return false;
         };
+        if let (Action::Write(value) | Action::Cas { value, .. }, Outcome::Unknown) = (action, outcome) {
+            self.notes.abandoned.push(Abandoned { key: key.to_owned(), value, waited: began..ended });
+        }
         let ended = if outcome == Outcome::Unknown { u64::MAX } else { ended };
         if let (Outcome::Found(held), Ok(answer)) = (outcome, &answer) {
             self.workload.progress.record(Request::Read, began);

@@ -106,7 +106,7 @@ pub(super) fn settle(cluster: &SupervisedCluster, workload: &Workload, history: 
     for (key, operations) in history {
         let pair = pairs.as_array().into_iter().flatten().find(|pair| pair["Key"] == **key);
         let outcome = Outcome::Found(pair.and_then(read).map(|(value, _)| value));
-        let client = super::client::CLIENTS;
+        let client = super::client::CLIENTS + super::client::IMPATIENT_CLIENTS;
         let agent = count;
         let action = Action::Read;
         operations.push(Operation { client, agent, action, outcome, began: micros(began), ended: micros(ended) });

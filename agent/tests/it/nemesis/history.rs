@@ -29,7 +29,7 @@ pub(super) enum Outcome {
     Done,
     /// The result of a condition.
     Was(bool),
-    /// No response: the operation takes effect at any time after it began, or never.
+    /// No response: the operation takes effect after it began, or never. `late_writes` bounds that time.
     Unknown,
 }
 

@@ -1,6 +1,7 @@
 //! Injects faults and ends them. Several may be active at once.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,8 @@ pub(super) struct Nemesis<'a> {
     pub(super) counts: BTreeMap<&'static str, usize>,
     /// A line with the time for each action, printed with an anomaly.
     pub(super) fault_log: Vec<String>,
+    /// The periods of the faults that hold up bytes, by their numbers.
+    pub(super) holdups: BTreeMap<usize, Range<u64>>,
     workload: &'a Workload,
 }
 
@@ -64,7 +67,7 @@ impl<'a> Nemesis<'a> {
         let network_faults = BTreeMap::new();
         let counts = BTreeMap::new();
         let fault_log = Vec::new();
-        Self { cluster, terms, rng, network_faults, struck: 0, counts, fault_log, workload }
+        Self { cluster, terms, rng, network_faults, struck: 0, counts, fault_log, holdups: BTreeMap::new(), workload }
     }
 
     /// Runs a round and returns after its last fault has ended.
@@ -104,6 +107,9 @@ impl<'a> Nemesis<'a> {
         *self.counts.entry(fault.name()).or_default() += 1;
         self.note(&format!("{number} begins: {fault}, server {target}"));
         let server = &self.cluster.servers()[target];
+        if fault.holds_up_bytes() {
+            self.holdups.insert(number, self.workload.micros()..u64::MAX);
+        }
         let mut refused = false;
         let mut stranger = None;
         match fault {
@@ -212,6 +218,9 @@ impl<'a> Nemesis<'a> {
                 self.network_faults.remove(&strike.number);
                 self.apply_network_faults();
             }
+        }
+        if let Some(holdup) = self.holdups.get_mut(&strike.number) {
+            holdup.end = self.workload.micros();
         }
         self.note(&format!("{} is over", strike.number));
     }

@@ -15,6 +15,7 @@ mod faults;
 mod graphs;
 mod history;
 mod injector;
+mod late_writes;
 mod liveness;
 mod locks;
 mod progress;

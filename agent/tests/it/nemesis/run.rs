@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use super::checker::{self, Finding};
-use super::client::{CLIENTS, Client, Reads, Recording, Workload, merged};
+use super::client::{CLIENTS, Client, IMPATIENT_CLIENTS, Reads, Recording, Workload, merged};
 use super::faults::{Fault, ScheduledFault, rounds};
 use super::history::{History, Outcome};
 use super::injector::Nemesis;
@@ -21,7 +22,7 @@ use super::locks::{self, LOCKERS, LockResults, Locker};
 use super::progress::Slowness;
 use super::supervision::SupervisedCluster;
 use super::watchers::{Observations, StopWatchers};
-use super::{convergence, now, registrations, transactions, trials};
+use super::{convergence, late_writes, now, registrations, transactions, trials};
 
 /// Pause between rounds, so that not every fault meets a cluster in recovery.
 const REST: Duration = Duration::from_millis(300);
@@ -80,6 +81,7 @@ struct ThreadResults {
     locks: Vec<LockResults>,
     faults: BTreeMap<&'static str, usize>,
     fault_log: Vec<String>,
+    holdups: Vec<Range<u64>>,
     counts: Counts,
     /// Whether a trial has failed. The run then ends, since the cluster may be beyond repair.
     has_failed_trial: bool,
@@ -116,6 +118,10 @@ pub(super) fn run(plan: &Plan) -> Report {
     let mut versions = seen.versions.into_inner().unwrap_or_else(PoisonError::into_inner);
     for (key, value, index) in results.notes.iter_mut().flat_map(|notes| std::mem::take(&mut notes.seen)) {
         versions.see(&key, value, index, "a client");
+    }
+    if reads == Reads::Consistent {
+        let abandoned = results.notes.iter().flat_map(|notes| &notes.abandoned);
+        results.others.extend(abandoned.filter_map(|write| late_writes::anomaly(write, &history, &results.holdups)));
     }
     let terms = seen.terms.into_inner().unwrap_or_else(PoisonError::into_inner);
     results.others.extend(terms.anomalies());
@@ -158,9 +164,10 @@ fn run_clients_and_faults(
         let stop = StopOnDrop(workload);
         let asking = |number| {
             let client = Client::new(number, workload, SmallRng::from_os_rng());
-            scope.spawn(move || cluster.outside().within(|| client.run()))
+            let run = if number < CLIENTS { Client::run } else { Client::run_impatiently };
+            scope.spawn(move || cluster.outside().within(|| run(client)))
         };
-        let clients: Vec<_> = (0..CLIENTS).map(asking).collect();
+        let clients: Vec<_> = (0..CLIENTS + IMPATIENT_CLIENTS).map(asking).collect();
         let locking = |_| {
             let locker = Locker::new(workload);
             scope.spawn(move || cluster.outside().within(|| locker.run()))
@@ -231,6 +238,7 @@ fn run_faults(
     results.counts.longest_wait = judge.longest_wait;
     results.faults = nemesis.counts;
     results.fault_log = nemesis.fault_log;
+    results.holdups = nemesis.holdups.into_values().collect();
 }
 
 /// Returns a fault that isolates a follower, which then answers `?stale` reads with old values.
