@@ -227,15 +227,18 @@ fn free_names(prefix: &str) -> Result<(String, String), Output> {
         .ok_or_else(|| Output::failure(format!("{prefix}-{FILES_MAX}.pem: too many certificates")))
 }
 
-/// Writes the certificate and its key. Fails if either file exists.
-pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
+/// Writes the certificate and its key, or neither. Fails if either file exists.
+fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
     write_new(key, &pair.key, Access::Owner)?;
-    write_new(certificate, &pair.certificate, Access::Everyone)
+    write_new(certificate, &pair.certificate, Access::Everyone).inspect_err(|_| drop(std::fs::remove_file(key)))
 }
 
-/// Writes a file that does not exist yet.
-pub(super) fn write_new(path: &Path, text: &str, access: Access) -> Result<(), OpenError> {
-    shared_files::write(path, access, IfExists::Fail, text).map_err(|cause| OpenError::new(path, cause))
+/// Writes a file that does not exist yet, whole or not at all.
+fn write_new(path: &Path, text: &str, access: Access) -> Result<(), OpenError> {
+    let failed = |cause| OpenError::new(path, cause);
+    let mut file = shared_files::create(path, access, IfExists::Fail).map_err(failed)?;
+    let written = std::io::Write::write_all(&mut file, text.as_bytes()).and_then(|()| file.sync_all());
+    written.inspect_err(|_| drop(std::fs::remove_file(path))).map_err(failed)
 }
 
 #[cfg(test)]
@@ -256,6 +259,8 @@ mod tests {
         let again = save(&Pair { certificate: "d".to_owned(), key: "l".to_owned() }, &certificate, &key);
         assert_eq!(again.expect_err("it exists").to_string(), format!("open {}: file exists", key.display()));
         assert_eq!(std::fs::read_to_string(&key).expect("a file"), "k");
+        let other_key = dir.path().join("b-key.pem");
+        assert!(save(&pair, &certificate, &other_key).is_err() && !other_key.exists());
     }
 
     #[track_caller]

@@ -1,8 +1,9 @@
 //! The command `secure init`: writes certificates, a gossip key and configuration that secure a cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings};
+use agent_runtime::atomic_file::sync_parent;
 use agent_tls::pki::{self, Pair, Role, Validity};
 use shared_files::Access;
 use shared_go::flags::{Flag, Kind};
@@ -14,6 +15,7 @@ use super::folder::{
     expiry,
 };
 use super::issue::DAYS_FLAG;
+use super::transaction::{self, Content, Step};
 use super::{CA_FILE, CERT_FILE, KEY_FILE, directory_argument, quotable, success_with_warnings};
 use crate::{Call, Command, Output, Target, offline, tls};
 
@@ -104,15 +106,12 @@ fn init(call: &Call) -> Result<Output, Output> {
         auto_encrypt: call.flags.is_on("auto-encrypt"),
     };
     let operator = plan.authority.sign(Role::Cli)?;
-    let mut agents = Vec::new();
+    let mut files = plan.common_files(&operator);
     for number in 1..=servers {
-        agents.push((format!("server-{number}"), Role::Server, plan.authority.sign(Role::Server)?));
+        files.extend(plan.agent_files(&format!("server-{number}"), Role::Server)?);
     }
-    agents.push((CLIENT.to_owned(), Role::Client, plan.authority.sign(Role::Client)?));
-    let written = plan.write(&operator).and_then(|()| {
-        agents.iter().try_for_each(|(name, role, pair)| plan.write_agent(name, *role == Role::Server, pair))
-    });
-    written.map_err(|error| Output::failure(format!("Error writing {}: {error}", directory.display())))?;
+    files.extend(plan.agent_files(CLIENT, Role::Client)?);
+    write_new_directory(directory, &files)?;
     warnings.extend(plan.warnings());
     warnings.extend(plan.authority.expiry_warning(&operator));
     Ok(success_with_warnings(plan.next_steps(call, &operator), &warnings))
@@ -126,37 +125,37 @@ fn existing_settings(config_dir: &str) -> Result<Settings, agent_config::Errors>
 }
 
 impl Plan<'_> {
-    /// Writes the directory, with the folders of the CA and the operators.
-    fn write(&self, operator: &Pair) -> Result<(), OpenError> {
-        create_dir(self.directory)?;
+    /// The files of the CA and of the operators.
+    fn common_files(&self, operator: &Pair) -> Vec<Step> {
         let ca = &self.authority.ca;
-        let folder = self.folder(AUTHORITY)?;
-        tls::save(ca, &folder.join(CA_FILE), &folder.join(CA_KEY_FILE))?;
-        let folder = self.folder(OPERATOR)?;
-        tls::save(operator, &folder.join(CLI_FILE), &folder.join(CLI_KEY_FILE))?;
-        tls::write_new(&folder.join(CA_FILE), &ca.certificate, Access::Everyone)?;
-        tls::write_new(&folder.join(ENVIRONMENT_FILE), &self.environment(), Access::Owner)
+        let path = |folder: &str, name: &str| self.directory.join(folder).join(name);
+        vec![
+            (path(AUTHORITY, CA_KEY_FILE), Content::Private(ca.key.clone())),
+            (path(AUTHORITY, CA_FILE), Content::Public(ca.certificate.clone())),
+            (path(OPERATOR, CLI_KEY_FILE), Content::Private(operator.key.clone())),
+            (path(OPERATOR, CLI_FILE), Content::Public(operator.certificate.clone())),
+            (path(OPERATOR, CA_FILE), Content::Public(ca.certificate.clone())),
+            (path(OPERATOR, ENVIRONMENT_FILE), Content::Private(self.environment())),
+        ]
     }
 
-    fn folder(&self, name: &str) -> Result<PathBuf, OpenError> {
-        let path = self.directory.join(name);
-        create_dir(&path)?;
-        Ok(path)
-    }
-
-    /// Writes the folder of one agent: `secure.hcl`, and a subdirectory with its certificates. The agent does not read
-    /// that subdirectory as configuration.
-    fn write_agent(&self, name: &str, is_server: bool, pair: &Pair) -> Result<(), OpenError> {
+    /// The files of one agent: `secure.hcl`, and a subdirectory with its certificates. The agent does not read that
+    /// subdirectory as configuration.
+    fn agent_files(&self, name: &str, role: Role) -> Result<Vec<Step>, Output> {
         let Self { config_dir, existing, auto_encrypt, .. } = *self;
-        let folder = self.folder(name)?;
-        let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
+        let is_server = role == Role::Server;
+        let folder = self.directory.join(name);
+        let certificates = folder.join(CERTIFICATES_DIR);
+        let mut files = vec![(certificates.join(CA_FILE), Content::Public(self.authority.ca.certificate.clone()))];
         if is_server || !auto_encrypt {
-            tls::save(pair, &certificates.join(CERT_FILE), &certificates.join(KEY_FILE))?;
+            let pair = self.authority.sign(role)?;
+            files.push((certificates.join(KEY_FILE), Content::Private(pair.key)));
+            files.push((certificates.join(CERT_FILE), Content::Public(pair.certificate)));
         }
-        tls::write_new(&certificates.join(CA_FILE), &self.authority.ca.certificate, Access::Everyone)?;
         let cluster_lines = self.cluster_lines.clone();
         let text = Configuration { config_dir, existing, cluster_lines, is_server, auto_encrypt }.text();
-        tls::write_new(&folder.join(SECURE_FILE), &text, Access::Owner)
+        files.push((folder.join(SECURE_FILE), Content::Private(text)));
+        Ok(files)
     }
 
     /// The conflicts between the written files and the configuration of this host.
@@ -231,7 +230,15 @@ fn shell_word(text: &str) -> String {
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Creates a directory that only its owner may enter. It must not exist.
-fn create_dir(path: &Path) -> Result<(), OpenError> {
-    shared_files::create_directory(path, Access::Owner).map_err(|cause| OpenError::new(path, cause))
+/// Creates a directory that only its owner may enter, with all its files or not at all. It must not exist.
+pub(super) fn write_new_directory(path: &Path, files: &[Step]) -> Result<(), Output> {
+    let failed = |cause| Output::failure(format!("Error writing {}: {}", path.display(), OpenError::new(path, cause)));
+    shared_files::create_directory(path, Access::Owner).map_err(failed)?;
+    let written = sync_parent(path).map_err(failed);
+    let written = written.and_then(|()| transaction::commit(files, None).map_err(Output::from_error));
+    if written.is_err() {
+        // The error is ignored: a repeated command names the directory if it stays.
+        let _ = std::fs::remove_dir(path);
+    }
+    written
 }

@@ -1,26 +1,26 @@
 //! The command `secure install`: writes the output of `secure issue` into this host's configuration directory.
 //!
-//! Everything is checked before the first file is written.
+//! Everything is checked before the first file is written, and a failure changes no file.
 
-use std::io::{self, Write};
-use std::os::unix::fs::{fchown, lchown};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::{fs, io};
 
 use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings, TRANSITION_FILE, contradictions};
-use agent_runtime::atomic_file::{self, Options};
 use agent_tls::pki::Pair;
-use shared_files::Access;
 use shared_files::input::{SETTINGS_BYTES_MAX, read_file, read_stream};
 use shared_go::flags::{Flag, Kind};
-use shared_go::os::error_text;
 
 use super::configuration::{self, Configuration, gossip_key, text_of};
 use super::folder::expiry;
 use super::issue::Issued;
+use super::transaction::{self, Content, Step};
 use super::{CA_FILE, CERT_FILE, KEY_FILE, quotable, success_with_warnings};
 use crate::data::CONFIG_DIR_FLAG;
-use crate::service_user::{self, User};
-use crate::{Call, Command, Output, Target};
+use crate::{Call, Command, Output, Target, service_user};
+
+/// The file with a key and its certificate, which exists only while they are replaced.
+const PAIR_FILE: &str = "agent-pair.tmp";
 
 pub(super) const INSTALL: Command = Command {
     path: "secure install",
@@ -59,12 +59,15 @@ pub(super) fn install(issued: &Issued, config_dir: &str, is_transition: bool) ->
         agent_config::load_settings(std::slice::from_ref(config_dir)).map_err(|errors| refusal(&errors.plain()))?;
     check_fit(issued, &existing, config_dir)?;
     let certificates = root.join(CERTIFICATES_DIR);
-    let mut files = vec![(certificates.join(CA_FILE), issued.ca.clone())];
-    let mut validity = String::new();
-    if let Some((certificate, key)) = issued.pair.clone() {
-        let pair = Pair { certificate, key };
-        validity = format!("; the certificate expires on {}", expiry(&pair));
-        files.extend([(certificates.join(KEY_FILE), pair.key), (certificates.join(CERT_FILE), pair.certificate)]);
+    let mut files = vec![(certificates.join(CA_FILE), Content::Private(issued.ca.clone()))];
+    let pair = issued.pair.clone().map(|(certificate, key)| Pair { certificate, key });
+    let validity = pair.as_ref().map(|pair| format!("; the certificate expires on {}", expiry(pair)));
+    let validity = validity.unwrap_or_default();
+    let user = service_user::of_agent(&root, service_user::data_dir(&existing).as_deref());
+    if let Some(pair) = pair {
+        // The agent's user reads the old files, since it gets a copy of them.
+        let old = service_user::run_as(user.as_ref(), || read_pair(&certificates));
+        files.extend(pair_steps(&certificates, old.ok().flatten(), pair));
     }
     let is_renewal = root.join(SECURE_FILE).exists();
     if is_renewal {
@@ -74,15 +77,16 @@ pub(super) fn install(issued: &Issued, config_dir: &str, is_transition: bool) ->
         let text = secure_text(issued, &existing, config_dir)?;
         let transition = root.join(TRANSITION_FILE);
         let paths = files.iter().map(|(path, _)| path).chain([&transition]);
-        let taken: Vec<_> = paths.filter(|path| path.exists()).map(|path| path.display().to_string()).collect();
+        let taken: BTreeSet<_> = paths.filter(|path| path.exists()).collect();
+        let taken: Vec<_> = taken.iter().map(|path| path.display().to_string()).collect();
         if !taken.is_empty() {
             return Err(refusal(&format!("without {SECURE_FILE}, first move these files away: {}", taken.join(" "))));
         }
-        files.extend(is_transition.then(|| (transition, configuration::transition(&existing))));
+        files.extend(is_transition.then(|| (transition, Content::Private(configuration::transition(&existing)))));
         // This file comes last, so that an agent which starts meanwhile finds the others.
-        files.push((root.join(SECURE_FILE), text));
+        files.push((root.join(SECURE_FILE), Content::Private(text)));
     }
-    write_all(&root, &existing, &files)?;
+    write_all(&root, user, &files)?;
     let mut warnings = contradictions(&existing);
     if gossip_key(&existing).is_some_and(|own| own != issued.gossip_key) {
         warnings.push(format!(
@@ -170,9 +174,33 @@ fn secure_text(issued: &Issued, existing: &Settings, config_dir: &str) -> Result
     Err(refusal(&format!("{advice}\n{}", conflicts.join("\n"))))
 }
 
+/// Reads the installed key and certificate as one text.
+pub(super) fn read_pair(certificates: &Path) -> Option<String> {
+    let read = |name| String::from_utf8(read_file(&certificates.join(name), SETTINGS_BYTES_MAX).ok()?).ok();
+    let key = read(KEY_FILE)?;
+    let certificate = read(CERT_FILE)?;
+    // The two are equal after a crash between the steps of `pair_steps`.
+    Some(if key == certificate { key } else { format!("{key}\n{certificate}") })
+}
+
+/// Returns the steps that install a key and its certificate, after each of which the two match. No system call replaces
+/// two files, so both names lead to one file for a moment, in which the old pair is replaced by the new one.
+pub(super) fn pair_steps(certificates: &Path, old: Option<String>, new: Pair) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if let Some(old) = old {
+        steps.extend([
+            (PAIR_FILE, Content::Private(old)),
+            (KEY_FILE, Content::Link(PAIR_FILE)),
+            (CERT_FILE, Content::Link(PAIR_FILE)),
+            (PAIR_FILE, Content::Private(format!("{}\n{}", new.key, new.certificate))),
+        ]);
+    }
+    steps.extend([(KEY_FILE, Content::Private(new.key)), (CERT_FILE, Content::Private(new.certificate))]);
+    steps.into_iter().map(|(name, content)| (certificates.join(name), content)).collect()
+}
+
 /// Writes files that only the agent's user may read. Root does that itself only in a directory of its own.
-fn write_all(config_dir: &Path, existing: &Settings, files: &[(PathBuf, String)]) -> Result<(), Output> {
-    let user = service_user::of_agent(config_dir, service_user::data_dir(existing).as_deref());
+fn write_all(config_dir: &Path, user: Option<service_user::User>, files: &[Step]) -> Result<(), Output> {
     let owner = service_user::owner(config_dir);
     if let Some((owner, user)) = owner.as_ref().zip(user.as_ref()).filter(|(owner, user)| owner.uid != user.uid) {
         return Err(refusal(&format!(
@@ -183,28 +211,13 @@ fn write_all(config_dir: &Path, existing: &Settings, files: &[(PathBuf, String)]
         )));
     }
     let recipient = user.filter(|_| owner.is_none());
-    let write_each = || {
-        files.iter().try_for_each(|(path, text)| {
-            write(path, text, recipient.as_ref()).map_err(|cause| {
-                Output::failure(format!(
-                    "Error writing {}: {}; repeat the command before the agent restarts",
-                    path.display(),
-                    error_text(&cause)
-                ))
-            })
-        })
+    let write = || {
+        transaction::commit(files, recipient.as_ref()).map_err(Output::from_error)?;
+        if let Some((path, _)) = files.iter().find(|(path, _)| path.ends_with(PAIR_FILE)) {
+            // The error is ignored: no name leads to this file any more.
+            let _ = fs::remove_file(path);
+        }
+        Ok(())
     };
-    service_user::run_as(owner.as_ref(), write_each).map_err(|error| refusal(&error.to_string()))?
-}
-
-fn write(path: &Path, text: &str, recipient: Option<&User>) -> io::Result<()> {
-    if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
-        shared_files::create_directory(folder, Access::Owner)?;
-        recipient.map_or(Ok(()), |user| lchown(folder, Some(user.uid), Some(user.gid)))?;
-    }
-    atomic_file::replace_with(path, Options { access: Access::Owner, is_synced: true }, |file| {
-        recipient.map_or(Ok(()), |user| fchown(&*file, Some(user.uid), Some(user.gid)))?;
-        file.write_all(text.as_bytes())
-    })?;
-    Ok(())
+    service_user::run_as(owner.as_ref(), write).map_err(|error| refusal(&error.to_string()))?
 }

@@ -1,17 +1,14 @@
 //! The commands `secure issue` and `secure renew`, which sign with the CA of `secure init`.
 
-use std::path::Path;
-
 use agent_config::{CERTIFICATES_DIR, SECURE_FILE};
-use agent_runtime::atomic_file;
 use agent_tls::pki::Role;
 use serde::{Deserialize, Serialize};
 use shared_go::flags::{Flag, Kind};
-use shared_go::os::error_text;
 
 use super::configuration::text_of;
 use super::folder::{self, Authority, CLI_FILE, CLI_KEY_FILE, CLIENT, OPERATOR, expiry};
 use super::init::SERVERS_MAX;
+use super::transaction::{self, Content};
 use super::{CA_FILE, CERT_FILE, KEY_FILE, directory_argument, success_with_warnings};
 use crate::{Call, Command, Output, Target, tls};
 
@@ -98,21 +95,24 @@ fn renew(call: &Call) -> Result<Output, Output> {
     let ca = &authority.ca.certificate;
     let operator = authority.sign(Role::Cli)?;
     let folder = directory.join(OPERATOR);
-    for (name, text) in [(CLI_KEY_FILE, &operator.key), (CLI_FILE, &operator.certificate), (CA_FILE, ca)] {
-        replace(&folder.join(name), text)?;
-    }
+    let mut files = vec![
+        (folder.join(CLI_KEY_FILE), Content::Private(operator.key.clone())),
+        (folder.join(CLI_FILE), Content::Private(operator.certificate.clone())),
+        (folder.join(CA_FILE), Content::Private(ca.clone())),
+    ];
     let servers = (1..=SERVERS_MAX).map(|number| (format!("server-{number}"), Role::Server));
     for (name, role) in servers.chain([(CLIENT.to_owned(), Role::Client)]) {
         let folder = directory.join(name).join(CERTIFICATES_DIR);
         if folder.join(CERT_FILE).exists() {
             let pair = authority.sign(role)?;
-            replace(&folder.join(KEY_FILE), &pair.key)?;
-            replace(&folder.join(CERT_FILE), &pair.certificate)?;
+            files.push((folder.join(KEY_FILE), Content::Private(pair.key)));
+            files.push((folder.join(CERT_FILE), Content::Private(pair.certificate)));
         }
         if folder.exists() {
-            replace(&folder.join(CA_FILE), ca)?;
+            files.push((folder.join(CA_FILE), Content::Private(ca.clone())));
         }
     }
+    transaction::commit(&files, None).map_err(Output::from_error)?;
     let text = format!(
         "==> Renewed the certificates in {}; they expire on {}, and the CA on {}.\n    \
          Each agent keeps its own until \"secure install\" and a reload replace it.\n",
@@ -121,9 +121,4 @@ fn renew(call: &Call) -> Result<Output, Output> {
         expiry(&authority.ca)
     );
     Ok(success_with_warnings(text, authority.expiry_warning(&operator).as_slice()))
-}
-
-fn replace(path: &Path, text: &str) -> Result<(), Output> {
-    atomic_file::replace(path, text.as_bytes())
-        .map_err(|cause| Output::failure(format!("Error writing {}: {}", path.display(), error_text(&cause))))
 }

@@ -8,6 +8,7 @@ mod install;
 mod issue;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 use super::{Call, Entry, Group, Output};
 

@@ -1,7 +1,8 @@
 //! The commands of `secure`, on configuration directories of their own.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agent_config::{SECURE_FILE, Settings};
 use agent_tls::pki::{self, Pair, Validity};
@@ -9,9 +10,10 @@ use shared_time::WallTime;
 
 use super::configuration::text_of;
 use super::folder::expiry;
-use super::init::INIT;
-use super::install::install;
+use super::init::{INIT, write_new_directory};
+use super::install::{install, pair_steps, read_pair};
 use super::issue::{ISSUE, Issued, RENEW};
+use super::transaction::{self, Content};
 use crate::Output;
 use crate::tests::run as run_line;
 
@@ -259,4 +261,94 @@ fn a_ca_that_expires_first_is_warned_of_and_an_expired_one_signs_nothing() {
     }
     fs::remove_dir_all(host.path("secured/authority")).expect("removed");
     assert!(issue().stderr.contains("authority/ca.pem: no such file"));
+}
+
+/// Everything below a directory, with the contents of the files.
+fn tree(root: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let mut found = BTreeMap::new();
+    for path in fs::read_dir(root).expect("a directory").map(|entry| entry.expect("an entry").path()) {
+        if path.is_dir() {
+            found.extend(tree(&path));
+        }
+        found.insert(path.clone(), fs::read(path).ok());
+    }
+    found
+}
+
+/// Lets each of the command's `steps` fail in turn, by a directory with the name of one of its temporary files.
+#[track_caller]
+fn check_all_or_none(host: &Host, steps: &[&str], suffix: &str, command: impl Fn() -> Output) {
+    for (number, name) in steps.iter().enumerate() {
+        let obstacle = host.path(&format!("{name}.{number}.{suffix}"));
+        fs::create_dir_all(&obstacle).expect("a directory");
+        let before = tree(host.0.path());
+        let output = command();
+        assert!(output.code == 1 && output.stderr.ends_with("no file was changed"), "{obstacle}: {output:?}");
+        assert!(tree(host.0.path()) == before, "{obstacle}");
+        fs::remove_dir(obstacle).expect("removed");
+    }
+    assert_eq!(command().code, 0);
+}
+
+#[test]
+fn an_installation_that_fails_at_any_file_changes_none() {
+    let host = Host::new(&[("etc/z.hcl", "server = true")], "");
+    let [ca, key, certificate] = ["etc/tls/ca.pem", "etc/tls/agent-key.pem", "etc/tls/agent.pem"];
+    let pair = "etc/tls/agent-pair.tmp";
+    let first = [ca, key, certificate, "etc/transition.hcl", "etc/secure.hcl"];
+    check_all_or_none(&host, &first, "new", || host.install("-server", true));
+    let renewal = [ca, pair, key, certificate, pair, key, certificate];
+    check_all_or_none(&host, &renewal, "new", || host.install("-server", false));
+    // These obstacles let a rename fail after the earlier ones have succeeded.
+    for (number, name) in renewal.iter().enumerate().skip(2) {
+        let obstacle = host.path(&format!("{name}.{number}.old"));
+        fs::create_dir(&obstacle).expect("a directory");
+        let before = tree(host.0.path());
+        assert_eq!(host.install("-server", false).code, 1);
+        assert!(tree(host.0.path()) == before, "{obstacle}");
+        fs::remove_dir(obstacle).expect("removed");
+    }
+    assert_eq!(tree(Path::new(&host.path("etc/tls"))).len(), 3);
+    host.config();
+}
+
+#[test]
+fn a_key_matches_its_certificate_after_a_crash_at_any_step() {
+    let host = Host::new(&[("etc/z.hcl", "server = true")], "");
+    let certificates = PathBuf::from(host.path("etc/tls"));
+    for taken in 0..=6 {
+        assert_eq!(host.install("-server", false).code, 0);
+        assert!(!certificates.join("agent.pem").is_symlink());
+        let certificate = host.read("secured/server-1/tls/agent.pem");
+        let new = Pair { certificate, key: host.read("secured/server-1/tls/agent-key.pem") };
+        let steps = pair_steps(&certificates, read_pair(&certificates), new);
+        transaction::commit(&steps[..taken], None).expect("written");
+        host.config();
+    }
+}
+
+#[test]
+fn a_renewal_that_fails_at_any_file_changes_none() {
+    let host = Host::new(&[], "-servers=1");
+    let steps = [
+        "secured/operator/cli-key.pem",
+        "secured/operator/cli.pem",
+        "secured/operator/ca.pem",
+        "secured/server-1/tls/agent-key.pem",
+        "secured/server-1/tls/agent.pem",
+        "secured/server-1/tls/ca.pem",
+        "secured/client/tls/agent-key.pem",
+    ];
+    for suffix in ["new", "old"] {
+        check_all_or_none(&host, &steps, suffix, || run_line(&RENEW, &host.path("secured")));
+    }
+}
+
+#[test]
+fn a_new_directory_that_cannot_be_completed_is_removed() {
+    let parent = tempfile::tempdir().expect("a directory");
+    let directory = parent.path().join("secured");
+    let file = |name: &str| (directory.join("a/b").join(name), Content::Private(String::new()));
+    assert!(write_new_directory(&directory, &[file("short"), file(&"long".repeat(99))]).is_err());
+    assert!(!directory.exists());
 }
