@@ -7,10 +7,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use agent_commands::{
-    COMMANDS, CONSUL_PROGRAM, Entry, Output, is_connection_flag, list, print, print_error, version_text,
+    COMMANDS, CONSUL_PROGRAM, Entry, Output, SUPERVISE, is_connection_flag, list, print, print_error, version_text,
 };
 
 use crate::agent::signals::{self, Subscribe};
+
+/// The first argument with which `lock` starts the running program again. Each `main` passes it to [`main`].
+pub const SUPERVISOR: &str = SUPERVISE.path;
 
 /// The exit code for an unknown command, as in shells and in Consul.
 const UNKNOWN_COMMAND: u8 = 127;
@@ -99,6 +102,7 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
     let Some(first) = words.first() else { return agent(words) };
     match first.as_str() {
         "agent" => return agent(&words[1..]),
+        SUPERVISOR => return Choice::Command(&SUPERVISE, &words[1..]),
         "-v" | "-version" | "--version" => return Choice::Output(Output::success(version_text(program))),
         word if is_connection_flag(word) => return Choice::Output(Output::failure(FLAGS_FIRST)),
         word if word.starts_with('-') => return agent(words),

@@ -16,6 +16,7 @@ fn main() -> ExitCode {
     #[cfg(feature = "demo")]
     match arguments.first() {
         Some(verb) if verb == "agent" => demo::run_agent(arguments),
+        Some(verb) if verb == agent::cli::SUPERVISOR => agent::cli::main("console agent", arguments),
         Some(verb) if verb == shared_api::sandbox::ARGUMENT => agent::agent::sandbox::run(),
         _ => console_verbs::cli::main(arguments, Some(demo::run)),
     }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 
 use crate::support::real_consul::{self, RealConsul};
@@ -218,7 +218,7 @@ impl Contender {
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw).expect("a process");
+        let pid = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw).expect("a process");
         rustix::process::kill_process(pid, signal).expect("a signal is sent");
     }
 
@@ -252,6 +252,39 @@ fn processes_below_the_child_of_lock_get_sigterm_and_the_grace_time() {
         holder.signal(signal);
         assert_eq!(holder.code(), 0);
         holder.says("flushed\n");
+    }
+}
+
+#[test]
+fn a_job_ends_with_its_descendants_when_lock_or_its_supervisor_is_killed() {
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
+    let step = "sh -c 'echo $$ runs; exec sleep 100'";
+    let jobs = [
+        format!("{step} && echo second"),
+        format!("(setsid {step} &); sleep 100"),
+        format!("trap '' TERM; {step} && echo second"),
+    ];
+    let cases = jobs.iter().flat_map(|job| [(job, false), (job, true)]).enumerate();
+    let killed = cases.map(|(number, (job, kills_supervisor))| {
+        let name = format!("holder-{number}");
+        let job = format!("echo $PPID supervises; {job}");
+        let holder = Contender::start(ours, &agent.http(), dir.path(), &name, &[&name, &job]);
+        let output = holder.says(" runs\n");
+        let pid = |role: &str| output.lines().find_map(|line| Pid::from_raw(line.strip_suffix(role)?.parse().ok()?));
+        if kills_supervisor {
+            rustix::process::kill_process(pid(" supervises").expect("a process"), Signal::KILL).expect("killed");
+        } else {
+            holder.signal(Signal::KILL);
+        }
+        (holder, pid(" runs").expect("a process"))
+    });
+    for (holder, step) in killed.collect::<Vec<_>>() {
+        // A process that has ended has no arguments, even before it is reaped.
+        let arguments = || std::fs::read(format!("/proc/{}/cmdline", step.as_raw_nonzero())).unwrap_or_default();
+        eventually("the end of the job's first step", arguments, Vec::is_empty);
+        assert!(!holder.says("").contains("second"));
     }
 }
 

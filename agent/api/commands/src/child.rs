@@ -110,9 +110,15 @@ impl Child {
         let mut command = Command::new(program);
         // On Linux the child gets SIGTERM if this command is killed. Consul leaves the child running in that case.
         #[cfg(target_os = "linux")]
-        #[expect(unsafe_code, reason = "one system call between fork and exec, which allocates nothing")]
+        #[expect(unsafe_code, reason = "two system calls between fork and exec, which allocate nothing")]
         unsafe {
-            command.pre_exec(|| Ok(rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?));
+            let parent = rustix::process::getpid();
+            command.pre_exec(move || {
+                rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
+                // No signal is sent for a parent that has ended already.
+                let has_parent = rustix::process::getppid() == Some(parent);
+                if has_parent { Ok(()) } else { Err(rustix::io::Errno::SRCH.into()) }
+            });
         }
         let child = command.args(arguments).env(name, value).stdin(input).spawn();
         child.map(Self).map_err(|cause| subprocess::Error::Start { program: program.clone(), cause })

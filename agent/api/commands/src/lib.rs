@@ -47,6 +47,7 @@ use std::path::Path;
 use std::pin::Pin;
 
 pub use connection::is_connection_flag;
+pub use lock::SUPERVISE;
 pub use offline::{CONSUL_PROGRAM, version_text};
 use shared_client::{Client, Request};
 use shared_go::flags::{self, Flag, Parsed};

@@ -1,11 +1,12 @@
 //! The command `lock`: runs a child while it holds a lock, or a slot of a semaphore.
 //!
 //! `mutex` and `semaphore` are the two kinds, with the keys and flags of Consul's client, so that both programs can
-//! compete. When the session may be lost, the child ends before another holder can start one.
+//! compete. When the session may be lost, `supervisor` ends the child before another holder can start one.
 
 mod error;
 mod mutex;
 mod semaphore;
+mod supervisor;
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -20,7 +21,9 @@ use tokio::time::{sleep, timeout};
 use self::error::LockError;
 use self::mutex::Mutex;
 use self::semaphore::Semaphore;
-use super::child::{Child, Orphans, Signals};
+use self::supervisor::GRACE_TIME;
+pub use self::supervisor::SUPERVISE;
+use super::child::{Orphans, Signals};
 use super::requests::Requests;
 use super::session::{DELAY_LEASE, Session, TTL_LEASE};
 use super::stdout::print_error;
@@ -60,8 +63,10 @@ pub(super) const LOCK: Command = Command {
 
 /// Time for the first attempt to acquire the lock, if `-timeout` is shorter.
 const FIRST_ATTEMPT_TIME: Duration = Duration::from_secs(5);
-/// How long the child has to end after SIGTERM. The value is Consul's.
-const GRACE_TIME: Duration = Duration::from_secs(5);
+/// Time for the supervisor to end the job. It takes longer only if it is suspended.
+const SUPERVISOR_END_TIME: Duration = GRACE_TIME.saturating_add(Duration::from_secs(2));
+/// The variable in the child's environment.
+const HELD: (&str, &str) = ("CONSUL_LOCK_HELD", "true");
 /// Time for the agent to release the lock, and to remove its key.
 const CLEAN_UP_TIME: Duration = Duration::from_secs(10);
 
@@ -149,13 +154,13 @@ impl<'a> Options<'a> {
         };
         Ok(Self { call, holders, retries, prefix, child, session_name, timeout })
     }
+}
 
-    /// Prints a line if `-verbose` is given.
-    fn say(&self, text: &str) {
-        if self.call.flags.is_on("verbose") {
-            // The error is ignored: a closed pipe must not end the command while it holds a lock.
-            let _ = print(format!("{text}\n").as_bytes());
-        }
+/// Prints a line if `-verbose` is given.
+fn say(call: &Call, text: &str) {
+    if call.flags.is_on("verbose") {
+        // The error is ignored: a closed pipe must not end the command while it holds a lock.
+        let _ = print(format!("{text}\n").as_bytes());
     }
 }
 
@@ -171,7 +176,7 @@ async fn lock(call: &Call) -> Result<Output, Output> {
     let lock = set_up(&options, &requests)?;
     let mut signals = Signals::listen()?;
     let orphans = Orphans::adopt();
-    options.say("Attempting lock acquisition");
+    say(options.call, "Attempting lock acquisition");
     let session = acquire(&options, &requests, &lock, &mut signals).await?;
     let has_failed = run_child(&options, &lock, &session, &mut signals, &orphans).await;
     let finished = finish(&options, &lock, &session.id).await;
@@ -185,10 +190,10 @@ fn set_up<'a>(options: &Options<'_>, requests: &'a Requests<'a>) -> Result<Lock<
     let Options { holders, prefix, .. } = options;
     if *holders == 1 {
         let mutex = Mutex::new(requests, prefix);
-        options.say(&format!("Setting up lock at path: {}", mutex.key));
+        say(options.call, &format!("Setting up lock at path: {}", mutex.key));
         return Ok(Lock::Mutex(mutex));
     }
-    options.say(&format!("Setting up semaphore (limit {holders}) at prefix: {prefix}"));
+    say(options.call, &format!("Setting up semaphore (limit {holders}) at prefix: {prefix}"));
     if prefix.is_empty() {
         return Err(Output::failure("Lock setup failed: missing prefix"));
     }
@@ -253,40 +258,47 @@ async fn run_child(
     signals: &mut Signals,
     orphans: &Orphans,
 ) -> bool {
-    options.say("Starting handler");
+    say(options.call, "Starting handler");
     let flags = &options.call.flags;
     let input = if flags.is_on("pass-stdin") {
-        options.say("Stdin passed to handler process");
+        say(options.call, "Stdin passed to handler process");
         Stdio::inherit()
     } else {
         Stdio::null()
     };
-    let has_shell = flags.given_bool("shell").unwrap_or(true);
-    let mut child = match Child::start(options.child, has_shell, ("CONSUL_LOCK_HELD", "true"), input) {
-        Ok(child) => child,
+    let mut supervisor = match supervisor::start(options.call, options.child, input) {
+        Ok(supervisor) => supervisor,
         Err(error) => {
             print_error(&format!("Error starting handler: {error}"));
-            options.say("Child terminated, releasing lock");
+            say(options.call, "Child terminated, releasing lock");
             return true;
         }
     };
-    let reaping = orphans.reap(child.id());
     let reason = tokio::select! {
-        never = reaping => match never {},
-        ended = child.ended() => {
-            report(&ended);
-            options.say("Child terminated, releasing lock");
+        // Control-C reaches the supervisor too.
+        biased;
+        _ = signals.next() => "Shutdown triggered, killing child",
+        ended = supervisor.ended() => {
+            if let Err(error @ subprocess::Error::Failed(status)) = &ended
+                && status.code().is_none()
+            {
+                // The supervisor was killed, and has left the job's processes to this one.
+                print_error(&supervisor::failure_text(error));
+                orphans.end(GRACE_TIME).await;
+            }
+            say(options.call, "Child terminated, releasing lock");
             return ended.is_err();
         }
         () = lock.lost(&session.id, options.retries) => "Lock lost, killing child",
         () = session.lost(lease(options.retries)) => "Lock lost, killing child",
-        _ = signals.next() => "Shutdown triggered, killing child",
     };
-    options.say(reason);
-    let start = agent_runtime::clock::now();
-    end_child(options, child).await;
-    orphans.end(GRACE_TIME.saturating_sub(agent_runtime::clock::now().since(start))).await;
-    options.say("Child terminated");
+    say(options.call, reason);
+    supervisor.signal(Signal::TERM);
+    if timeout(SUPERVISOR_END_TIME, supervisor.ended()).await.is_err() {
+        supervisor.signal(Signal::KILL);
+    }
+    orphans.end(Duration::ZERO).await;
+    say(options.call, "Child terminated");
     false
 }
 
@@ -296,31 +308,6 @@ fn lease(retries: u64) -> Duration {
     Duration::from_secs(retries).clamp(DELAY_LEASE, TTL_LEASE)
 }
 
-/// Ends the child with SIGTERM, or with SIGKILL after the grace period. Processes that the child has started may keep
-/// running.
-async fn end_child(options: &Options<'_>, mut child: Child) {
-    let id = child.id().unwrap_or_default();
-    options.say(&format!("Terminating child pid {id}"));
-    child.signal(Signal::TERM);
-    let ended = match timeout(GRACE_TIME, child.ended()).await {
-        Ok(ended) => ended,
-        Err(_) => {
-            let grace = shared_go::duration::format(GRACE_TIME);
-            options.say(&format!("Child did not exit after grace period of {grace}"));
-            options.say(&format!("Killing child pid {id}"));
-            child.signal(Signal::KILL);
-            child.ended().await
-        }
-    };
-    report(&ended);
-}
-
-fn report(ended: &Result<(), subprocess::Error>) {
-    if let Err(error) = ended {
-        print_error(&format!("Error running handler: {error}"));
-    }
-}
-
 /// Releases the lock, and removes its key if nobody waits for it.
 async fn finish(options: &Options<'_>, lock: &Lock<'_>, session: &str) -> Result<(), Output> {
     let failed = |what: &str, error: LockError| Output::failure(format!("Lock {what} failed: {error}"));
@@ -328,8 +315,8 @@ async fn finish(options: &Options<'_>, lock: &Lock<'_>, session: &str) -> Result
     released.unwrap_or(Err(LockError::Timeout)).map_err(|error| failed("release", error))?;
     let cleaned = timeout(CLEAN_UP_TIME, lock.clean_up()).await;
     match cleaned.unwrap_or(Err(LockError::Timeout)).map_err(|error| failed("cleanup", error))? {
-        CleanUp::Done => options.say("Cleanup succeeded"),
-        CleanUp::InUse => options.say("Cleanup aborted, lock in use"),
+        CleanUp::Done => say(options.call, "Cleanup succeeded"),
+        CleanUp::InUse => say(options.call, "Cleanup aborted, lock in use"),
     }
     Ok(())
 }
