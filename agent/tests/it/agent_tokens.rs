@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::dns::questions;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server_with_acls};
-use crate::support::{Agent, eventually, http_request, scratch, simulate};
+use crate::support::{Agent, eventually, http_request, run_command, scratch, simulate};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
@@ -134,5 +134,45 @@ fn services_of_files_are_registered_with_the_token_for_them() {
         assert!(
             run(&client, &format!("acl token update -accessor-id={ACCESSOR} {flag}")).contains("two (Datacenter: dc1)")
         );
+    }
+}
+
+#[test]
+fn an_export_that_acls_have_cut_fails() {
+    simulate!();
+    let dir = scratch();
+    let other = scratch();
+    let server = server_with_acls(dir.path());
+    let put = |path: &str, body: Value| {
+        assert_eq!(server.put(&format!("/v1/{path}?{ROOT}"), &body.to_string()).status, 200, "{path}");
+    };
+    for name in ["app", "public"] {
+        put(&format!("kv/{name}/key"), json!(1));
+        put("acl/policy", json!({ "Name": name, "Rules": format!(r#"key_prefix "{name}/" {{ policy = "read" }}"#) }));
+    }
+    put("acl/token", json!({ "SecretID": SECRET, "Policies": [{ "Name": "app" }] }));
+    put("acl/token/00000000-0000-0000-0000-000000000002", json!({ "Policies": [{ "Name": "public" }] }));
+    let client = client(other.path(), &server, &[ACL]);
+    let none = (1, None, "Nothing was exported");
+    let some = (1, Some(1), "incomplete");
+    for (token, arguments, (code, keys, error)) in [
+        ("root", "", (0, Some(2), "")),
+        ("root", "empty/", (0, Some(0), "")),
+        (SECRET, "app", (0, Some(1), "")),
+        (SECRET, "empty/", (0, Some(0), "")),
+        (SECRET, "public/", none),
+        (SECRET, "-partial public/", none),
+        (SECRET, "", some),
+        (SECRET, "-partial", (0, Some(1), "")),
+        ("", "public", (0, Some(1), "")),
+        ("", "public/empty/", (0, Some(0), "")),
+        ("", "app/", none),
+        ("", "", some),
+    ] {
+        let environment = [("CONSUL_HTTP_ADDR", &*client.http()), ("CONSUL_HTTP_TOKEN", token)];
+        let output = run_command(dir.path(), format!("kv export {arguments}").split_whitespace(), &environment);
+        let exported = serde_json::from_slice::<Vec<Value>>(&output.stdout).ok().map(|entries| entries.len());
+        assert_eq!((output.status.code(), exported), (Some(code), keys), "{token} {arguments}: {output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(error), "{token} {arguments}: {output:?}");
     }
 }

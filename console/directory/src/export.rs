@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_client::Client;
 use shared_cluster::mark::Mark;
+use shared_cluster::service_impact::Visibility;
 use shared_cluster::wording::first_names;
 use shared_values::secret::Hidden;
 
@@ -32,6 +33,8 @@ pub struct Exported {
     pub written: Vec<String>,
     pub removed: Vec<String>,
     pub notes: Vec<(Mark, String)>,
+    /// ACLs have kept objects out of the export.
+    pub is_cut: bool,
 }
 
 /// A directory before an export.
@@ -54,7 +57,12 @@ pub fn export<'a>(client: &'a Client, root: &'a Path, mut selection: Scope) -> B
         }
         let destination = Destination::open(root, manifest.unwrap_or_default(), selection)?;
         let current = Current::read(client, &destination.scope).await?;
-        destination.write(&current)
+        let mut is_cut = current.partial.values().any(|visibility| *visibility == Visibility::Filtered);
+        if let Some(visibility) = current.partial.get(&Kind::Key) {
+            let are_keys_cut = token_access::are_keys_cut(client, visibility, &destination.scope.folders).await;
+            is_cut |= are_keys_cut.map_err(|cause| Error::of_read(Kind::Key, cause.into()))?;
+        }
+        Ok(Exported { is_cut, ..destination.write(&current)? })
     }
     .boxed()
 }
@@ -135,7 +143,7 @@ impl Destination {
         manifest.write(&self.root)?;
 
         let written = update.written.into_iter().map(|(path, _)| path).collect();
-        Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current, &edits) })
+        Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current, &edits), is_cut: false })
     }
 
     /// The new content of [`GIT_ATTRIBUTES`], or `None` if it needs no change. Existing lines are kept.

@@ -172,13 +172,21 @@ fn a_token_that_reads_a_part_misleads_neither_export_nor_prune() {
     agent.put("kv/other/url", "x");
     let narrow = token(&agent, "app", r#"key_prefix "app/" { policy = "write" }"#);
     check(&agent, &root, &format!("export {narrow}"), 1, &["read the policies", "--kind"]);
-    check(&agent, &root, &format!("export --kind=keys {narrow}"), 0, &["ACLs hide keys", "keys 1"]);
+    check(&agent, &root, &format!("export --kind=keys {narrow}"), 2, &["ACLs hide keys", "exported only keys 1"]);
+    check(&agent, &root.with_extension("app"), &format!("export --folder=app {narrow}"), 0, &["exported keys 1"]);
+    check(
+        &agent,
+        &root.with_extension("none"),
+        &format!("export --folder=other {narrow}"),
+        2,
+        &["exported only keys 0"],
+    );
     check(&agent, &root, "apply --yes --prune", 1, &["would delete key other/url"]);
     check(&agent, &root, "export", 0, &["keys 2"]);
     check(&agent, &root, &format!("plan {narrow}"), 1, &["key other/url: the token may not read it"]);
     check(&agent, &root, &format!("plan --prune --folder=app {narrow}"), 0, &[]);
     agent.request("txn", Some(r#"[{"KV": {"Verb": "delete", "Key": "app/url"}}]"#));
-    check(&agent, &root, &format!("export {narrow}"), 0, &["stay as they are: key app/url, key other/url"]);
+    check(&agent, &root, &format!("export {narrow}"), 2, &["stay as they are: key app/url, key other/url"]);
     assert!(root.join("keys/app/url").exists());
     let output = check(&agent, &root, &format!("export --folder=app {narrow}"), 0, &["removed keys/app/url"]);
     assert!(root.join("keys/other/url").exists(), "{output}");

@@ -283,7 +283,8 @@ const VERBS: &[Verb] = &[
         arguments: "DIR",
         help: "write keys, ACL objects and queries as files\n\
                A later export refreshes what DIR claims, and keeps the edits that are not applied.\n\
-               Tokens and auth methods are not exported.",
+               Tokens and auth methods are not exported.\n\
+               Exit code: 0 if it is complete, 2 if ACLs hide objects, 1 on an error.",
         flags: &["addr", "json", "kind", "folder", "only", "exclude"],
         run: Run::Function(|options| files::export(&target(options)?, options)),
     },

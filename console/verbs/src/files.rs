@@ -26,6 +26,7 @@ use shared_text::format::{clean, count, counted};
 
 use crate::output::print;
 
+/// Exports into a directory. Exit codes: 0 if the export is complete, 2 if ACLs have cut it.
 pub(crate) fn export(target: &Target, options: &Options) -> Result<ExitCode> {
     let root = path(options, "export")?;
     let selection = selection(options)?;
@@ -33,7 +34,7 @@ pub(crate) fn export(target: &Target, options: &Options) -> Result<ExitCode> {
     let client = executor.block_on(connect(target))?;
     let exported = executor.block_on(console_directory::export::export(&client, root, selection)).map_err(one_line)?;
     print(&if options.json { format!("{:#}\n", export_json(&exported)) } else { export_text(&exported) });
-    Ok(ExitCode::SUCCESS)
+    Ok(ExitCode::from(if exported.is_cut { 2 } else { 0 }))
 }
 
 /// Prints the plan for a directory. Exit codes: 0 if nothing would change, 2 if something would.
@@ -267,7 +268,8 @@ fn export_text(exported: &Exported) -> String {
     let counts =
         exported.counts.iter().map(|(kind, number)| format!("{} {}", folder_name(*kind), count(*number as u64)));
     let counts = counts.collect::<Vec<_>>().join(", ");
-    format!("{text}{} exported {counts}; {} written\n", Mark::Good.glyph(), counted(exported.written.len(), "file"))
+    let (mark, done) = if exported.is_cut { (Mark::Failed, "exported only") } else { (Mark::Good, "exported") };
+    format!("{text}{} {done} {counts}; {} written\n", mark.glyph(), counted(exported.written.len(), "file"))
 }
 
 fn export_json(exported: &Exported) -> Value {

@@ -67,6 +67,16 @@ pub fn visibility(client: &Client, resource: Resource) -> BoxFuture<'_, Result<V
     .boxed()
 }
 
+/// Whether ACLs have cut the list of the keys in these folders. Without the agent's word on that, the list counts as cut
+/// if the token may not read one of the folders.
+pub async fn are_keys_cut(client: &Client, visibility: &Visibility, folders: &[String]) -> Result<bool, Error> {
+    if *visibility != Visibility::MayBeFiltered {
+        return Ok(*visibility != Visibility::Complete);
+    }
+    let folders: Vec<_> = folders.iter().map(|folder| (Resource::Key, folder.as_str())).collect();
+    Ok(may_read(client, &folders).await?.contains(&false))
+}
+
 /// Asks the agent whether the token may read each of these resources.
 pub fn may_read<'a>(
     client: &'a Client,

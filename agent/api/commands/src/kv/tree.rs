@@ -3,21 +3,29 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
+use serde_json::{Value, json};
+use shared_api::kv::KvPair;
+use shared_api::query::{DEFAULT_ACL_POLICY, FILTERED_BY_ACLS};
+use shared_client::{Client, Error};
 use shared_go::base64::decode;
 use shared_go::flags::{Flag, Kind};
 use shared_kv_export::{BYTES_MAX, Entry, Export};
 
 use super::super::{Call, Command, Output, Target, argument};
 use super::write::{check_key, put_request};
-use super::{get_recursively, without_slash};
+use super::{read_failure, without_slash};
+
+/// The accessor ID of the token that stands for none.
+const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
 pub(super) const EXPORT: Command = Command {
     path: "kv export",
     synopsis: "Exports keys as JSON",
-    arguments: "[KEY_OR_PREFIX]",
-    description: "  Prints all keys that start with the argument as JSON, for \"{program} kv import\".\n\n      \
+    arguments: "[options] [KEY_OR_PREFIX]",
+    description: "  Prints all keys that start with the argument as JSON, for \"{program} kv import\".\n  \
+            Fails if ACLs hide some of them from the token.\n\n      \
             $ {program} kv export vault",
-    flags: &[],
+    flags: &[Flag::new("partial", Kind::Bool, "Succeed if ACLs hide some of the keys, but not all.")],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(export(call).await) }),
 };
@@ -37,8 +45,15 @@ pub(super) const IMPORT: Command = Command {
 async fn export(call: &Call) -> Result<Output, Output> {
     let prefix = without_slash(call.at_most_one()?.unwrap_or_default());
     let client = call.client()?;
+    let (pairs, is_complete) = read_tree(call, &client, prefix).await.map_err(read_failure)?;
+    if !is_complete && pairs.is_empty() {
+        return Err(Output::failure(format!(
+            "Error! Nothing was exported: the token may read no key with the prefix {prefix:?}; \
+             give one with key:read in -token or CONSUL_HTTP_TOKEN"
+        )));
+    }
     let mut entries = Vec::new();
-    for pair in get_recursively(call, &client, prefix).await? {
+    for pair in pairs {
         let value = Some(STANDARD.encode(&pair.value));
         entries.push(Entry { key: pair.key, flags: Some(pair.flags), value });
     }
@@ -48,7 +63,55 @@ async fn export(call: &Call) -> Result<Output, Output> {
         .serialize(&mut serde_json::Serializer::with_formatter(&mut text, style))
         .expect("plain data, written to memory");
     let text = String::from_utf8_lossy(&text).into_owned();
-    Ok(Output::success(escape_like_go(&text) + "\n"))
+    let stdout = (escape_like_go(&text) + "\n").into_bytes();
+    if is_complete || call.flags.is_on("partial") {
+        return Ok(Output::success(stdout));
+    }
+    let failure = Output::failure(format!(
+        "Error! The export is incomplete: the token may read only some keys with the prefix {prefix:?}; \
+         use another token or a longer prefix, or accept that with -partial"
+    ));
+    Err(Output { stdout, ..failure })
+}
+
+/// Returns the keys with a prefix that the token may read, and whether those are all.
+async fn read_tree(call: &Call, client: &Client, prefix: &str) -> Result<(Vec<KvPair>, bool), Error> {
+    let answer = call.scoped(client.get(&format!("/v1/kv/{prefix}")).query("recurse", "")).send_any().await?;
+    let is_filtered = answer.header(FILTERED_BY_ACLS) == Some("true");
+    // Consul: early releases report no hidden keys, and lack this header too.
+    let reports_filtering = answer.header(DEFAULT_ACL_POLICY).is_some();
+    let pairs = match answer.status() {
+        200 => answer.json().await?,
+        404 => Vec::new(),
+        _ => return Err(answer.into_error().await),
+    };
+    if is_filtered {
+        return Ok((pairs, false));
+    }
+    // Consul: a request without a token never learns of hidden keys.
+    let is_complete = may_read(call, client, prefix).await? || (reports_filtering && has_token(call, client).await?);
+    Ok((pairs, is_complete))
+}
+
+/// Whether the token may read the prefix, or the folder of that name.
+async fn may_read(call: &Call, client: &Client, prefix: &str) -> Result<bool, Error> {
+    let question = |name: &str| json!({ "Resource": "key", "Segment": name, "Access": "read" });
+    let questions = [question(prefix), question(&format!("{prefix}/"))];
+    let request = call.scoped_to_datacenter(client.post("/v1/internal/acl/authorize")).json_body(&questions);
+    match request.json::<Vec<Value>>().await {
+        Ok(decisions) => Ok(decisions.iter().any(|decision| decision["Allow"] == true)),
+        // ACLs are disabled, or the agent or a proxy before it does not serve the question.
+        Err(Error::Status { code: 401 | 403..=405, .. }) => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+async fn has_token(call: &Call, client: &Client) -> Result<bool, Error> {
+    match call.scoped(client.get("/v1/acl/token/self")).json::<Value>().await {
+        Ok(token) => Ok(token["AccessorID"] != ANONYMOUS),
+        Err(Error::Status { code: 400..=404, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Escapes the characters that Go escapes for HTML. In JSON they only occur inside strings.
