@@ -16,6 +16,7 @@ mod error;
 mod expiry;
 mod federation;
 mod file_access;
+mod handback;
 mod identity;
 mod last_seen;
 mod local_wiring;
@@ -180,6 +181,7 @@ fn run_to_end(
 ) -> Result<u8, String> {
     let audit = start.audit.clone();
     let log = start.logs.clone();
+    let config = start.config.clone();
     let scope = Scope::current();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -190,6 +192,7 @@ fn run_to_end(
     let code = runtime.block_on(serve(start, seed, arguments, signals));
     // Do not wait for threads that are blocked by a failing disk.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    handback::write_consul_files(&config);
     if let Some(audit) = audit {
         audit.finish();
     }

@@ -1,11 +1,14 @@
 //! Agents of HashiCorp beside ours: servers of both programs refuse to share a datacenter, and the data directory of
-//! a HashiCorp client is taken over. Needs `QUORATE_REAL_CONSUL`.
+//! a HashiCorp client is taken over and handed back. Needs `QUORATE_REAL_CONSUL`.
+
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::support::pool::{SOON, seen_by};
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, Stream, eventually, scratch, within};
+use crate::support::single_server::{ACL, ROOT, server_with_acls};
+use crate::support::{Agent, Stream, eventually, http_request_with, own_address, scratch, within};
 
 const FOREIGN: &str = "is a HashiCorp Consul server of datacenter 'dc1'";
 
@@ -95,6 +98,64 @@ fn the_data_directory_of_a_hashicorp_client_is_taken_over() {
         eventually(what, || agent.get(&format!("/v1/agent/{what}")).json(), same);
     }
     assert_eq!(agent.get("/v1/agent/checks").json()["service:web 1:2"]["Output"], "fine");
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn a_client_moves_there_and_back_with_its_registrations() {
+    let servers = scratch();
+    let dir = scratch();
+    let server = server_with_acls(servers.path());
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", server.address);
+    let flags = ["-node=c1", &data, &join, ACL, "-hcl=acl { enable_token_persistence = true }"];
+    let address = own_address();
+    let ask = |line: &str, body: &str| {
+        let http = format!("{address}:8500");
+        let ask = || http_request_with(&http, line, "X-Consul-Token: root\r\n", body, Duration::from_secs(20));
+        eventually(line, ask, |answer| answer.as_ref().is_ok_and(|answer| answer.status == 200)).expect("an answer")
+    };
+    let state = || {
+        let checks = ask("GET /v1/agent/checks", "").json();
+        let checks = checks.as_object().into_iter().flat_map(|checks| checks.values());
+        let fields = ["Node", "CheckID", "ServiceID", "Status", "Notes", "Output", "Type"];
+        let services = ask("GET /v1/agent/services", "").json();
+        let services = services.as_object().into_iter().flat_map(|services| services.values());
+        let services = services.map(|service| json!([service["ID"], service["Port"], service["Tags"]]));
+        Vec::from_iter(services.chain(checks.map(|check| json!(fields.map(|name| &check[name])))))
+    };
+    let mut before = Vec::new();
+    let mut take_turn = |turn: u16| {
+        assert_eq!(state(), before, "turn {turn}");
+        if turn == 0 {
+            ask("PUT /v1/agent/token/agent", r#"{"Token": "root"}"#);
+        } else {
+            // The node was removed from the catalog, so only the stored tokens can have written the service again.
+            let in_catalog = || server.get(&format!("/v1/health/service/s{}?{ROOT}", turn - 1)).body;
+            eventually("the service in the catalog", in_catalog, |body| body.contains("_service_maintenance"));
+        }
+        let service = json!({"Name": format!("s{turn}"), "Port": 80 + turn, "Tags": ["a"], "Check": {"TTL": "1h"}});
+        ask("PUT /v1/agent/service/register", &service.to_string());
+        ask(&format!("PUT /v1/agent/check/pass/service:s{turn}?note=turn{turn}"), "");
+        ask(&format!("PUT /v1/agent/service/maintenance/s{turn}?enable=true&reason=why"), "");
+        ask(&format!("PUT /v1/agent/maintenance?enable={}", turn % 4 < 2), "");
+        if turn >= 2 {
+            ask(&format!("PUT /v1/agent/service/deregister/s{}", turn - 2), "");
+            ask(&format!("PUT /v1/agent/service/maintenance/s{}?enable=false", turn - 1), "");
+        }
+        before = state();
+    };
+    for turn in 0..6 {
+        if turn % 2 == 0 {
+            let _theirs = RealConsul::launch_at(address.clone(), &program(), &flags);
+            take_turn(turn);
+        } else {
+            let mut ours = Agent::launch_at(address.clone(), None, dir.path(), &flags);
+            take_turn(turn);
+            ours.stop(rustix::process::Signal::TERM);
+        }
+        assert_eq!(server.put(&format!("/v1/catalog/deregister?{ROOT}"), r#"{"Node": "c1"}"#).status, 200);
+    }
 }
 
 /// Removes the output of the HTTP check, which may have run on one side only, and the fields of later releases.

@@ -171,6 +171,65 @@ fn registrations_of_hashicorps_agent_are_taken_over() {
 }
 
 #[test]
+fn a_client_leaves_consuls_files_only_in_a_directory_that_was_consuls() {
+    simulate!();
+    for was_consuls in [true, false] {
+        let dir = scratch();
+        let data = dir.path().join("data");
+        if was_consuls {
+            std::fs::create_dir_all(data.join("serf")).expect("created");
+            std::fs::write(data.join("serf/local.snapshot"), "").expect("written");
+        }
+        let mut agent = Agent::start(dir.path(), &["-node=two", &format!("-data-dir={}", data.display())]);
+        let check = json!({"HTTP": "http://127.0.0.1:1/", "Interval": "1h", "Header": {"X": ["1"]}, "Timeout": "2s"});
+        let services = [
+            json!({"Name": "bare"}),
+            json!({"Name": "web", "ID": "a/b ü", "Tags": [], "Address": "10.0.0.5", "Port": 70000, "Meta": {"k": "v"},
+                "Weights": {"Passing": 5, "Warning": 0}, "EnableTagOverride": true, "Connect": {"Native": true},
+                "Locality": {"Region": "r", "Zone": "z"}, "Checks": [check, {"CheckID": "up", "TTL": "1h"}]}),
+            json!({"Name": "ports", "Ports": [{"Name": "http", "Port": 80, "Default": true}]}),
+            json!({"Name": "socket", "SocketPath": "/run/s"}),
+            json!({"Name": "p", "Kind": "connect-proxy", "Port": 1, "Proxy": {"DestinationServiceName": "web"}}),
+        ];
+        services.iter().for_each(|service| register(&agent, service));
+        put(&agent, "/v1/agent/check/pass/up?note=well", &Value::Null);
+        put(&agent, "/v1/agent/maintenance?enable=true&reason=why", &Value::Null);
+        let state = |agent: &Agent| {
+            let checks = ["up", "_node_maintenance"].map(|id| check_of(agent, id));
+            (agent.get("/v1/agent/services").json(), checks)
+        };
+        let before = state(&agent);
+        for signal in [Signal::TERM, Signal::KILL, Signal::INT] {
+            agent.stop(signal);
+            let count = |folder: &str| {
+                let paths = std::fs::read_dir(data.join(folder)).into_iter().flatten().flatten().map(|it| it.path());
+                paths.filter(|path| path.is_file() && path.extension().is_none()).count()
+            };
+            let expected = if was_consuls && signal != Signal::KILL { [services.len(), 3, 1] } else { [0; 3] };
+            assert_eq!(["services", "checks", "checks/state"].map(count), expected, "{signal:?}");
+            agent.start_again();
+            assert_eq!(state(&agent), before, "{signal:?}");
+        }
+    }
+}
+
+#[test]
+fn a_service_whose_stored_script_is_no_longer_allowed_is_critical_in_the_catalog() {
+    simulate!();
+    let dir = scratch();
+    let mut agent = server(dir.path(), &json!({"enable_script_checks": true}));
+    let check = json!({"Args": ["true"], "Interval": "1000h", "Status": "passing"});
+    register(&agent, &json!({"Name": "web", "Check": check}));
+    agent.stop(Signal::TERM);
+    std::fs::write(dir.path().join("config.json"), r#"{"enable_local_script_checks": true}"#).expect("written");
+    agent.restart();
+    assert_eq!(agent.put("/v1/agent/reload", "").status, 200);
+    let in_catalog = || agent.get("/v1/health/checks/web").json()[0].clone();
+    let check = eventually("the critical check", in_catalog, |check| check["Status"] == "critical");
+    assert!(check["Output"].as_str().is_some_and(|text| text.contains("enable_script_checks is off")), "{check}");
+}
+
+#[test]
 fn what_was_acknowledged_survives_a_kill_in_the_middle_of_many() {
     simulate!();
     let dir = scratch();

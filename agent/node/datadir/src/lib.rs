@@ -5,6 +5,7 @@
 //! `takeover` starts a server from a snapshot, also on the directory of a HashiCorp server, and `unpack` hands it back.
 
 mod archive;
+mod consul_client;
 mod consul_log;
 mod consul_snapshot;
 mod error;
@@ -29,6 +30,7 @@ use shared_files::{Access, IfExists};
 use shared_text::error::chain;
 use uuid::Uuid;
 
+pub use self::consul_client::was_consuls;
 pub use self::error::Error;
 use self::error::unusable;
 pub use self::host_id::new_node_id;
@@ -117,6 +119,9 @@ impl DataDir {
                 Err(error) if !config.server => warnings.push(chain(&error)),
                 written => written?,
             }
+        }
+        if format.is_none() && !config.server {
+            consul_client::mark_takeover(&path).map_err(|source| unusable(&path, "mark it as Consul's", source))?;
         }
         // Raise the format number before any other file is written in the new format, so that an earlier version
         // refuses the directory.

@@ -68,8 +68,9 @@ pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
     let mut handback =
         Handback { fingerprint: archive.fingerprint.clone(), index, folder, is_complete: false, histories };
     warnings.extend(handback.histories.keys().map(|prefix| format!("Consul drops the history of {prefix:?}")));
+    let node = store.node_name_by_id(&id.to_string()).unwrap_or_default();
     let handed_back = for_owner(data_dir, || {
-        warnings.extend(replace_data(&raft, &archive, &handback, is_interrupted)?);
+        warnings.extend(replace_data(&raft, &archive, &handback, node, is_interrupted)?);
         rejoin_through_clients(data_dir, id, &archive, &store)?;
         // Fix the ownership before marking the record complete, because a second run does nothing after that.
         give_to_owner(data_dir)?;
@@ -114,7 +115,13 @@ pub fn undo_unpack(data_dir: &Path) -> Result<bool, Error> {
 
 /// Replaces Quorate's Raft data and registrations by their forms for Consul. Returns warnings about damaged
 /// registrations.
-fn replace_data(raft: &RaftDir, archive: &Archive, handback: &Handback, is_resumed: bool) -> io::Result<Vec<String>> {
+fn replace_data(
+    raft: &RaftDir,
+    archive: &Archive,
+    handback: &Handback,
+    node: &str,
+    is_resumed: bool,
+) -> io::Result<Vec<String>> {
     // Write the snapshot before moving anything, so that a full disk leaves the directory as it was.
     let staged = raft.path.join("unpack.tmp");
     let name = consul_snapshot::write(archive, &staged)?;
@@ -122,7 +129,7 @@ fn replace_data(raft: &RaftDir, archive: &Archive, handback: &Handback, is_resum
         raft.discard_attempt()?;
     }
     raft.record_handback(handback)?;
-    let warnings = agent_local::handover::export(&raft.data_dir)?;
+    let warnings = agent_local::handover::export(&raft.data_dir, node)?;
     handback.folder.as_ref().map_or(Ok(()), |folder| raft.set_own_aside(folder))?;
     raft.set_consul_aside()?;
     rename(&staged, &raft.path.join("snapshots").join(name))?;

@@ -198,8 +198,9 @@ pub(super) fn to_service_file(service: &StoredService) -> Value {
     json!({"Token": service.token, "Service": fields, "Source": "remote"})
 }
 
-pub(super) fn to_check_file(check: &Check, service: Option<&ServiceFields>) -> Value {
+pub(super) fn to_check_file(check: &Check, node: &str, service: Option<&ServiceFields>) -> Value {
     let entry = json!({
+        "Node": node,
         "CheckID": check.id,
         "Name": check.name,
         "Status": "critical",
@@ -333,7 +334,7 @@ mod tests {
         let text = format!(r#"{{"Check":{{"CheckID":"c","Name":"c"}},"ChkType":{definition}}}"#);
         let read = check(text.as_bytes()).expect("a valid file");
         let expected: Value = serde_json::from_str(definition).expect("JSON");
-        assert_eq!(to_check_file(&read, None)["ChkType"], expected);
+        assert_eq!(to_check_file(&read, "one", None)["ChkType"], expected);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Why a file of registrations in the data directory cannot be restored. The agent logs it, renames the file and starts
-//! without it.
+//! without it, or with a placeholder for its check.
 
 use std::io;
 
@@ -24,4 +24,14 @@ pub(super) enum FileError {
     InvalidCheck { id: String, cause: CheckError },
     #[error("{0:?} is not a check status")]
     InvalidStatus(String),
+}
+
+impl FileError {
+    /// The text for the catalog. That of a JSON error may quote a secret.
+    pub(super) fn public_text(&self) -> String {
+        match self {
+            Self::Json(_) => "invalid JSON or type of a field".to_owned(),
+            other => other.to_string(),
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Small JSON files in the data directory.
 //!
 //! `checks/state/` has the last report of each TTL check. `services/` and `checks/` have one file for each
-//! registration, as HashiCorp's agent and early versions of this one wrote them: they are read once, and `registry`
+//! registration, as HashiCorp's agent and early versions of this one wrote them: they are read once, and `restore`
 //! moves their contents to the journal. Blocks on the disk.
 
 use std::fs;
@@ -18,13 +18,13 @@ use shared_files::Access;
 use super::check_report::CheckReport;
 use super::consul_files;
 use super::file_error::FileError;
-use super::record::StoredService;
+use super::record::{LINE_BYTES_MAX, StoredService};
 
 /// The format that this version writes, and the newest it reads.
 const FORMAT: u32 = 1;
 
-/// The size limit of a file. A definition comes from an HTTP request, whose size is limited too.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// The size limit of a file, in which `handover` may have to write any line of the journal.
+const FILE_BYTES_MAX: u64 = 2 * LINE_BYTES_MAX as u64;
 
 #[derive(Debug)]
 pub(super) struct Files {
@@ -47,20 +47,42 @@ struct Stored<T> {
 #[derive(Debug)]
 pub(super) struct Loaded<T> {
     pub(super) items: Vec<T>,
-    /// A warning for each file that could not be read. Such a file was renamed, so that the next start does not read it
-    /// again.
+    /// A warning for each file that could not be read.
     pub(super) warnings: Vec<String>,
-    /// The files of `items`, in the same order.
-    paths: Vec<PathBuf>,
+    pub(super) sources: Sources,
 }
 
-impl<T> Loaded<T> {
-    /// Removes the files, once their contents are stored elsewhere. Returns a warning for each that remains.
-    pub(super) fn remove_files(&self) -> Vec<String> {
-        let removed = self.paths.iter().map(|path| (path, fs::remove_file(path)));
-        let failed = removed.filter_map(|(path, outcome)| outcome.err().map(|problem| (path, problem)));
-        failed.map(|(path, problem)| format!("failed to remove {}: {problem}", path.display())).collect()
+/// The files that were found in a directory.
+#[derive(Debug, Default)]
+pub(super) struct Sources {
+    /// The files of the items, in their order.
+    read: Vec<PathBuf>,
+    pub(super) damaged: Vec<(PathBuf, FileError)>,
+}
+
+impl Sources {
+    pub(super) fn is_empty(&self) -> bool {
+        self.read.is_empty() && self.damaged.is_empty()
     }
+
+    /// Removes the files, once their contents are stored elsewhere, and keeps the damaged ones for the operator under
+    /// names that are not read. Tries all files, and returns the first error.
+    pub(super) fn retire(&self) -> io::Result<()> {
+        let named = |path: &Path, problem: io::Error| {
+            io::Error::new(problem.kind(), format!("failed to remove {}: {problem}", path.display()))
+        };
+        let removed = self.read.iter().map(|path| (path, fs::remove_file(path)));
+        let renamed = self.damaged.iter().map(|(path, _)| (path, fs::rename(path, damaged_path(path))));
+        let outcomes: Vec<_> = removed.chain(renamed).collect();
+        // A file that returned after a power failure would undo later changes.
+        outcomes.first().map_or(Ok(()), |(path, _)| atomic_file::sync_parent(path))?;
+        outcomes.into_iter().try_for_each(|(path, outcome)| outcome.map_err(|problem| named(path, problem)))
+    }
+}
+
+/// The name under which a damaged file is kept.
+pub(super) fn damaged_path(path: &Path) -> PathBuf {
+    path.with_extension("bad")
 }
 
 impl Files {
@@ -109,7 +131,10 @@ impl Files {
     /// later reports replace them.
     pub(super) fn reports(&self) -> Loaded<CheckReport> {
         let mut loaded = load(&self.reports, parse, consul_files::report);
-        for (report, path) in loaded.items.iter().zip(&loaded.paths).filter(|(_, path)| path.extension().is_none()) {
+        let damaged = Sources { read: Vec::new(), damaged: std::mem::take(&mut loaded.sources.damaged) };
+        loaded.warnings.extend(damaged.retire().err().map(|problem| problem.to_string()));
+        let with_paths = loaded.items.iter().zip(&loaded.sources.read);
+        for (report, path) in with_paths.filter(|(_, path)| path.extension().is_none()) {
             let remove = |()| if self.keeps_consul_files { Ok(()) } else { fs::remove_file(path) };
             let converted = self.save_report(|| Some(report.clone())).and_then(remove);
             if let Err(problem) = converted {
@@ -144,7 +169,7 @@ type Parse<T> = fn(&[u8]) -> Result<T, FileError>;
 /// Reads the files of a directory: ours end in `.json`, those of HashiCorp's agent have no extension and are parsed by
 /// `parse_consul`.
 fn load<T>(dir: &Path, parse: Parse<T>, parse_consul: Parse<T>) -> Loaded<T> {
-    let mut loaded = Loaded { items: Vec::new(), warnings: Vec::new(), paths: Vec::new() };
+    let mut loaded = Loaded { items: Vec::new(), warnings: Vec::new(), sources: Sources::default() };
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(problem) if problem.kind() == io::ErrorKind::NotFound => return loaded,
@@ -164,15 +189,23 @@ fn load<T>(dir: &Path, parse: Parse<T>, parse_consul: Parse<T>) -> Loaded<T> {
         match outcome {
             Ok(item) => {
                 loaded.items.push(item);
-                loaded.paths.push(path);
+                loaded.sources.read.push(path);
             }
-            Err(why) => loaded.warnings.push(rename_damaged(&path, &why)),
+            Err(why) => {
+                let bad = damaged_path(&path);
+                loaded.warnings.push(format!(
+                    "{} was not restored and is now {}: {why}",
+                    path.display(),
+                    bad.display()
+                ));
+                loaded.sources.damaged.push((path, why));
+            }
         }
     }
     loaded
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     let size = fs::metadata(path)?.len();
     if size > FILE_BYTES_MAX {
         return Err(FileError::TooLarge { size, limit: FILE_BYTES_MAX });
@@ -193,15 +226,6 @@ fn parse_service(text: &[u8]) -> Result<StoredService, FileError> {
     let mut service = parse(text)?;
     agent_legacy::journal::upgrade_service(&mut service)?;
     Ok(serde_json::from_value(service)?)
-}
-
-/// Keeps a damaged file for the operator, under a name that is not read. Returns the warning.
-fn rename_damaged(path: &Path, why: &FileError) -> String {
-    let bad = path.with_extension("bad");
-    match fs::rename(path, &bad) {
-        Ok(()) => format!("{} was not restored and is now {}: {why}", path.display(), bad.display()),
-        Err(problem) => format!("{} was not restored ({why}) and cannot be renamed: {problem}", path.display()),
-    }
 }
 
 #[cfg(test)]
@@ -236,9 +260,9 @@ mod tests {
         let loaded = files.services();
         assert_eq!((loaded.items.len(), loaded.warnings.len()), (3, 0));
         assert!(ids.iter().all(|id| loaded.items.contains(&service(id))));
-        assert_eq!(loaded.remove_files(), [""; 0]);
+        loaded.sources.retire().expect("removed");
         assert!(files.services().items.is_empty());
-        assert_eq!(loaded.remove_files().len(), 3, "a warning for each: they are gone already");
+        loaded.sources.retire().expect_err("they are gone already");
     }
 
     #[test]
@@ -261,12 +285,13 @@ mod tests {
     fn a_damaged_file_is_renamed_with_a_warning() {
         let dir = tempfile::tempdir().expect("a directory");
         let files = Files::new(dir.path());
-        write(&files.services, "a", &early("a")).expect("written");
         let check = |text: &str, why: &str| {
+            write(&files.services, "a", &early("a")).expect("written");
             fs::write(dir.path().join("services/x.json"), text).expect("written");
             let loaded = files.services();
             assert_eq!(loaded.items.len(), 1, "{text}");
             assert!(loaded.warnings[0].contains(why), "{:?}", loaded.warnings);
+            loaded.sources.retire().expect("renamed");
             assert!(dir.path().join("services/x.bad").exists());
             assert!(files.services().warnings.is_empty(), "read again");
         };

@@ -194,7 +194,6 @@ impl Registry {
                     for id in self.replaced_checks(&service) {
                         self.remove_check(&id, Some(&service.token));
                     }
-                    self.drop_suspended(|check| check.service_id == service.fields.id);
                 }
                 self.report_replacement(&service.fields);
                 self.put_service(*service, Source::Request);

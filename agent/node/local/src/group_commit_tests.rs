@@ -142,24 +142,6 @@ fn files_of_an_early_version_are_moved_to_the_journal() {
     assert_eq!(registered(&restarted(&dir)), moved);
 }
 
-#[test]
-fn script_checks_are_suspended_until_a_start_that_allows_them() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let start = |enable_script_checks: bool| {
-        let data_dir = Some(dir.path().to_path_buf());
-        let local = Local::new(Settings { data_dir, enable_script_checks, ..Settings::default() });
-        local.open(&[], &[]).expect("opened");
-        local
-    };
-    let script = Check { id: "c".to_owned(), args: vec!["true".to_owned()], ..Check::default() };
-    start(true).change_now(Change::RegisterCheck(Box::new(script))).expect("registered");
-    let local = start(false);
-    assert!(local.checks().is_empty());
-    local.registry().note_removal_persisted(&Err("have the journal rewritten"));
-    local.change_now(register("a", 1, 0)).expect("registered");
-    assert_eq!(start(true).checks().len(), 1);
-}
-
 /// Generates a random change. There are only a few IDs, so that changes collide.
 fn change() -> impl Strategy<Value = (u8, usize, u16, usize)> {
     (0..7_u8, 0..3_usize, 0..4_u16, 0..3_usize)

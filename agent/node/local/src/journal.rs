@@ -12,6 +12,7 @@ use agent_runtime::atomic_file::{self, ReplaceError, replace_with};
 use shared_files::Access;
 
 use super::record::{self, LINE_BYTES_MAX, Registrations};
+use super::salvage;
 
 pub(super) const NAME: &str = "registrations";
 
@@ -98,6 +99,11 @@ impl Journal {
                         // so try the text after the last zero.
                         let after_zeros = line.rsplit(|byte| *byte == 0).next().unwrap_or_default();
                         let _ = registrations.apply_line(after_zeros);
+                        // A torn line was never acknowledged, unlike a whole one that was damaged later.
+                        let is_whole = line.ends_with(b"\n") && after_zeros.len() == line.len();
+                        if is_whole {
+                            add_placeholders(&line, registrations);
+                        }
                     }
                 }
             }
@@ -193,6 +199,14 @@ impl Journal {
                 Err(source)
             }
         }
+    }
+}
+
+/// Gives each unknown check of a damaged line a placeholder.
+fn add_placeholders(line: &[u8], registrations: &mut Registrations) {
+    for mut check in salvage::from_line(line) {
+        check.notes = format!("{NAME}.bad in the data directory: its line is damaged");
+        registrations.checks.entry(check.id.clone()).or_insert(check);
     }
 }
 

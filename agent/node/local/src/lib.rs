@@ -20,11 +20,17 @@ mod group_commit;
 #[cfg(test)]
 mod group_commit_tests;
 pub mod handover;
+#[cfg(test)]
+mod handover_tests;
+mod import;
 mod journal;
 mod new_servers;
 mod record;
 mod registry;
 mod restore;
+#[cfg(test)]
+mod restore_tests;
+mod salvage;
 mod shared_state;
 pub mod state;
 mod sync;

@@ -23,11 +23,12 @@ use shared_time::Moment;
 use tracing::{debug, error, info, warn};
 
 use super::events::check_info;
+use super::files::Sources;
 use super::group_commit::Change;
 use super::journal::Journal;
 use super::record::{self, RecordRef, Registrations};
 use super::shared_state::SharedState;
-use super::state::{EntryId, Source};
+use super::state::{CheckInfo, EntryId, Source};
 
 /// How long the agent's conditions report that a service instance was removed or replaced.
 const REMOVAL_SHOWN: Duration = Duration::from_secs(15 * 60);
@@ -72,11 +73,10 @@ pub(super) struct Registry {
     services: BTreeMap<String, Registered<ServiceDefinition>>,
     /// The registered checks, by ID.
     checks: BTreeMap<String, Registered<Check>>,
-    /// Script checks of requests, restored while `enable_script_checks` is off. They stay in the journal and do not
-    /// run.
-    suspended: Vec<Check>,
     /// The journal of the registrations made by requests; `None` if nothing is kept on disk.
     journal: Option<Journal>,
+    /// The files of single registrations that the journal does not replace yet.
+    imported: Vec<Sources>,
 }
 
 #[derive(Debug)]
@@ -86,19 +86,21 @@ struct Registered<T> {
 }
 
 /// The status of a check until its first result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum InitialStatus {
     /// The status of the check that the new check replaces, or else the initial status in the new check's definition.
     Inherited,
     /// Critical whatever the definition says: nothing has checked the service while the agent was down.
     Critical,
+    /// Critical with this output until the check is replaced or removed, because it cannot run.
+    Unrestored(String),
 }
 
 impl Registry {
     /// Creates an empty registry. `restore` fills it from the disk.
     pub(super) fn new(shared: Arc<SharedState>) -> Self {
         let journal = shared.settings.data_dir.as_deref().map(Journal::new);
-        Self { shared, services: BTreeMap::new(), checks: BTreeMap::new(), suspended: Vec::new(), journal }
+        Self { shared, services: BTreeMap::new(), checks: BTreeMap::new(), journal, imported: Vec::new() }
     }
 
     pub(super) fn is_persistent(&self) -> bool {
@@ -143,20 +145,13 @@ impl Registry {
         self.checks.contains_key(id)
     }
 
-    /// The IDs of a service's checks, suspended ones included.
     pub(super) fn check_ids_of(&self, service_id: &str) -> Vec<String> {
         let checks = self.checks.values().map(|check| &check.definition);
-        let of_service = checks.chain(&self.suspended).filter(|check| check.service_id == service_id);
-        of_service.map(|check| check.id.clone()).collect()
+        checks.filter(|check| check.service_id == service_id).map(|check| check.id.clone()).collect()
     }
 
-    pub(super) fn suspend_check(&mut self, check: Check) {
-        self.suspended.push(check);
-    }
-
-    /// Drops the matching suspended checks.
-    pub(super) fn drop_suspended(&mut self, is_dropped: impl Fn(&Check) -> bool) {
-        self.suspended.retain(|check| !is_dropped(check));
+    pub(super) fn token_of_service(&self, id: &str) -> Secret {
+        self.services.get(id).map(|service| service.definition.token.clone()).unwrap_or_default()
     }
 
     /// Refuses script checks of requests unless they are enabled.
@@ -167,17 +162,31 @@ impl Registry {
 
     /// Writes lines to the journal and syncs them; an error leaves none of them.
     pub(super) fn persist(&mut self, lines: &[u8]) -> io::Result<()> {
-        let Self { services, checks, suspended, journal, .. } = self;
-        match journal {
-            Some(journal) if !lines.is_empty() => journal.append(lines, || journal_lines(services, checks, suspended)),
-            _ => Ok(()),
-        }
+        let Self { services, checks, journal, .. } = self;
+        let Some(journal) = journal.as_mut().filter(|_| !lines.is_empty()) else { return Ok(()) };
+        journal.append(lines, || journal_lines(services, checks))?;
+        self.retire_imported();
+        Ok(())
     }
 
-    /// Replaces the contents of the journal by what is registered now.
+    /// Replaces the contents of the journal by what is registered now. After an error, the next change tries again.
     pub(super) fn rewrite_journal(&mut self) -> io::Result<()> {
-        let Self { services, checks, suspended, journal, .. } = self;
-        journal.as_mut().map_or(Ok(()), |journal| journal.rewrite(&journal_lines(services, checks, suspended)))
+        let Some(journal) = &mut self.journal else { return Ok(()) };
+        journal.mark_stale();
+        journal.rewrite(&journal_lines(&self.services, &self.checks))?;
+        self.retire_imported();
+        Ok(())
+    }
+
+    /// Takes the files whose contents are registered now. The caller rewrites the journal next.
+    pub(super) fn retire_after_next_write(&mut self, imported: Vec<Sources>) {
+        self.imported = imported;
+    }
+
+    fn retire_imported(&mut self) {
+        for problem in self.imported.drain(..).filter_map(|sources| sources.retire().err()) {
+            error!(target: "agent", "{problem}");
+        }
     }
 
     fn persist_removal(&mut self, record: &RecordRef<'_>) {
@@ -258,7 +267,10 @@ impl Registry {
     /// Returns whether there were any.
     pub(super) fn remove_critical_services(&mut self, now: Moment) -> bool {
         let is_overdue = |check: &Check, limit: Duration| {
-            self.shared.lock().critical_since(&check.id).is_some_and(|since| now.since(since) > limit)
+            let state = self.shared.lock();
+            // A check that cannot run says nothing about its service.
+            !state.is_unrestored(&check.id)
+                && state.critical_since(&check.id).is_some_and(|since| now.since(since) > limit)
         };
         let checks = self.checks.values().map(|check| &check.definition).filter(|check| !check.service_id.is_empty());
         let overdue = checks.filter(|check| check.deregister_after().is_some_and(|limit| is_overdue(check, limit)));
@@ -324,8 +336,13 @@ impl Registry {
         }
         warn_of_durations(&check);
         let mut fields = check.fields();
+        let is_unrestored = matches!(initial, InitialStatus::Unrestored(_));
         let is_held = {
             let mut state = self.shared.lock();
+            // The new check inherits neither the reason nor the time for which the old one was critical.
+            if state.is_unrestored(&id) {
+                state.remove_check(&id);
+            }
             match (initial, state.checks().get(&id)) {
                 (InitialStatus::Inherited, Some(old)) => {
                     fields.status = old.status;
@@ -333,16 +350,20 @@ impl Registry {
                     fields.output.clone_from(&old.output);
                 }
                 (InitialStatus::Critical, _) => fields.status = CheckStatus::Critical,
+                (InitialStatus::Unrestored(reason), _) => {
+                    fields.status = CheckStatus::Critical;
+                    fields.output = reason;
+                }
                 (InitialStatus::Inherited, None) => {}
             }
-            state.put_check(fields, check_info(&check, source), clock::now());
+            state.put_check(fields, CheckInfo { is_unrestored, ..check_info(&check, source) }, clock::now());
             state.set_token(EntryId::Check(id.clone()), &check.token, source);
-            state.hold_at_start(&id, !matches!(check.probe(), Probe::Ttl { .. } | Probe::Fixed))
+            let is_probed = !is_unrestored && !matches!(check.probe(), Probe::Ttl { .. } | Probe::Fixed);
+            state.hold_at_start(&id, is_probed)
         };
-        if let Some(runner) = self.shared.check_runner.get() {
+        if let Some(runner) = self.shared.check_runner.get().filter(|_| !is_unrestored) {
             runner.start(&check, is_held);
         }
-        self.drop_suspended(|suspended| suspended.id == id);
         self.checks.insert(id.clone(), Registered { source, definition: check });
         if !is_same {
             self.shared.send_check_event(&id, CheckEvent::Registered);
@@ -355,7 +376,6 @@ impl Registry {
         if !self.has_service(id) {
             return false;
         }
-        self.drop_suspended(|check| check.service_id == id);
         for check in self.check_ids_of(id) {
             self.remove_check(&check, requester);
         }
@@ -391,13 +411,12 @@ impl Registry {
 fn journal_lines(
     services: &BTreeMap<String, Registered<ServiceDefinition>>,
     checks: &BTreeMap<String, Registered<Check>>,
-    suspended: &[Check],
 ) -> Vec<u8> {
     let mut lines = Vec::new();
     // Write the checks before the services. If the end of the file is lost, the next start then drops the checks that
     // lack their service. In the other order it would take a service that lacks its checks for healthy.
     let requested = checks.values().filter(|check| check.source == Source::Request).map(|check| &check.definition);
-    for check in requested.chain(suspended) {
+    for check in requested {
         record::append_line(&RecordRef { checks: vec![check], ..RecordRef::default() }, &mut lines);
     }
     for service in services.values().filter(|service| service.source == Source::Request) {

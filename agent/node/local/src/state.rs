@@ -73,6 +73,8 @@ pub struct CheckInfo {
     pub timeout: Option<Duration>,
     pub ttl: Option<Duration>,
     pub target: Option<String>,
+    /// The check was stored in an earlier run, and cannot run in this one.
+    pub is_unrestored: bool,
 }
 
 /// The result of one run of a check, or a TTL report.
@@ -275,6 +277,10 @@ impl LocalState {
 
     pub fn check_info(&self, check_id: &str) -> Option<&CheckInfo> {
         self.check_info.get(check_id)
+    }
+
+    pub fn is_unrestored(&self, check_id: &str) -> bool {
+        self.check_info(check_id).is_some_and(|info| info.is_unrestored)
     }
 
     /// Returns the entries that are out of sync, in the order in which they must be written.
