@@ -12,12 +12,12 @@ use crate::support::{Agent, Lan, eventually, scratch, simulate};
 
 impl Secured {
     #[track_caller]
-    fn run(&self, token: &str, line: &str) -> String {
+    pub(crate) fn run(&self, token: &str, line: &str) -> String {
         command(&self.client.http(), token, line).expect(line)
     }
 
     #[track_caller]
-    fn refuses(&self, token: &str, line: &str, expected: &str) {
+    pub(crate) fn refuses(&self, token: &str, line: &str, expected: &str) {
         let error = command(&self.client.http(), token, line).expect_err(line);
         assert!(error.contains(expected), "{line}: {error}");
     }
@@ -109,6 +109,7 @@ fn permissions_flags_and_limits_are_obeyed() {
         (ROOT, "kv history -enable -max-versions 0 app/", "invalid max-versions"),
         (ROOT, "kv history -disable app/", "not enabled"),
         (ROOT, "kv restore app/x", "either -index or -at"),
+        (ROOT, "kv restore -index 1 -at 1h app/x", "either -index or -at"),
         (ROOT, "kv restore -recurse -index 1", "Missing KEY"),
         (ROOT, "kv restore -at 2999-01-01T00:00:00Z app/x", "a past time"),
         (ROOT, "kv restore -at 1h app/x", "reaches back only"),

@@ -43,6 +43,7 @@ mod identity;
 mod keyring;
 mod kill;
 mod kv_history;
+mod kv_trash;
 mod lab;
 mod later_commands;
 mod listeners;

@@ -46,6 +46,25 @@ fn deleted_folder_is_put_back_without_undoing_its_neighbours() {
 }
 
 #[test]
+fn recursive_delete_is_undone_without_a_history() {
+    let agent = DevAgent::start("");
+    for key in ["app/a", "app/b", "other"] {
+        agent.put(&format!("kv/{key}"), "old");
+    }
+    agent.put("txn", r#"[{"KV": {"Verb": "delete-tree", "Key": ""}}]"#);
+    agent.put("kv/app/b", "new");
+    let console = agent.console();
+    console.press("8H");
+    console.wait_for_text("delete-tree");
+    console.press("U");
+    console.wait_for_text("From the trash");
+    console.wait_for_text("stay as they are: 1");
+    confirm(&console, "Restore  y", "y");
+    close_after(&console, "keys created: 2");
+    assert_eq!(["app/a", "app/b", "other"].map(|key| agent.value(key).expect("a value")), ["old", "new", "old"]);
+}
+
+#[test]
 fn restore_from_the_history_is_one_write_and_is_undone_like_any_plan() {
     let agent = DevAgent::start("");
     agent.put("kv/app/changed", "old");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
-use crate::encoding::{binary, nanoseconds};
+use crate::encoding::{binary, is_default, nanoseconds};
 
 /// The paths of the history endpoints. A key or a prefix is appended to each.
 pub const HISTORY_PATH: &str = "/v1/kv-history/";
@@ -19,19 +19,40 @@ pub const RESTORE_PATH: &str = "/v1/kv-restore/";
 pub struct History {
     /// The prefixes that record any of the selected keys. Empty: the history is off for them.
     pub prefixes: Vec<Prefix>,
+    /// `None` if the servers keep no recursive deletes.
+    pub trash: Option<TrashStatus>,
     pub versions: Vec<Version>,
     /// The number of rows on all pages together.
     pub total: usize,
 }
 
 impl History {
-    /// The largest part of `folder` that contains `key` and lies within one prefix with a history. A restore cannot
-    /// span the histories of several prefixes.
-    pub fn recorded_part<'a>(&'a self, folder: &'a str, key: &str) -> &'a str {
+    /// The largest part of `folder` that can be restored to the moment before `version`. A restore cannot span the
+    /// histories of several prefixes, but the trash has all keys.
+    pub fn recorded_part<'a>(&'a self, folder: &'a str, version: &Version) -> &'a str {
+        if version.in_trash {
+            return folder;
+        }
         let prefixes = self.prefixes.iter().map(|it| it.prefix.as_str());
-        let widest = prefixes.filter(|prefix| key.starts_with(prefix)).min();
+        let widest = prefixes.filter(|prefix| version.key.starts_with(prefix)).min();
         widest.filter(|prefix| prefix.len() > folder.len()).unwrap_or(folder)
     }
+}
+
+/// The trash, in which the servers keep the keys of recursive deletes for a day.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TrashStatus {
+    pub max_bytes: u64,
+    /// `None` if the token may not read the trash.
+    pub contents: Option<TrashContents>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TrashContents {
+    pub deletions: u64,
+    pub bytes: u64,
 }
 
 /// A prefix whose history is on.
@@ -85,6 +106,9 @@ pub struct Version {
     pub author: Option<Author>,
     /// The number of keys that the row stands for. It is above 1 only in [`View::Writes`].
     pub keys: usize,
+    /// The trash has the keys that this write has deleted recursively.
+    #[serde(skip_serializing_if = "is_default")]
+    pub in_trash: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +122,7 @@ pub struct Author {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Operation {
-    /// The write is older than the history, which knows only its result.
+    /// The write was not recorded; the history or the trash knows only its result.
     #[default]
     Earlier,
     Set,
@@ -134,6 +158,12 @@ pub struct RestorePlan {
     pub deleted: usize,
     /// The changes, ordered by key. A very long list is truncated, but the counts cover all changes.
     pub changes: Vec<PlannedChange>,
+    /// No history knows the moment, so the restore only creates the keys that recursive deletes have removed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub from_trash: bool,
+    /// The keys of the trash that exist again, and stay as they are.
+    #[serde(skip_serializing_if = "is_default")]
+    pub existing: usize,
 }
 
 impl RestorePlan {

@@ -76,6 +76,14 @@ impl KeyTree {
         leaves.flatten()
     }
 
+    /// A tree with only these entries, which shares its inner nodes with this one.
+    pub(super) fn slice(&self, positions: Range<usize>) -> Self {
+        let mut slice = self.clone();
+        slice.remove_range(positions.end..self.total().count);
+        slice.remove_range(0..positions.start);
+        slice
+    }
+
     /// The last entry whose key is not greater than `key`.
     pub(super) fn last_up_to(&self, key: &str) -> Option<&Arc<KvEntry>> {
         let position = self.count_while(&|other| other <= key).checked_sub(1)?;
@@ -322,6 +330,9 @@ mod tests {
         assert_eq!(tree.entries(tree.positions(prefix)).collect::<Vec<_>>(), expected, "{prefix:?}");
         assert_eq!(tree.summary(tree.positions(prefix)), summary, "{prefix:?}");
         assert_eq!(tree.get(prefix), model.get(prefix));
+        let slice = tree.slice(tree.positions(prefix));
+        assert_eq!(slice.entries(slice.positions(prefix)).collect::<Vec<_>>(), expected, "{prefix:?}");
+        assert_eq!(slice.total(), summary, "{prefix:?}");
     }
 
     proptest! {

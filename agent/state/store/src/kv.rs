@@ -125,6 +125,7 @@ impl Kv {
                 Outcome::Cas(is_met)
             }
             KvCommand::DeleteTree { prefix } => {
+                self.history.keep_in_trash(at, &prefix, &self.entries, changes);
                 if format >= RANGE_DELETION_FORMAT && self.entries.positions(&prefix).len() > TREE_TOMBSTONES_MAX {
                     self.delete_range(at, &prefix, sessions, changes);
                 } else {
@@ -149,6 +150,11 @@ impl Kv {
     /// The modify index of a key, or 0 if it does not exist. No write has index 0.
     fn modify_index(&self, key: &str) -> u64 {
         self.entry(key).map_or(0, |entry| entry.modify_index)
+    }
+
+    /// The index at which the key was created or, if it does not exist, deleted. 0 once its tombstone is dropped.
+    pub(super) fn existence_index(&self, key: &str) -> u64 {
+        self.entry(key).map_or_else(|| self.deleted.get(key).copied().unwrap_or(0), |entry| entry.create_index)
     }
 
     /// Consul: a plain write leaves the lock with its session, and resets the lock index.

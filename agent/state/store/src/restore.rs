@@ -155,6 +155,7 @@ impl Store {
         // An archive without an autopilot configuration keeps the current one. The cluster would otherwise run without
         // one until the next election.
         let autopilot = if store.autopilot.entry().is_some() { store.autopilot } else { self.autopilot.clone() };
+        store.kv.history.trash = self.kv.history.trash.clone();
         *self = Self {
             time: self.time,
             format: self.format,

@@ -16,7 +16,7 @@ use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
 use super::catalog::{Catalog, NodeRow, ServiceRow};
-use super::history::HistoryRecord;
+use super::history::{HistoryRecord, TrashRecord};
 use super::kv::{Kv, Tombstone};
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold};
@@ -143,6 +143,8 @@ pub(super) enum Record<'a> {
     /// The index of the table of coordinates.
     CoordinateIndex(u64),
     Coordinate(Cow<'a, CoordinateEntry>),
+    // The following records were added in format 8.
+    Trash(TrashRecord),
 }
 
 #[derive(Default)]
@@ -258,6 +260,7 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     if *format >= Format(3) {
         acl.records().try_for_each(|record| write(&record))?;
     }
+    kv.history.trash.records().try_for_each(|record| write(&Record::Trash(record)))?;
     if let Some((index, authority)) = ca {
         write(&Record::Ca(*index, Borrowed(authority)))?;
     }
@@ -403,6 +406,7 @@ impl Store {
             Record::BindingRule(rule) => self.acl.insert_rule(Arc::new(rule.into_owned())),
             Record::Ca(index, authority) => self.ca = Some((index, Arc::new(authority.into_owned()))),
             Record::History(record) => self.kv.history.load(record)?,
+            Record::Trash(record) => self.kv.history.trash.load(record)?,
             Record::ClusterId(id) => self.cluster_id = Some(id),
             Record::Writer(writer, last) => self.write_results.insert_writer(writer, last),
             Record::WriteOutcome(detail) => self.write_results.insert_detail(detail.into_owned()),

@@ -123,6 +123,39 @@ fn a_client_shows_and_restores_only_the_keys_of_the_token() {
 }
 
 #[test]
+fn a_deleted_folder_without_a_history_comes_back_from_the_trash() {
+    simulate!();
+    let dir = scratch();
+    let cluster = Secured::start(dir.path(), |_| "ui = true".to_owned());
+    let root = |line: &str, body: &str| send(&cluster.client, ROOT, line, body);
+    root("PUT /v1/kv/app/db/url", "hush");
+    root("PUT /v1/kv/app/db/user", "old");
+    check(&root("GET /ui/fra/kv/app/db/delete-folder", ""), 200, "The trash keeps a deleted folder");
+    check(&root("GET /ui/fra/kv/app/db/url/delete", ""), 200, "gone for good");
+    send(&cluster.client, DEPLOYER, "DELETE /v1/kv/app/db/?recurse", "");
+    root("PUT /v1/kv/app/db/user", "new");
+    let hidden = send(&cluster.client, DEPLOYER, "GET /ui/fra/history?prefix=app/db/", "");
+    check(&hidden, 200, "A token with acl:write");
+    assert!(!hidden.body.contains("/ui/fra/restore"), "{hidden:?}");
+    check(&root("GET /ui/fra/kv/app/db/url/edit", ""), 404, "history?key=app%2Fdb%2Furl");
+
+    let link =
+        |list: &str| format!("/ui/fra/restore{}", attribute(&root(&format!("GET {list}"), ""), "/ui/fra/restore"));
+    check(&root(&format!("GET {}", link("/ui/fra/history?view=deleted")), ""), 200, "+ hush");
+    let address = link("/ui/fra/history");
+    let dialog = root(&format!("GET {address}"), "");
+    for text in ["From the trash", "keys to create: 1", "stay as they are: 1"] {
+        check(&dialog, 200, text);
+    }
+    assert_eq!(root(&format!("POST {address}"), &(fields(&dialog, &["token", "cas"]) + "confirm=yes")).status, 303);
+    check(&root("GET /v1/kv/app/db/url?raw", ""), 200, "hush");
+    check(&root("GET /v1/kv/app/db/user?raw", ""), 200, "new");
+
+    root("DELETE /v1/kv-history/?trash", "");
+    check(&root("GET /ui/fra/kv/app/db/delete-folder", ""), 200, "gone for good");
+}
+
+#[test]
 fn the_restore_of_a_key_that_no_path_can_name_points_to_its_folder() {
     simulate!();
     let dir = scratch();

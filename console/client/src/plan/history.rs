@@ -65,15 +65,30 @@ pub(super) async fn propose(client: &Client, keys: Selection, to_index: u64) -> 
     }
     let existing = preview.changes.iter().filter(|it| it.action != Action::Create);
     let current = keys::named(client, &existing.map(|it| it.key.as_str()).collect::<Vec<_>>()).await?;
-    let text = t!(
-        "Undoes all changes here after index {to_index} in one write, unless a key changes before you confirm.",
-        to_index
-    );
     let journal = Journal::new(Arc::new(Plan::between(&current, wanted)));
-    let mut proposal = Proposal::new(journal, vec![(Mark::Good, text)]);
+    let mut proposal = Proposal::new(journal, notes(&preview, to_index));
     proposal.counts = Counts { created: preview.created, changed: preview.updated, deleted: preview.deleted };
     proposal.restore = Some(HistoryRestore { keys, to_index, preview_index: preview.preview_index });
     Ok(proposal)
+}
+
+fn notes(preview: &RestorePlan, to_index: u64) -> Vec<(Mark, String)> {
+    let text = if preview.from_trash {
+        t!("From the trash: only keys that recursive deletes have removed come back.").to_owned()
+    } else {
+        t!(
+            "Undoes all changes here after index {to_index} in one write, unless a key changes before you confirm.",
+            to_index
+        )
+    };
+    let mut notes = vec![(Mark::Good, text)];
+    if preview.existing > 0 {
+        notes.push((
+            Mark::Warning,
+            t!("Keys that exist again, and stay as they are: {count}.", count = preview.existing),
+        ));
+    }
+    notes
 }
 
 /// The value that a key had at an index. It is used only for the diff; the restore does not depend on it.

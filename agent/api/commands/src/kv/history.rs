@@ -1,7 +1,7 @@
 //! The command `kv history`.
 
 use serde::de::DeserializeOwned;
-use shared_api::kv_history::{HISTORY_PATH, History, PURGE_PATH, Prefix, Version, View};
+use shared_api::kv_history::{HISTORY_PATH, History, PURGE_PATH, Prefix, TrashStatus, Version, View};
 use shared_client::{Client, Request};
 use shared_go::flags::{Flag, Kind};
 use shared_text::format::clean;
@@ -13,8 +13,14 @@ const VALUE_CHARS_SHOWN: usize = 40;
 const LIMITS: [&str; 3] = ["max-age", "max-bytes", "max-versions"];
 
 /// The flags that select a mode of `kv history`, each with the other flags that are allowed in that mode.
-const MODES: [(&str, &[&str]); 4] =
-    [("disable", &[]), ("enable", &LIMITS), ("purge", &["recurse"]), ("status", &["format"])];
+const MODES: [(&str, &[&str]); 6] = [
+    ("disable", &[]),
+    ("disable-trash", &[]),
+    ("enable", &LIMITS),
+    ("enable-trash", &[]),
+    ("purge", &["recurse"]),
+    ("status", &["format"]),
+];
 const LIST_FLAGS: &[&str] = &["deleted", "format", "limit", "offset", "recurse"];
 
 pub(super) const HISTORY: Command = Command {
@@ -24,11 +30,15 @@ pub(super) const HISTORY: Command = Command {
     description: "  Lists the versions of a key, the newest first. First turn the history on\n  \
             for a prefix; \"/\" stands for all keys:\n\n      $ {program} kv history -enable app/\n\n      \
             $ {program} kv history app/db/url\n\n  \
-            List the latest writes below a prefix:\n\n      $ {program} kv history -recurse app/",
+            List the latest writes below a prefix:\n\n      $ {program} kv history -recurse app/\n\n  \
+            Recursive deletes need no history: the trash keeps their keys for a day,\n  \
+            and a token with acl:write finds them in the same lists.",
     flags: &[
         Flag::new("deleted", Kind::Bool, "List the keys with the prefix that were deleted."),
         Flag::new("disable", Kind::Bool, "Turn the history of the prefix off, and drop it."),
+        Flag::new("disable-trash", Kind::Bool, "Stop keeping the keys of recursive deletes, and drop them."),
         Flag::new("enable", Kind::Bool, "Turn the history of the prefix on, or change its limits."),
+        Flag::new("enable-trash", Kind::Bool, "Keep the keys of recursive deletes again, which is the default."),
         format::FLAG,
         Flag::new("limit", Kind::Uint, "Number of rows to list, instead of 100."),
         Flag::new("max-age", Kind::String, "With -enable: how long versions are kept, such as 720h.").value("duration"),
@@ -37,7 +47,7 @@ pub(super) const HISTORY: Command = Command {
         Flag::new("offset", Kind::Uint, "Number of rows to skip."),
         Flag::new("purge", Kind::Bool, "Erase the former values of the key. Overwrite or delete it first."),
         Flag::new("recurse", Kind::Bool, "Take the argument as a prefix."),
-        Flag::new("status", Kind::Bool, "List the prefixes that have a history, with limits and reach."),
+        Flag::new("status", Kind::Bool, "List the prefixes that have a history, and the size of the trash."),
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(history(call).await) }),
@@ -45,6 +55,9 @@ pub(super) const HISTORY: Command = Command {
 
 async fn history(call: &Call) -> Result<Output, Output> {
     let mode = mode(call)?;
+    if let Some(flag @ ("disable-trash" | "enable-trash")) = mode {
+        return switch_trash(call, flag == "enable-trash").await;
+    }
     let is_json = format::is_json(call)?;
     let name = if mode == Some("status") && call.flags.rest().is_empty() { "" } else { key_argument(call)? };
     let client = call.client()?;
@@ -53,8 +66,8 @@ async fn history(call: &Call) -> Result<Output, Output> {
         None => return list(call, &client, name, is_json).await,
         Some("status") => {
             let request = call.scoped(client.get(&path)).query("recurse", "").query("limit", 0);
-            let prefixes = answer::<History>(request).await?.prefixes;
-            return if is_json { format::json(&prefixes) } else { Ok(status(&prefixes)) };
+            let History { prefixes, trash, .. } = answer(request).await?;
+            return if is_json { format::json(&prefixes) } else { Ok(status(&prefixes, trash)) };
         }
         Some("enable") => {
             let request = client.put(&path).query_some("max-age", call.flags.given_text("max-age"));
@@ -67,19 +80,34 @@ async fn history(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(format!("Success! {done}: {}\n", shown_prefix(name))))
 }
 
+async fn switch_trash(call: &Call, is_on: bool) -> Result<Output, Output> {
+    if !call.flags.rest().is_empty() {
+        return Err(Output::failure("Error! There is one trash for all keys: give no prefix"));
+    }
+    let client = call.client()?;
+    let (request, done) = if is_on {
+        (client.put(HISTORY_PATH), "Enabled")
+    } else {
+        (client.delete(HISTORY_PATH), "Disabled and emptied")
+    };
+    answer::<bool>(call.scoped_to_datacenter(request.query("trash", ""))).await?;
+    Ok(Output::success(format!("Success! {done} the trash\n")))
+}
+
 /// Purges the history of a key or prefix. Fails if the name selects no version, so that a user who mistypes the name
 /// does not believe that a secret is gone.
 async fn purge(call: &Call, client: &Client, name: &str) -> Result<Output, Output> {
     let is_prefix = call.flags.is_on("recurse");
-    let request = client.put(&format!("{PURGE_PATH}{name}")).query("recurse", is_prefix);
-    answer::<bool>(call.scoped_to_datacenter(request)).await?;
-    // Purged versions are still listed, so an empty history means that the name matched nothing.
+    // List first, since a purge leaves no trace in the trash.
     let request = client.get(&format!("{HISTORY_PATH}{name}")).query("recurse", is_prefix).query("limit", 0);
     let history: History = answer(call.scoped(request)).await?;
+    let request = client.put(&format!("{PURGE_PATH}{name}")).query("recurse", is_prefix);
+    answer::<bool>(call.scoped_to_datacenter(request)).await?;
     let (subject, advice) =
         if is_prefix { ("keys with the prefix", "") } else { ("key", "; for a folder, add -recurse") };
     let name = shown_prefix(name);
-    if history.total == 0 {
+    // Without a history, the servers accept a purge only if the trash has the keys, which the token may not see.
+    if history.total == 0 && !history.prefixes.is_empty() {
         return Err(Output::failure(format!("Error! Nothing was purged: the history has no {subject} {name}{advice}")));
     }
     let text = format!("Success! Purged the former values, but not the current ones, of the {subject}: {name}\n");
@@ -115,7 +143,16 @@ async fn list(call: &Call, client: &Client, name: &str, is_json: bool) -> Result
     let history: History = answer(with_numbers(call, request.query("view", view), &["limit", "offset"])).await?;
     if history.prefixes.is_empty() && history.total == 0 {
         let advice = format!("turn it on with `{} kv history -enable PREFIX`", call.program);
-        return Err(Output::failure(format!("Error! The history is off for {}: {advice}", shown_prefix(name))));
+        let trash = match history.trash.map(|trash| trash.contents) {
+            None => "The trash is off too",
+            Some(None) => "Recursive deletes are in the trash for a day, which only a token with acl:write may read",
+            Some(Some(_)) if is_prefix => "The trash has no recursive delete of these keys",
+            Some(Some(_)) => "The trash has no such key; for a folder, add -recurse",
+        };
+        return Err(Output::failure(format!(
+            "Error! The history is off for {}: {advice}\n{trash}",
+            shown_prefix(name)
+        )));
     }
     let output = if is_json { format::json(&history.versions)? } else { table(&history.versions) };
     let listed = call.flags.uint("offset") + history.versions.len() as u64;
@@ -157,7 +194,7 @@ fn shown_value(version: &Version) -> String {
     }
 }
 
-fn status(prefixes: &[Prefix]) -> Output {
+fn status(prefixes: &[Prefix], trash: Option<TrashStatus>) -> Output {
     let mut rows = vec![row(["Prefix", "Versions", "Bytes", "MaxAge", "SinceIndex", "SinceTime"])];
     for prefix in prefixes {
         rows.push([
@@ -169,7 +206,15 @@ fn status(prefixes: &[Prefix]) -> Output {
             prefix.since_time.to_string(),
         ]);
     }
-    Output::success(columns(&rows))
+    let trash = match trash {
+        None => "The trash is off, or waits until all servers are upgraded".to_owned(),
+        Some(TrashStatus { max_bytes, contents: None }) => format!("The trash is on, with up to {max_bytes} bytes"),
+        Some(TrashStatus { max_bytes, contents: Some(it) }) => {
+            format!("The trash is on, with {}/{max_bytes} bytes; recursive deletes in it: {}", it.bytes, it.deletions)
+        }
+    };
+    // Standard output has only the table, for scripts.
+    Output { stderr: trash, ..Output::success(columns(&rows)) }
 }
 
 fn shown_prefix(prefix: &str) -> String {

@@ -11,11 +11,14 @@ use crate::{Call, Command, Output, Target, format};
 
 pub(super) const RESTORE: Command = Command {
     path: "kv restore",
-    synopsis: "Puts keys back from their history",
+    synopsis: "Puts keys back from the trash or their history",
     arguments: "[options] KEY_OR_PREFIX",
-    description: "  Puts a key back as it was just after a write that \"kv history\" lists, or at\n  \
-            a time. With -recurse it also deletes the keys that did not exist then.\n  \
-            All changes are one new write.\n\n      $ {program} kv restore -index 41 app/db/url\n\n      \
+    description: "  Undoes the last recursive delete of the keys, which the trash keeps for a\n  \
+            day. Keys that exist again stay as they are.\n\n      $ {program} kv restore -recurse app/\n\n  \
+            With -index or -at, puts a key back as it was just after a write that\n  \
+            \"kv history\" lists, or at a time. With -recurse it also deletes the keys\n  \
+            that did not exist then. If no history knows that moment, it undoes only\n  \
+            the later recursive deletes. All changes are one new write.\n\n      $ {program} kv restore -index 41 app/db/url\n\n      \
             $ {program} kv restore -recurse -at 10m -dry-run app/",
     flags: &[
         Flag::new("at", Kind::String, "A time such as 2026-01-31T14:00:00Z, or an age such as 10m.").value("time"),
@@ -34,9 +37,12 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     let is_json = format::is_json(call)?;
     let is_dry_run = call.flags.is_on("dry-run");
     let preview_index = number(call, "preview-index");
-    let (flag, parameter, point) = match (number(call, "index"), call.flags.given_text("at")) {
-        (Some(index), None) => ("index", "to-index", index.to_string()),
-        (None, Some(time)) => ("at", "at", absolute(time)),
+    let index = number(call, "index");
+    let time = call.flags.given_text("at").map(absolute);
+    let point = match (index, &time) {
+        (None, None) => String::new(),
+        (Some(index), None) => format!("-index={index} "),
+        (None, Some(time)) => format!("-at={time} "),
         _ => return Err(Output::failure("Error! Give either -index or -at")),
     };
     if is_dry_run && preview_index.is_some() {
@@ -50,24 +56,32 @@ async fn restore(call: &Call) -> Result<Output, Output> {
         call.scoped_to_datacenter(client.put(&path)).query_some("cas", preview_index)
     };
     let is_prefix = call.flags.is_on("recurse");
-    let plan: RestorePlan = answer(request.query(parameter, &point).query("recurse", is_prefix)).await?;
+    let request = request.query_some("to-index", index).query_some("at", time).query("recurse", is_prefix);
+    let plan: RestorePlan = answer(request).await?;
     if is_json {
         return format::json(&plan);
     }
-    let RestorePlan { created, updated, deleted, preview_index, changes } = &plan;
+    let RestorePlan { created, updated, deleted, preview_index, changes, from_trash, existing } = &plan;
     let summary = format!("{}: {created} created, {updated} updated, {deleted} deleted", counted(plan.total(), "key"));
     let text = match plan.total() {
+        0 if *from_trash => "Nothing to restore: the deleted keys exist again\n".to_owned(),
         0 if is_prefix => "Nothing to restore: the keys are as they were then\n".to_owned(),
         0 => "Nothing to restore: the key is as it was then; for a folder, add -recurse\n".to_owned(),
         _ if is_dry_run => {
             let lines: String = changes.iter().map(|it| format!("{} {}\n", it.action, clean(&it.key))).collect();
-            format!(
-                "{lines}Would restore {summary}\nTo do just this, use -{flag}={point} -preview-index={preview_index}\n"
-            )
+            format!("{lines}Would restore {summary}\nTo do just this, use {point}-preview-index={preview_index}\n")
         }
         _ => format!("Success! Restored {summary}\n"),
     };
-    Ok(Output::success(text))
+    let mut notes = Vec::new();
+    if *from_trash && !point.is_empty() {
+        notes.push("No history knows that moment, so this undoes only the later recursive deletes".to_owned());
+    }
+    if *existing > 0 {
+        let keys = counted(*existing, "key");
+        notes.push(format!("Left as they are, since they exist again: {keys}; `kv history KEY` shows a deleted value"));
+    }
+    Ok(Output { stderr: notes.join("\n"), ..Output::success(text) })
 }
 
 /// Converts an age to an absolute time. Any other text is passed on unchanged for the agent to validate.

@@ -16,9 +16,9 @@ use crate::handler::params::{Params, unescape_path};
 
 /// The parameters that are logged. Others may have a secret or a value, even as their name.
 #[rustfmt::skip]
-const SHOWN: [&str; 22] = [
+const SHOWN: [&str; 23] = [
     "address", "at", "cas", "consistent", "datacenter", "dc", "enable", "flags", "id", "index", "keys", "max-age",
-    "max-bytes", "max-versions", "node", "prune", "raw", "recurse", "service", "stale", "to-index", "wan",
+    "max-bytes", "max-versions", "node", "prune", "raw", "recurse", "service", "stale", "to-index", "trash", "wan",
 ];
 /// The parameters that are logged by name, without their values.
 const NAMED: [&str; 4] = ["acquire", "filter", "release", "token"];

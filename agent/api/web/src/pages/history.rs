@@ -57,10 +57,11 @@ pub(super) fn selection(request: &PageRequest) -> Result<Selection, Failure> {
     }
 }
 
-/// Whether a history is known to record this key, or all keys of this folder.
-pub(super) async fn is_recorded(request: &PageRequest, name: &str) -> bool {
+/// The histories that record this key, or all keys of this folder, with the trash and the number of the key's versions.
+/// `None` if that is unknown, as for another datacenter.
+pub(super) async fn status(request: &PageRequest, name: &str) -> Option<History> {
     let query = HistoryQuery { keys: Selection::Key(name.to_owned()), view: Rows::Versions, offset: 0, limit: 0 };
-    request.reader.read(query).await.is_ok_and(|history| !history.prefixes.is_empty())
+    request.reader.read(query).await.ok()
 }
 
 /// Draws the tabs that switch between a folder's writes and its deleted keys.
@@ -114,12 +115,36 @@ fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Markup {
                 (marked(Mark::Quiet, t!("The history is off here. To record changes from now on:")))
                 " " code { "agent kv history -enable " (text(&prefix)) }
             }
-        } @else {
-            div { @for prefix in &history.prefixes { (reach(prefix)) } }
+        }
+        div {
+            @for prefix in &history.prefixes { (reach(prefix)) }
+            @if history.trash.is_some() { p .faint { (trash_note()) } }
+        }
+        @if !history.prefixes.is_empty() || history.total > 0 {
             @if history.versions.is_empty() { p .empty { (t!("none")) } }
             (if is_key { versions(links, query, history) } else { writes(links, query, history) })
         }
     }
+}
+
+/// Says whether the deletion of a key or a folder can be undone, by its [`status`].
+pub(super) fn note_on_deletion(status: Option<&History>, is_folder: bool) -> Markup {
+    match status {
+        None => {
+            marked(Mark::Warning, t!("This may be final: whether the servers keep deleted values is unknown here."))
+        }
+        Some(status) if !status.prefixes.is_empty() => {
+            marked(Mark::Quiet, t!("The history keeps deleted values, but only within its limits."))
+        }
+        Some(status) if is_folder && status.trash.is_some() => marked(Mark::Quiet, trash_note()),
+        Some(_) => marked(Mark::Warning, t!("The value is gone for good: the history is off here.")),
+    }
+}
+
+fn trash_note() -> &'static str {
+    t!(
+        "The trash keeps a deleted folder for a day, if it has the room. A token with acl:write can list and restore it."
+    )
 }
 
 fn reach(prefix: &Prefix) -> Markup {
@@ -159,7 +184,7 @@ fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
         let key = Selection::Key(version.key.clone());
         let (keys, action) = match query.view {
             Rows::Deleted => (key.clone(), t!("Restore")),
-            _ => (Selection::Prefix(history.recorded_part(folder, &version.key).to_owned()), t!("Restore folder")),
+            _ => (Selection::Prefix(history.recorded_part(folder, version).to_owned()), t!("Restore folder")),
         };
         html! {
             tr data-key={ (version.index) " " (version.key) } {

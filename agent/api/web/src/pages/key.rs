@@ -109,7 +109,8 @@ async fn conflict(request: &PageRequest, key: String, draft: Draft) -> PageResul
 
 async fn missing(request: &PageRequest, key: String) -> PageResult {
     let words = request.say(|| t!("The key {key} does not exist.", key));
-    if !history::is_recorded(request, &key).await {
+    let status = history::status(request, &key).await.unwrap_or_default();
+    if status.prefixes.is_empty() && status.total == 0 {
         return Err(Failure::NotFound(words));
     }
     let draw = move |scene: &Scene<'_>| {
@@ -315,15 +316,14 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
         };
         notice = Some(Notice { mark: Mark::Failed, text });
     }
-    let is_recorded = history::is_recorded(&request, &key).await;
+    let status = history::status(&request, &key).await;
     let draw = move |scene: &Scene<'_>| {
         let content = html! {
             h1 { (t!("Delete")) " " (text(&key)) }
             form .dialog method="post" {
                 (scene.token.field())
                 input type="hidden" name="index" value=(index);
-                @if is_recorded { p { (marked(Mark::Quiet, t!("The history keeps deleted values, but only within its limits."))) } }
-                @else { p { (marked(Mark::Warning, t!("The value is gone for good: Consul keeps no earlier values."))) } }
+                p { (history::note_on_deletion(status.as_ref(), is_folder)) }
                 @if is_folder {
                     p { (marked(Mark::Warning, &t!("All keys below {key} are deleted, however many there are.", key = text(&key)))) }
                     (change::words_field(&key))

@@ -41,7 +41,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         };
         notice = Some(Notice { mark: Mark::Failed, text });
     }
-    let plan = request.reader.read(RestoreTarget { keys: keys.clone(), point: Point::Index(index) }).await?;
+    let plan = request.reader.read(RestoreTarget { keys: keys.clone(), point: Some(Point::Index(index)) }).await?;
     // Read the versions after the plan, so that a write between the two reads makes the restore fail.
     let versions = match keys {
         Selection::Key(_) => Some(request.reader.read(query(VERSIONS_MAX)).await?),
@@ -55,6 +55,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
             h1 { (text(&title)) }
             @match &plan {
                 Err(error) => { p { (marked(Mark::Failed, &error.to_string())) } (back) }
+                Ok(plan) if plan.total() == 0 && plan.from_trash => { (trash_notes(plan)) (back) }
                 Ok(plan) if plan.total() == 0 => { p { (marked(Mark::Quiet, t!("Nothing differs from that state."))) } (back) }
                 Ok(plan) => (form(scene, &keys, index, plan, versions.as_ref())),
             }
@@ -98,13 +99,24 @@ fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, ver
         form .dialog method="post" data-fixed {
             (scene.token.field())
             input type="hidden" name="cas" value=(plan.preview_index);
-            @if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
+            @if plan.from_trash { (trash_notes(plan)) }
+            @else if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
             (changes(plan))
-            @if let Some(versions) = versions { (difference(versions, index)) }
+            @if let Some(versions) = versions { (difference(versions, index, plan)) }
             p { (marked(Mark::Good, t!("one new write, refused if a key has changed since this preview"))) }
             p { span .faint { (t!("command")) } " " code { (text(&command)) } }
             (change::confirmation(&Confirmation::Yes))
             (change::buttons(t!("Restore"), &scene.links.history(keys)))
+        }
+    }
+}
+
+fn trash_notes(plan: &RestorePlan) -> Markup {
+    let count = format::count(plan.existing as u64);
+    html! {
+        p { (marked(Mark::Quiet, t!("From the trash: only keys that recursive deletes have removed come back."))) }
+        @if plan.existing > 0 {
+            p { (marked(Mark::Warning, &t!("Keys that exist again, and stay as they are: {count}.", count))) }
         }
     }
 }
@@ -130,10 +142,17 @@ fn changes(plan: &RestorePlan) -> Markup {
     }
 }
 
-fn difference(history: &History, index: u64) -> Markup {
-    let then = history.versions.iter().find(|version| version.index <= index);
-    if then.is_none() && history.versions.len() < history.total {
+fn difference(history: &History, index: u64, plan: &RestorePlan) -> Markup {
+    let versions = &history.versions;
+    let has_oldest = versions.len() >= history.total;
+    if plan.from_trash && has_oldest {
+        // The trash has the value that the first deletion after the index has removed.
+        let deletion = versions.iter().rposition(|version| version.in_trash && version.index > index);
+        return history::difference(None, deletion.and_then(|at| versions.get(at + 1)));
+    }
+    let then = versions.iter().find(|version| version.index <= index).filter(|_| !plan.from_trash);
+    if then.is_none() && !has_oldest {
         return diff::note(t!("the history is too large for a diff here"));
     }
-    history::difference(history.versions.first(), then)
+    history::difference(versions.first(), then)
 }

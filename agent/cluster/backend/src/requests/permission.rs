@@ -1,5 +1,6 @@
 //! PURE: the permissions that reads need, and how much of a reply a token gets by them.
 
+use agent_store::history::Selection;
 use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource, Scope};
 
 /// The permission that a read needs.
@@ -17,6 +18,8 @@ pub enum Permission<'a> {
     Key(&'a str),
     /// The keys under this prefix, filtered. With `acl.enable_key_list_policy`, the prefix needs `list`.
     KeyPrefix(&'a str),
+    /// Like [`Self::Key`] or [`Self::KeyPrefix`]. The reply is also filtered unless the token may read the trash.
+    KeyHistory(&'a Selection),
     /// The token needs `operator:read`.
     Operator,
     /// The token needs `operator:write`.
@@ -61,11 +64,23 @@ impl Permission<'_> {
             Self::Rows(resources) => resources.iter().all(|resource| token.reads_all(*resource)),
             Self::Instances(_) => return Self::CATALOG.extent(token, needs_list),
             Self::PerOperation => false,
+            Self::KeyHistory(keys) => {
+                let of_keys = match keys {
+                    Selection::Key(key) => Self::Key(key),
+                    Selection::Prefix(prefix) => Self::KeyPrefix(prefix),
+                };
+                of_keys.extent(token, needs_list)? == Extent::Whole && require_trash(token).is_ok()
+            }
             Self::KeyPrefix(prefix) => token.allows_all_below(Resource::Key, prefix, Access::Read),
             Self::Acl | Self::Secrets => token.allows_scope(Scope::Acl, Access::Write),
         };
         Ok(if is_whole { Extent::Whole } else { Extent::Part })
     }
+}
+
+/// Checks that the token may use the trash. Deleted secrets linger there, so it needs what a snapshot needs.
+pub(crate) fn require_trash(token: &Authorizer) -> Result<(), Denial> {
+    token.require_scope(Scope::Acl, Access::Write)
 }
 
 pub(crate) fn reads_node(token: &ReadFilter<'_>, name: &str) -> bool {

@@ -32,7 +32,7 @@ pub(super) fn authored(token: &TokenInfo, command: Command) -> Command {
 
 pub(super) fn restores_by_time(command: &Command) -> bool {
     let Command::History(command) = command else { return false };
-    matches!(**command, HistoryCommand::Restore { target: RestoreTarget { point: Point::Time(_), .. }, .. })
+    matches!(**command, HistoryCommand::Restore { target: RestoreTarget { point: Some(Point::Time(_)), .. }, .. })
 }
 
 impl LocalServer {
@@ -68,7 +68,7 @@ impl LocalServer {
         let micros = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
         let tick = Tick { wall: clock::wall(), elapsed: micros, has_time_jumped };
         let store = self.store();
-        let has_versions = store.history_prefixes().any(|prefix| prefix.versions > 0);
+        let has_versions = store.has_versions();
         let has_news = has_time_jumped || (has_versions && elapsed >= TICK_INTERVAL_MAX);
         let is_due = store.expires_versions(tick);
         if store.has_timelines() && (is_due || has_news) {

@@ -20,6 +20,7 @@ pub mod session_timers;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
 mod trailing;
+mod trash;
 pub(crate) mod watches;
 mod write;
 

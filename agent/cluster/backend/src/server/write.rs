@@ -57,6 +57,7 @@ impl LocalServer {
             Decision::Refused(reason) => return Err(AttemptError::refused(reason)),
             Decision::Outcome(outcome) => return Ok((0, outcome)),
         }
+        let starts_trash = view.trash_limit().is_none() && command.deletes_tree();
         let is_recorded = view.may_record(command);
         let is_listed = |author: &TokenInfo| {
             view.format() >= HISTORY_FORMAT && self.author_quota.lock().admits(&author.accessor, command, clock::now())
@@ -64,6 +65,9 @@ impl LocalServer {
         let author = token.as_ref().and_then(|token| token.token()).filter(|author| is_recorded || is_listed(author));
         let adapted = if is_secondary { keeping_replicated_acls(command, &view) } else { None };
         drop(view);
+        if starts_trash {
+            self.size_trash().boxed().await;
+        }
         if is_recorded && restores_by_time(command) {
             self.check_log_time().boxed().await?;
         } else if is_recorded && self.watch_clock() {
@@ -71,6 +75,7 @@ impl LocalServer {
             self.tick_history(Duration::ZERO).boxed().await?;
         }
         let mut proposed = adapted.unwrap_or_else(|| command.clone());
+        self.choose_sources(&mut proposed, token.as_deref());
         if let Command::Acl(acl) = &mut proposed
             && let AclCommand::Login(login) = &mut **acl
         {
@@ -196,7 +201,7 @@ impl LocalServer {
 
     /// Refuses a command that not every server of the cluster can read. No check is needed once a command of this
     /// format has been applied, since all servers read the format then.
-    fn check_servers(&self, format: u32) -> Result<(), Error> {
+    pub(super) fn check_servers(&self, format: u32) -> Result<(), Error> {
         if format <= self.store().format() {
             return Ok(());
         }

@@ -130,7 +130,7 @@ macro_rules! for_each_call {
             ServiceHealth::of("Web"), ServiceHealth { node_meta: zone("y"), ..ServiceHealth::of("web") },
             KvGet { key: text("a/b") }, KvList { prefix: text("a") }, KvKeys { prefix: text("a"), separator: text("/") },
             HistoryQuery { keys: Selection::Prefix(text("a/")), view: View::Versions, offset: 0, limit: 10 },
-            RestoreTarget { keys: Selection::Key(text("a/b")), point: Point::Index(1) },
+            RestoreTarget { keys: Selection::Key(text("a/b")), point: Some(Point::Index(1)) },
             SessionGet { id: ID }, SessionList, NodeSessions { node: text("N") },
             QueryGet { id: ID }, QueryList, QueryResolve { id_or_name: text("q") },
             AutopilotGet, Usage, ConnectHealth { service: text("Web"), node_meta: zone("y") },

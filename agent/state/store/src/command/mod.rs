@@ -94,7 +94,11 @@ impl From<WriteId> for (u64, u64) {
 /// 7. The IDs of writes, and their results. Any text as a check's status, and the coordinates of external nodes.
 ///    A changed instance raises the indexes of its checks and of the list of services. Ports outside 0 to 65535.
 ///    The empty maps of a node.
-pub const FORMAT: u32 = 7;
+/// 8. The trash.
+pub const FORMAT: u32 = 8;
+
+/// The format with the trash, which keeps the keys of recursive deletes.
+pub const TRASH_FORMAT: u32 = 8;
 
 /// The format with the IDs of writes.
 pub const WRITE_ID_FORMAT: u32 = 7;
@@ -155,8 +159,7 @@ impl Command {
             Self::Session(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(command) => of_acl(command),
             Self::Ca(_) => 4,
-            Self::History(command) if matches!(**command, HistoryCommand::Tick(_)) => TIMELINE_FORMAT,
-            Self::History(_) => HISTORY_FORMAT,
+            Self::History(command) => of_history(command),
             Self::AssignClusterId(_) => CLUSTER_ID_FORMAT,
             Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),
             Self::Once(_, command) => command.format().max(WRITE_ID_FORMAT),
@@ -174,6 +177,15 @@ impl Command {
             Self::Once(_, command) => command.bare(),
             Self::Authored(authored) => authored.command.bare(),
             other => other,
+        }
+    }
+
+    /// Whether the command is a recursive delete, or a transaction with one.
+    pub fn deletes_tree(&self) -> bool {
+        match self.bare() {
+            Self::Kv(command) => matches!(command, KvCommand::DeleteTree { .. }),
+            Self::Txn(ops) => ops.iter().any(|op| matches!(op, TxnOp::Kv(KvCommand::DeleteTree { .. }))),
+            _ => false,
         }
     }
 
@@ -262,6 +274,17 @@ fn of_service(service: &ServiceFields) -> u32 {
     // The pattern has no `..`, so that a new option does not compile until it has its format here.
     let ServiceOptions { enable_tag_override: _, ports, socket_path, locality, unknown } = &service.options;
     if ports.is_empty() && socket_path.is_empty() && locality.is_none() && unknown.is_empty() { 1 } else { 4 }
+}
+
+fn of_history(command: &HistoryCommand) -> u32 {
+    match command {
+        HistoryCommand::SwitchTrash { .. } | HistoryCommand::LimitTrash { .. } => TRASH_FORMAT,
+        HistoryCommand::Restore { target, sources, .. } if sources.has_trash() || target.point.is_none() => {
+            TRASH_FORMAT
+        }
+        HistoryCommand::Tick(_) => TIMELINE_FORMAT,
+        _ => HISTORY_FORMAT,
+    }
 }
 
 fn of_acl(command: &AclCommand) -> u32 {

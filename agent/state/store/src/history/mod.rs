@@ -1,15 +1,19 @@
 //! The history of keys: for each enabled prefix, an undo log with the entries that writes have replaced.
 //!
 //! The value that a write left is in the key's next record, or in the table, so each value is kept once. Prefixes that
-//! overlap record independently.
+//! overlap record independently. Recursive deletes also go to the trash, which lists and restores fall back on.
 
 mod list;
 mod restore;
 mod timeline;
+mod trash;
+mod undelete;
 mod undo_log;
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
 use shared_api::kv_history::{Author, Limits, Operation, Prefix};
 use shared_time::WallTime;
@@ -17,6 +21,8 @@ use shared_time::WallTime;
 pub use self::list::HistoryQuery;
 pub use self::restore::{Point, RestoreTarget};
 pub use self::timeline::Tick;
+use self::trash::Trash;
+pub(crate) use self::trash::TrashRecord;
 pub use self::undo_log::HistoryRecord;
 use self::undo_log::{Head, Replaced, Undo, UndoLog};
 use crate::command::{Command, KvCommand, Outcome, TIMELINE_FORMAT};
@@ -34,15 +40,39 @@ pub enum HistoryCommand {
     Enable { prefix: String, limits: Limits },
     /// Drops the history of the prefix.
     Disable { prefix: String },
-    /// Erases the former values of these keys. The record of who changed them, and when, is kept.
+    /// Erases the former values of these keys. An undo log keeps the record of who changed them, and when.
     Purge(Selection),
     /// Restores keys from their history. Refused if a selected key has changed after `preview_index`.
-    Restore { target: RestoreTarget, preview_index: Option<u64> },
+    Restore {
+        target: RestoreTarget,
+        preview_index: Option<u64>,
+        /// The leader sets this by the token.
+        #[serde(default, skip_serializing_if = "is_default")]
+        sources: Sources,
+    },
     /// Advances the log's time while there are no writes, so that old versions expire. The leader proposes it as long
     /// as the cluster keeps no timelines.
     Expire,
     /// The leader's report on its clocks, by which versions age.
     Tick(Tick),
+    /// Turns the trash on, or turns it off and empties it.
+    SwitchTrash { is_on: bool },
+    /// Sets the size of the trash, which the leader derives from its host. The first such command starts the trash.
+    LimitTrash { bytes: u64 },
+}
+
+/// The records that a read or a restore may use. The trash is not for every token that may read the keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sources {
+    #[default]
+    UndoLogs,
+    UndoLogsAndTrash,
+}
+
+impl Sources {
+    pub fn has_trash(self) -> bool {
+        self == Self::UndoLogsAndTrash
+    }
 }
 
 /// A command with the token that wrote it. Only the leader makes one.
@@ -70,13 +100,40 @@ impl Selection {
             Self::Prefix(prefix) => key.starts_with(prefix),
         }
     }
+
+    /// Whether a selected key can begin with `prefix`.
+    fn overlaps(&self, prefix: &str) -> bool {
+        self.name().starts_with(prefix) || self.contains(prefix)
+    }
+
+    fn positions(&self, tree: &KeyTree) -> Range<usize> {
+        let below = tree.positions(self.name());
+        match self {
+            Self::Key(key) => below.start..below.start + usize::from(tree.get(key).is_some()),
+            Self::Prefix(_) => below,
+        }
+    }
 }
 
 /// Why a history command or read was refused. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum HistoryError {
-    #[error("the history is not enabled for {0:?}: `kv history -status` lists the prefixes that have one")]
+    #[error(
+        "the history is not enabled for {0:?}, and the trash has no later recursive delete of it for this token: use one with acl:write, choose an earlier moment, or open a backup"
+    )]
     NotEnabled(String),
+    #[error("the history is not enabled for {0:?}: `kv history -status` lists the prefixes that have one")]
+    NothingToDisable(String),
+    #[error(
+        "nothing was purged: the history is not enabled for {0:?}, and the trash lacks it; for a folder, add -recurse"
+    )]
+    NothingToPurge(String),
+    #[error(
+        "the trash has no recursive delete of {0:?}: for a folder, add -recurse; to restore from the history, give either -index or -at"
+    )]
+    NotInTrash(String),
+    #[error("the recursive delete at index {0} was larger than the trash, so its keys were not kept: open a backup")]
+    TooLargeForTrash(u64),
     #[error("{PREFIXES_MAX} prefixes have a history already: enable a shorter one that covers several")]
     TooManyPrefixes,
     #[error("the history reaches back only to index {index} at {time}: choose a later moment, or open a backup")]
@@ -107,7 +164,8 @@ pub enum HistoryError {
 pub(crate) struct Histories {
     /// The undo log of each enabled prefix, ordered by prefix.
     logs: Vec<Arc<UndoLog>>,
-    /// The index of the last change of any undo log.
+    pub(crate) trash: Trash,
+    /// The index of the last change of any undo log, or of the trash.
     pub(crate) index: u64,
     /// The author of the command that is being applied. `None` at all other times.
     pub(crate) author: Option<Arc<Author>>,
@@ -174,8 +232,15 @@ impl Histories {
         }
     }
 
+    /// Puts the keys below `prefix`, which are about to be deleted, into the trash.
+    pub(crate) fn keep_in_trash(&mut self, at: LogPosition, prefix: &str, keys: &KeyTree, changes: &mut Changes) {
+        if self.trash.keep(at, self.author.as_ref(), prefix, keys) {
+            self.touch(at, changes);
+        }
+    }
+
     pub(crate) fn bytes(&self) -> usize {
-        usize::try_from(self.logs.iter().map(|log| log.bytes).sum::<u64>()).unwrap_or(usize::MAX)
+        usize::try_from(self.logs.iter().map(|log| log.bytes).sum::<u64>() + self.trash.bytes()).unwrap_or(usize::MAX)
     }
 
     pub(crate) fn load(&mut self, record: HistoryRecord) -> Result<(), Damage> {
@@ -218,14 +283,15 @@ impl Histories {
     }
 
     fn disable(&mut self, prefix: String) -> Result<(), HistoryError> {
-        let position = self.position(&prefix).map_err(|_| HistoryError::NotEnabled(prefix))?;
+        let position = self.position(&prefix).map_err(|_| HistoryError::NothingToDisable(prefix))?;
         self.logs.remove(position);
         Ok(())
     }
 
     fn purge(&mut self, keys: &Selection) -> Result<(), HistoryError> {
-        if !self.logs.iter().any(|log| log.overlaps(keys)) {
-            return Err(HistoryError::NotEnabled(keys.name().to_owned()));
+        let was_in_trash = self.trash.purge(keys);
+        if !was_in_trash && !self.logs.iter().any(|log| log.overlaps(keys)) {
+            return Err(HistoryError::NothingToPurge(keys.name().to_owned()));
         }
         for log in self.logs.iter_mut().filter(|log| log.overlaps(keys)) {
             Arc::make_mut(log).purge(keys);
@@ -235,10 +301,11 @@ impl Histories {
 }
 
 impl Store {
-    /// Whether a history may record what the command does. A change of the catalog can end a session.
+    /// Whether a history or the trash may record what the command does. A change of the catalog can end a session.
     pub fn may_record(&self, command: &Command) -> bool {
         let history = &self.kv.history;
         match command {
+            _ if command.deletes_tree() && history.trash.room().is_some() => true,
             _ if history.logs.is_empty() => false,
             Command::Kv(KvCommand::Set { key, .. } | KvCommand::Cas { key, .. }) => history.covers(key),
             Command::Kv(_) | Command::Txn(_) | Command::Session(_) | Command::History(_) => true,
@@ -251,9 +318,21 @@ impl Store {
         self.kv.history.logs.iter().map(|log| log.status())
     }
 
-    /// Whether applying this tick would expire at least one version in the key history.
+    /// The size of the trash, also while it is off. `None` until the leader has set one.
+    pub fn trash_limit(&self) -> Option<u64> {
+        self.kv.history.trash.bytes_max()
+    }
+
+    /// Whether an undo log or the trash has something that ages.
+    pub fn has_versions(&self) -> bool {
+        self.kv.history.bytes() > 0
+    }
+
+    /// Whether applying this tick would expire at least one version in the key history, or a deletion in the trash.
     pub fn expires_versions(&self, tick: Tick) -> bool {
-        self.kv.history.logs.iter().any(|log| log.expiry().is_some_and(|expiry| expiry <= log.aged_by(tick)))
+        let history = &self.kv.history;
+        history.trash.expires_by(tick)
+            || history.logs.iter().any(|log| log.expiry().is_some_and(|expiry| expiry <= log.aged_by(tick)))
     }
 
     /// Whether all servers keep timelines. Until then, every server must apply the log as earlier versions do.
@@ -281,7 +360,7 @@ impl Store {
         }
     }
 
-    /// The records of the history, for snapshots and archives. There are none if no history was ever enabled.
+    /// The records of the history without the trash, for snapshots and archives.
     pub fn history_records(&self) -> impl Iterator<Item = HistoryRecord> {
         let history = &self.kv.history;
         let index = (history.index > 0).then_some(HistoryRecord::Index(history.index));
@@ -302,10 +381,13 @@ impl Store {
             HistoryCommand::Purge(keys) => history.purge(&keys)?,
             HistoryCommand::Expire => {}
             HistoryCommand::Tick(tick) => {
-                history.logs.iter_mut().for_each(|log| Arc::make_mut(log).tick(tick, at.time))
+                history.logs.iter_mut().for_each(|log| Arc::make_mut(log).tick(tick, at.time));
+                history.trash.tick(tick);
             }
-            HistoryCommand::Restore { target, preview_index } => {
-                let plan = self.restore_keys(at, &target, preview_index, changes)?;
+            HistoryCommand::SwitchTrash { is_on } => history.trash.switch(is_on),
+            HistoryCommand::LimitTrash { bytes } => history.trash.limit(bytes),
+            HistoryCommand::Restore { target, preview_index, sources } => {
+                let plan = self.restore_keys(at, &target, sources, preview_index, changes)?;
                 return Ok(Outcome::KeysRestored(Box::new(plan)));
             }
         }

@@ -9,7 +9,7 @@ use shared_api::kv_history::{Action, Operation, PlannedChange, RestorePlan};
 use shared_time::WallTime;
 
 use super::undo_log::{Replaced, UndoLog, version_bytes};
-use super::{HistoryError, Selection};
+use super::{HistoryError, Selection, Sources};
 use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 use crate::{Changes, Store, Topic};
@@ -24,7 +24,8 @@ const KEY_CHANGES_MAX: usize = 2_048;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreTarget {
     pub keys: Selection,
-    pub point: Point,
+    /// `None` undoes the last recursive delete of the keys, from the trash.
+    pub point: Option<Point>,
 }
 
 /// A point in the history, by index or by time: the state after all writes up to and including it.
@@ -35,7 +36,7 @@ pub enum Point {
 }
 
 impl Point {
-    fn includes(self, write: LogPosition) -> bool {
+    pub(super) fn includes(self, write: LogPosition) -> bool {
         match self {
             Self::Index(index) => write.index <= index,
             Self::Time(time) => write.time <= time.micros(),
@@ -44,25 +45,22 @@ impl Point {
 }
 
 /// One step of a restore: the action, and the entry to write or to delete.
-type Step = (Action, Arc<KvEntry>);
+pub(super) type Step = (Action, Arc<KvEntry>);
 
 impl Store {
-    pub fn preview_restore(&self, target: &RestoreTarget) -> Result<RestorePlan, HistoryError> {
-        Ok(self.plan(&self.steps(target)?))
+    pub fn preview_restore(&self, target: &RestoreTarget, sources: Sources) -> Result<RestorePlan, HistoryError> {
+        Ok(self.prepare(target, sources, None)?.1)
     }
 
     pub(super) fn restore_keys(
         &mut self,
         at: LogPosition,
         target: &RestoreTarget,
+        sources: Sources,
         preview_index: Option<u64>,
         changes: &mut Changes,
     ) -> Result<RestorePlan, HistoryError> {
-        if let Some(index) = preview_index {
-            self.check_unchanged(&target.keys, index)?;
-        }
-        let steps = self.steps(target)?;
-        let plan = self.plan(&steps);
+        let (steps, plan) = self.prepare(target, sources, preview_index)?;
         if steps.len() > KEY_CHANGES_MAX {
             changes.record_tree(at, target.keys.name(), ChangeAction::Written);
             changes.is_within_tree = true;
@@ -78,6 +76,30 @@ impl Store {
         changes.is_within_tree = false;
         self.kv.drop_tombstones(at.time);
         Ok(plan)
+    }
+
+    /// Plans a restore from an undo log or, if none knows the point, from the trash.
+    fn prepare(
+        &self,
+        RestoreTarget { keys, point }: &RestoreTarget,
+        sources: Sources,
+        preview_index: Option<u64>,
+    ) -> Result<(Vec<Step>, RestorePlan), HistoryError> {
+        use HistoryError::{InGap, NotEnabled, NotInTrash, OutOfReach};
+        let steps = point.ok_or_else(|| NotInTrash(keys.name().to_owned())).and_then(|point| self.steps(keys, point));
+        let is_unknown = matches!(steps, Err(InGap { .. } | NotEnabled(_) | NotInTrash(_) | OutOfReach { .. }));
+        if is_unknown && sources.has_trash() {
+            let deletions = self.kv.history.trash.deletions_after(keys, *point);
+            if !deletions.is_empty() {
+                return self.prepare_undelete(keys, &deletions, preview_index);
+            }
+        }
+        let steps = steps?;
+        if let Some(index) = preview_index {
+            self.check_unchanged(keys, index)?;
+        }
+        let plan = self.plan(&steps);
+        Ok((steps, plan))
     }
 
     fn undo_log(&self, keys: &Selection) -> Result<&UndoLog, HistoryError> {
@@ -96,25 +118,25 @@ impl Store {
         }
     }
 
-    fn last_key_change(&self) -> u64 {
+    pub(super) fn last_key_change(&self) -> u64 {
         self.kv_index().max(self.kv.history.index)
     }
 
-    fn steps(&self, RestoreTarget { keys, point }: &RestoreTarget) -> Result<Vec<Step>, HistoryError> {
+    fn steps(&self, keys: &Selection, point: Point) -> Result<Vec<Step>, HistoryError> {
         let log = self.undo_log(keys)?;
-        if matches!(*point, Point::Index(index) if index > self.last_key_change()) {
+        if matches!(point, Point::Index(index) if index > self.last_key_change()) {
             return Err(HistoryError::FutureIndex(self.last_key_change()));
         }
         if let Some(timeline) = &log.head.timeline {
-            timeline.check(*point)?;
+            timeline.check(point)?;
         }
-        let states = states_at(log, keys, *point);
+        let states = states_at(log, keys, point);
         // A single key's state is known from the write of its oldest recorded entry on, even if that write happened
         // before the undo log began.
         let is_key_known = match (keys, point) {
             (Selection::Key(key), Point::Index(index)) => {
                 let oldest = states.get(key.as_str()).map_or_else(|| self.kv.entry(key), |state| state.entry());
-                oldest.is_some_and(|entry| entry.modify_index <= *index)
+                oldest.is_some_and(|entry| entry.modify_index <= index)
             }
             _ => false,
         };
@@ -156,7 +178,7 @@ impl Store {
         Ok(Some((action, Arc::clone(entry))))
     }
 
-    fn plan(&self, steps: &[Step]) -> RestorePlan {
+    pub(super) fn plan(&self, steps: &[Step]) -> RestorePlan {
         let mut plan = RestorePlan { preview_index: self.index_of(&Topic::KvHistory), ..RestorePlan::default() };
         let mut bytes = 0;
         for (action, entry) in steps {

@@ -112,7 +112,7 @@ impl UndoLog {
     }
 
     pub(super) fn overlaps(&self, keys: &Selection) -> bool {
-        self.covers(keys.name()) || keys.contains(&self.head.prefix)
+        keys.overlaps(&self.head.prefix)
     }
 
     pub(super) fn newest_first(&self) -> impl Iterator<Item = &Undo> {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::command::{LockFields, SessionBehavior, SessionCommand, SessionFields, TxnOp, TxnRead};
-use crate::history::{HistoryCommand, HistoryError, HistoryQuery, Point, RestoreTarget, Selection, Tick};
+use crate::history::{HistoryCommand, HistoryError, HistoryQuery, Point, RestoreTarget, Selection, Sources, Tick};
 
 const KEYS: [&str; 5] = ["a/1", "a/2", "a/b/1", "a/b/2", "z"];
 
@@ -19,7 +19,7 @@ pub(super) fn enable(prefix: &str, limits: Limits) -> Command {
     HistoryCommand::Enable { prefix: prefix.to_owned(), limits }.into()
 }
 
-fn selection(name: &str) -> Selection {
+pub(super) fn selection(name: &str) -> Selection {
     if name.ends_with('/') || name.is_empty() { Selection::Prefix(name.into()) } else { Selection::Key(name.into()) }
 }
 
@@ -34,11 +34,12 @@ impl Replica {
         self.store.kv_entries("").iter().map(|it| (it.key.clone(), (it.value.clone(), it.flags))).collect()
     }
 
-    fn history(&self, name: &str, view: View) -> History {
-        self.store.kv_history(&HistoryQuery { keys: selection(name), view, offset: 0, limit: 1_000 }, &|_| true)
+    pub(super) fn history(&self, name: &str, view: View) -> History {
+        let query = HistoryQuery { keys: selection(name), view, offset: 0, limit: 1_000 };
+        self.store.kv_history(&query, Sources::UndoLogsAndTrash, &|_| true)
     }
 
-    fn rows(&self, name: &str, view: View) -> Vec<String> {
+    pub(super) fn rows(&self, name: &str, view: View) -> Vec<String> {
         let versions = self.history(name, view).versions;
         versions
             .iter()
@@ -47,8 +48,8 @@ impl Replica {
     }
 
     pub(super) fn restore_to(&mut self, name: &str, point: Point, preview_index: Option<u64>) -> Outcome {
-        let target = RestoreTarget { keys: selection(name), point };
-        self.apply(HistoryCommand::Restore { target, preview_index }.into()).0
+        let target = RestoreTarget { keys: selection(name), point: Some(point) };
+        self.apply(HistoryCommand::Restore { target, preview_index, sources: Sources::UndoLogs }.into()).0
     }
 
     #[track_caller]

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::history::enable;
 use super::*;
 use crate::command::{AssignClusterId, LockFields, SessionCommand, SessionFields};
-use crate::history::{HistoryCommand, HistoryRecord, Point, RestoreTarget, Selection};
+use crate::history::{HistoryCommand, HistoryRecord, Point, RestoreTarget, Selection, Sources};
 use crate::kv::TREE_TOMBSTONES_MAX;
 
 const KEYS: usize = TREE_TOMBSTONES_MAX + 1;
@@ -88,10 +88,11 @@ fn a_tree_within_the_limit_leaves_the_indexes_of_other_prefixes() {
 fn a_range_deletion_is_restored_from_the_history_as_one_change() {
     let mut replica = replica(true, &[("b/", Limits::DEFAULT)]);
     let before = replica.state();
-    let point = Point::Index(replica.index);
+    let point = Some(Point::Index(replica.index));
     replica.apply(delete_tree("b/"));
     let target = RestoreTarget { keys: Selection::Prefix("b/".to_owned()), point };
-    let changes = replica.apply(HistoryCommand::Restore { target, preview_index: None }.into()).1;
+    let changes =
+        replica.apply(HistoryCommand::Restore { target, preview_index: None, sources: Sources::UndoLogs }.into()).1;
     assert!(replica.state() == before);
     assert!(changes.topics.iter().eq([&Topic::KvPrefix("b/".to_owned()), &Topic::KvHistory]));
     assert_eq!(changes.objects.len(), 1);

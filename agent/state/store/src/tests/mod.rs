@@ -22,6 +22,7 @@ mod redefinitions;
 mod scenarios;
 mod sessions;
 mod transactions;
+mod trash;
 mod write_results;
 
 use shared_time::WallTime;

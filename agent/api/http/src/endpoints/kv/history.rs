@@ -1,7 +1,7 @@
 //! `/v1/kv-history/…`, `/v1/kv-purge/…` and `/v1/kv-restore/…`. Quorate's own.
 
 use agent_runtime::clock;
-use agent_store::history::{HistoryCommand, HistoryQuery, Point, RestoreTarget, Selection};
+use agent_store::history::{HistoryCommand, HistoryQuery, Point, RestoreTarget, Selection, Sources};
 use axum::http::Method;
 use axum::response::Response;
 use futures_util::FutureExt;
@@ -23,6 +23,13 @@ pub(crate) async fn history(request: ApiRequest) -> Result<Response, ErrorRespon
     let prefix = request.tail.clone();
     let command = match request.method {
         Method::GET => return list(&request).await,
+        _ if request.params.has("trash") => {
+            admit(&request, &["trash"])?;
+            if !prefix.is_empty() || !matches!(request.params.get("trash"), Some("" | "true")) {
+                return Err(invalid("trash", "no value and no prefix, since there is one trash for all keys").into());
+            }
+            HistoryCommand::SwitchTrash { is_on: request.method == Method::PUT }
+        }
         Method::PUT => {
             admit(&request, &["max-age", "max-bytes", "max-versions"])?;
             HistoryCommand::Enable { prefix, limits: limits(&request).await? }
@@ -46,7 +53,7 @@ pub(crate) async fn restore(request: ApiRequest) -> Result<Response, ErrorRespon
     if request.method == Method::PUT {
         admit(&request, &["at", "cas", "recurse", "to-index"])?;
         let preview_index = number(&request, "cas", 1, u64::MAX)?;
-        return write(&request, HistoryCommand::Restore { target, preview_index }).await;
+        return write(&request, HistoryCommand::Restore { target, preview_index, sources: Sources::default() }).await;
     }
     admit(&request, &["at", "recurse", "to-index"])?;
     let reply = request.read(target, request.read_params()?).await.map_err(conflict)?;
@@ -103,12 +110,14 @@ fn selection(request: &ApiRequest) -> Result<Selection, Error> {
     }
 }
 
-fn point(request: &ApiRequest) -> Result<Point, Error> {
+fn point(request: &ApiRequest) -> Result<Option<Point>, Error> {
     match (number(request, "to-index", 1, u64::MAX)?, request.params.get("at")) {
-        (Some(index), None) => Ok(Point::Index(index)),
+        (None, None) => Ok(None),
+        (Some(index), None) => Ok(Some(Point::Index(index))),
         (None, Some(text)) => {
             let time = shared_go::time::parse(text).map(WallTime::from_micros).filter(|time| *time <= clock::wall());
-            time.map(Point::Time).ok_or_else(|| invalid("at", "a past time with its zone, as 2026-01-31T14:00:00Z"))
+            let time = time.ok_or_else(|| invalid("at", "a past time with its zone, as 2026-01-31T14:00:00Z"))?;
+            Ok(Some(Point::Time(time)))
         }
         _ => Err(Error::BadRequest("give either to-index or at".to_owned())),
     }

@@ -1,13 +1,13 @@
 //! Reads of the history of keys.
 
-use agent_store::history::{HistoryError, HistoryQuery, RestoreTarget, Selection};
+use agent_store::history::{HistoryError, HistoryQuery, RestoreTarget, Selection, Sources};
 use agent_store::{Store, Topic};
 use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 use shared_api::kv_history::{History, RestorePlan};
 
 use super::{AskConsul, Attempt, Read};
 use crate::requests::consul::{Server, unsupported};
-use crate::requests::permission::{Permission, reads_key};
+use crate::requests::permission::{Permission, reads_key, require_trash};
 use crate::requests::{AttemptError, Error, ReadOptions};
 
 impl Read for HistoryQuery {
@@ -16,7 +16,7 @@ impl Read for HistoryQuery {
     const IS_SCAN: bool = true;
 
     fn permission(&self) -> Permission<'_> {
-        permission(&self.keys)
+        Permission::KeyHistory(&self.keys)
     }
 
     fn topic(&self) -> Topic {
@@ -24,11 +24,11 @@ impl Read for HistoryQuery {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.kv_history(self, &|_| true)
+        store.kv_history(self, Sources::UndoLogsAndTrash, &|_| true)
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(store.kv_history(self, &|key| reads_key(token, key)))
+        Ok(store.kv_history(self, sources_of(token.token()), &|key| reads_key(token, key)))
     }
 }
 
@@ -45,7 +45,7 @@ impl Read for RestoreTarget {
     const IS_SCAN: bool = true;
 
     fn permission(&self) -> Permission<'_> {
-        permission(&self.keys)
+        Permission::KeyHistory(&self.keys)
     }
 
     fn topic(&self) -> Topic {
@@ -53,13 +53,13 @@ impl Read for RestoreTarget {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.preview_restore(self)
+        store.preview_restore(self, Sources::UndoLogsAndTrash)
     }
 
     /// Refuses a token that may not read all selected keys, because a part of a restore's plan would mislead.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        require(token.token(), &self.keys, Access::Read)?;
-        Ok(self.run(store))
+        require_target(token.token(), self, Access::Read)?;
+        Ok(store.preview_restore(self, sources_of(token.token())))
     }
 }
 
@@ -69,11 +69,14 @@ impl AskConsul for RestoreTarget {
     }
 }
 
-fn permission(keys: &Selection) -> Permission<'_> {
-    match keys {
-        Selection::Key(key) => Permission::Key(key),
-        Selection::Prefix(prefix) => Permission::KeyPrefix(prefix),
-    }
+pub(crate) fn sources_of(token: &Authorizer) -> Sources {
+    if require_trash(token).is_ok() { Sources::UndoLogsAndTrash } else { Sources::UndoLogs }
+}
+
+/// Checks the token of a restore or its preview. Only the trash can answer one without a point.
+pub(crate) fn require_target(token: &Authorizer, target: &RestoreTarget, access: Access) -> Result<(), Denial> {
+    require(token, &target.keys, access)?;
+    if target.point.is_none() { require_trash(token) } else { Ok(()) }
 }
 
 pub(crate) fn require(token: &Authorizer, keys: &Selection, access: Access) -> Result<(), Denial> {

@@ -70,7 +70,11 @@ pub(crate) fn of_command(command: &Command) -> Option<MethodCall> {
             HistoryCommand::Disable { prefix } => with("KeyHistory.Disable", "Key", prefix),
             HistoryCommand::Purge(keys) => with("KeyHistory.Purge", "Key", keys.name()),
             HistoryCommand::Restore { target, .. } => with("KeyHistory.Restore", "Key", target.keys.name()),
-            HistoryCommand::Expire | HistoryCommand::Tick(_) => bare("KeyHistory.Expire"),
+            HistoryCommand::SwitchTrash { is_on: true } => bare("KeyHistory.EnableTrash"),
+            HistoryCommand::SwitchTrash { is_on: false } => bare("KeyHistory.DisableTrash"),
+            HistoryCommand::Expire | HistoryCommand::Tick(_) | HistoryCommand::LimitTrash { .. } => {
+                bare("KeyHistory.Expire")
+            }
         },
         _ => {
             change(command).consul_call(Caller { datacenter: "", token: "" }).unwrap_or_else(|_| bare("Internal.Write"))

@@ -2,13 +2,13 @@
 
 use agent_store::Store;
 use agent_store::command::{Command, Outcome};
-use agent_store::history::{HistoryCommand, Selection};
+use agent_store::history::HistoryCommand;
 use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_api::kv_history::RestorePlan;
 
 use super::{Change, Decision, Write};
 use crate::requests::Error;
-use crate::requests::calls::kv_history::{needs_our_servers, require};
+use crate::requests::calls::kv_history::{needs_our_servers, require, require_target};
 use crate::requests::consul::{Caller, MethodCall, ReplyError};
 
 impl Write for HistoryCommand {
@@ -24,14 +24,14 @@ impl Change for HistoryCommand {
     /// Checks the token. The permission to delete keys must not also be enough to destroy their history.
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
         let operates = token.require_scope(Scope::Operator, Access::Write);
-        let writes = |keys: &Selection| require(token, keys, Access::Write);
         match self {
             Self::Enable { prefix, .. } | Self::Disable { prefix } => {
                 operates.and(token.require_all_below(Resource::Key, prefix, Access::Write)).into()
             }
-            Self::Purge(keys) => operates.and(writes(keys)).into(),
-            Self::Restore { target, .. } => writes(&target.keys).into(),
-            Self::Expire | Self::Tick(_) => Decision::internal(),
+            Self::SwitchTrash { .. } => operates.and(token.require_all_below(Resource::Key, "", Access::Write)).into(),
+            Self::Purge(keys) => operates.and(require(token, keys, Access::Write)).into(),
+            Self::Restore { target, .. } => require_target(token, target, Access::Write).into(),
+            Self::Expire | Self::Tick(_) | Self::LimitTrash { .. } => Decision::internal(),
         }
     }
 

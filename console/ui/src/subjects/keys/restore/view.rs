@@ -55,10 +55,16 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         (None, _) => placeholder::waiting(scene),
         (Some(status), _) if status.prefixes.is_empty() => {
             let folder = if history.keys.is_prefix { history.keys.clone() } else { history.keys.parent() };
-            t!(
+            let advice = t!(
                 "The history is off for these keys. `agent kv history -enable{prefix}` records from now on; for earlier values, open a backup with `console --snapshot FILE`.",
                 prefix = Selection::key(&folder.name).arguments()
-            )
+            );
+            let trash = match status.trash.map(|trash| trash.contents) {
+                None => "",
+                Some(None) => t!("The trash keeps recursive deletes for a day, but only for tokens with acl:write."),
+                Some(Some(_)) => t!("The trash, which keeps recursive deletes for a day, has none for this list."),
+            };
+            format!("{advice} {trash}")
         }
         _ if model.cluster.has_access_control() => t!("{none}, or none that your token may read", none = t!("none")),
         _ => t!("none").to_owned(),
@@ -133,13 +139,15 @@ pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// The note for the status line that says which key prefixes have a history, and since when.
+/// The note for the status line that says which key prefixes have a history and since when, and whether the trash is
+/// on.
 pub(crate) fn history_note(model: &Model) -> String {
-    let prefixes = model.cluster.private.keys.history.status.iter().flat_map(|status| &status.prefixes);
-    let reaches = prefixes.map(|it| {
+    let Some(status) = &model.cluster.private.keys.history.status else { return String::new() };
+    let trash = status.trash.map(|_| t!("recursive deletes are kept for a day").to_owned());
+    let reaches = status.prefixes.iter().map(|it| {
         t!("/{prefix} is recorded since {time}", prefix = it.prefix, time = date_and_time(model, it.since_time))
     });
-    reaches.collect::<Vec<_>>().join("; ")
+    reaches.chain(trash).collect::<Vec<_>>().join("; ")
 }
 
 /// For the status line: the age of the backup, and the limits of the comparison.

@@ -96,7 +96,7 @@ impl KeyHistory {
     pub fn folder_origin(&self) -> Option<Origin> {
         let version = self.selected()?;
         let folder = if self.keys.is_prefix { self.keys.clone() } else { self.keys.parent() };
-        let prefix = self.status.as_ref()?.recorded_part(&folder.name, &version.key).to_owned();
+        let prefix = self.status.as_ref()?.recorded_part(&folder.name, version).to_owned();
         Some(Origin::Folder { prefix, to_index: version.index.saturating_sub(1) })
     }
 
@@ -105,7 +105,7 @@ impl KeyHistory {
         let version = self.selected()?;
         let mut notes = vec![match &version.author {
             Some(author) => t!("token {accessor}  {name}", accessor = author.accessor_id, name = author.description),
-            None if version.operation == Operation::Earlier => t!("written before the history began").to_owned(),
+            None if version.operation == Operation::Earlier => t!("written while the history was off").to_owned(),
             None => t!("no author: ACLs are off, or the servers wrote it").to_owned(),
         }];
         if version.keys > 1 {
@@ -117,7 +117,7 @@ impl KeyHistory {
         } else if version.purged {
             notes.push(t!("its value was purged").to_owned());
         }
-        if version.deleted && version.keys <= 1 {
+        if version.deleted && version.keys <= 1 && !version.in_trash {
             notes.push(t!("F restores the whole folder, which also undoes its later writes").to_owned());
         }
         let mut older = self.rows.iter().skip(self.table.selected()? + 1).map(|row| &row.version);
