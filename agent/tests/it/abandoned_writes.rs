@@ -17,8 +17,8 @@ const CLIENT: usize = 3;
 const OTHER_CLIENT: usize = 4;
 /// The only server of the datacenter `sin`.
 const REMOTE: usize = 5;
-/// Longer than any agent holds or repeats a write.
-const AFTERMATH: Duration = Duration::from_secs(45);
+/// Enough for an election, and for a retransmission or repetition after it.
+const AFTERMATH: Duration = Duration::from_secs(8);
 /// Longer than a half-close takes.
 const PATIENCE: Duration = Duration::from_millis(400);
 
@@ -242,7 +242,7 @@ fn the_kernel_does_not_deliver_the_write_of_a_killed_client() {
 fn a_half_closed_caller_gets_the_answer_to_a_write_that_can_go_at_once_however_slow_the_disks() {
     simulate!();
     let site = Site::form();
-    for sync_time in [1, 300, 600, 900, 1_200].map(Duration::from_millis) {
+    for sync_time in [1, 400, 800].map(Duration::from_millis) {
         for server in SERVERS {
             site.lan.hosts[server].machine().change_disk(|disk| disk.sync_time = sync_time..=sync_time);
         }

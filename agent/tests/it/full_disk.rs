@@ -290,8 +290,10 @@ fn a_follower_with_room_for_three_snapshots_installs_that_of_its_leader() {
     follower.stop(Signal::KILL);
     write_until_more_snapshots(&leader, 4);
     leader.put("/v1/kv/key", "last");
+    let earlier_log = follower.log().len();
     follower.start_again();
-    eventually("the installation", || follower.log(), |log| log.contains("installed the snapshot"));
+    let log = || follower.log().split_off(earlier_log);
+    eventually("the installation", log, |log| log.contains("installed the snapshot"));
     eventually("the last write", || follower.get("/v1/kv/key?raw&stale").body, |body| body == "last");
 }
 
