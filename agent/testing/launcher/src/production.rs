@@ -86,8 +86,7 @@ impl Production {
         self.lan.hosts[at].within(|| http_request_with(Self::HTTP, line, &header, body, timeout))
     }
 
-    /// Repeats a request until it succeeds. Each try waits for its response: an abandoned write could take effect after
-    /// a later one.
+    /// Repeats a request until it succeeds.
     #[track_caller]
     pub fn succeed(&self, at: usize, line: &str, body: &str) -> Value {
         let ask = || self.ask(at, line, body, ANSWER_MAX);
