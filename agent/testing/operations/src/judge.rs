@@ -15,6 +15,8 @@ pub(crate) enum Kind {
     Diverged,
     /// A consistent read misses an acknowledged write for good.
     LostWrite,
+    /// A write has applied after a later one, although its program had given it up.
+    LateWrite,
     TwoHolders,
     /// A read was older than its mode allows.
     StaleRead,

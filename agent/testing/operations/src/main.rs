@@ -9,6 +9,7 @@
 mod cases;
 mod data_loss;
 mod draw;
+mod impatient;
 mod judge;
 mod perform;
 mod programs;

@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::data_loss::quorum_at;
+use crate::impatient::Impatient;
 use crate::judge::{Failure, Forfeits};
 use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, cluster_of, copy_directory, data_dir, keys_on_disk, remove_directory};
@@ -104,6 +105,7 @@ fn image(host: &str) -> PathBuf {
 pub(crate) struct Run {
     pub site: Site,
     pub programs: Programs,
+    pub impatient: Impatient,
     /// The further programs of a `strict` run.
     pub workload: Workload,
     /// The operator's steps and observations, with their times.
@@ -143,6 +145,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
     let mut run = Run {
         site: Site::new(steps.0[0].clone()),
         workload: Workload::new(programs.clone()),
+        impatient: Impatient::new(programs.clone()),
         programs,
         transcript: Vec::new(),
         failure: None,
@@ -233,6 +236,7 @@ impl Run {
             }
             for client in clients.iter().filter(|host| datacenter_of(host) == datacenter) {
                 self.programs.start(client, &self.site.install(client, Role::Member).host);
+                self.impatient.start(client, &self.site.machines[*client].host);
             }
         }
         self.failure = self.recover().err();
@@ -303,12 +307,14 @@ impl Run {
 
     fn freeze(&mut self, host: &str) {
         self.out_of_reach.insert(host.to_owned());
+        self.impatient.note_slowed();
         self.site.signal(host, Signal::STOP);
     }
 
     fn cut_power(&mut self, host: &str) {
         self.programs.history().is_listed.remove(host);
         self.site.machine(host).is_stopping = true;
+        self.impatient.note_cut();
         self.simulated(host).power_off();
     }
 
@@ -332,6 +338,10 @@ impl Run {
             change(link);
             if *link != Link::default() {
                 self.out_of_reach.extend([from, to].map(str::to_owned));
+                self.impatient.note_cut();
+            }
+            if link.loss > 0.0 || !link.jitter.is_zero() {
+                self.impatient.note_slowed();
             }
         });
     }
@@ -387,6 +397,7 @@ impl Run {
             self.simulated(host).set_clock_error(0);
             self.site.signal(host, Signal::CONT);
         }
+        self.impatient.note_healed();
     }
 
     fn wipe(&mut self, host: &str) {

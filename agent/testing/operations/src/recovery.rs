@@ -408,6 +408,7 @@ impl Run {
             let no_read = || Failure { kind: Kind::NoRecovery, text: format!("{server} has stopped serving again") };
             let stored = self.keys(&server, "consistent").ok_or_else(no_read)?;
             judge::writes(&self.programs.history(), datacenter, forfeits, &stored, read_at)?;
+            self.impatient.judge(&self.site.machines[&server].host)?;
         }
         Ok(())
     }
