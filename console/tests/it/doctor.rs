@@ -204,3 +204,16 @@ fn the_screen_of_the_doctor_leads_to_the_subject_of_a_finding() {
     console.wait_for_text("[4 Services]");
     console.wait_for_text("payments-7");
 }
+
+#[test]
+fn a_node_without_an_agent_is_no_orphan_while_it_has_a_session() {
+    let agent = DevAgent::start("");
+    for node in ["litefs", "ghost"] {
+        agent.put("catalog/register", &json!({ "Node": node, "Address": "127.0.0.1" }).to_string());
+    }
+    agent.put("session/create", r#"{"Node": "LiteFS", "NodeChecks": [], "TTL": "600s"}"#);
+    let (_, findings) = findings(agent.run(&["doctor", "--json"]));
+    let orphans: Vec<&Value> = findings.iter().filter(|it| it["id"] == "orphaned-catalog-entry").collect();
+    assert!(orphans.len() == 1 && orphans[0]["subject"] == "ghost", "{orphans:#?}");
+    assert!(orphans[0]["fix"].as_str().is_some_and(|fix| fix.ends_with("sessions with their locks")), "{orphans:#?}");
+}

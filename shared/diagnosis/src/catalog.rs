@@ -11,6 +11,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, CatalogNode, FINDINGS_MAX, Facts, Finding, names, per_finding};
 
 /// The default of `kv_max_value_size`.
@@ -83,7 +84,11 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     vec![finding.about(only.map_or("", String::as_str))]
 }
 
-pub(super) fn deregister(body: &serde_json::Value) -> String {
+pub(super) fn deregister_node(node: &str) -> String {
+    Loss::Node.after(deregister(&serde_json::json!({ "Node": node })))
+}
+
+fn deregister(body: &serde_json::Value) -> String {
     format!("`curl -X PUT -d {} http://127.0.0.1:8500/v1/catalog/deregister`", quoted(&body.to_string()))
 }
 
@@ -101,8 +106,10 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
         None => !node.has_agent(),
     };
     let nodes = catalog.iter().filter(|node| !status.is_empty() && !node.is_external && is_agentless(node));
-    let (deserted, unattended): (Vec<&CatalogNode>, _) = nodes.partition(|node| node.serf_health.is_some());
-    let remove = |node: &CatalogNode| deregister(&serde_json::json!({ "Node": node.name }));
+    let (deserted, mut unattended): (Vec<&CatalogNode>, _) = nodes.partition(|node| node.serf_health.is_some());
+    // A session needs a node, so programs without an agent, such as LiteFS, register one for their lock.
+    unattended.retain(|node| !node.has_session);
+    let remove = |node: &CatalogNode| deregister_node(&node.name);
     let of_deserted = |node: &&CatalogNode| {
         Finding::new(Warning, &node.name, t!("its agent is gone, and the catalog still has the node"), remove(node))
     };
@@ -123,7 +130,10 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(ids.filter(|id| *id != SERVER_SERVICE).take(FINDINGS_MAX).map(|id| {
             let remove = deregister(&serde_json::json!({ "Node": node, "ServiceID": id }));
             let evidence = t!("in the catalog, and unknown to the agent of {node}", node);
-            let fix = t!("register it at that agent, which otherwise removes it if its token may; or {remove}", remove);
+            let fix = Loss::Instance.after(t!(
+                "register it at that agent, which otherwise removes it if its token may; or {remove}",
+                remove
+            ));
             Finding::new(Warning, &format!("{node}/{id}"), evidence, fix).about(node)
         }));
     }

@@ -10,6 +10,7 @@ use shared_i18n::t;
 
 #[cfg_attr(not(test), expect(clippy::enum_glob_use, reason = "the table names half of the rules"))]
 use super::Rule::*;
+use super::losses::Loss;
 use super::{Facts, Finding, Rule, SECOND_US, Severity, checks, joined, names, sort};
 
 /// A restart explains other findings only within this time of it.
@@ -125,7 +126,10 @@ pub fn merge_effects(facts: &Facts<'_>, mut findings: Vec<Finding>) -> Vec<Findi
     }
     let mut findings = join_alike(findings);
     for finding in findings.iter_mut().filter(|it| matches!(it.id, ServiceDown | CheckFailing)) {
-        finding.fix = joined([Some(finding.fix.clone()), checks::retirement(facts, finding)]);
+        let Some(command) = checks::retirement(facts, finding) else { continue };
+        let names_loss = finding.fix.contains(Loss::Instance.text());
+        let command = if names_loss { command } else { Loss::Instance.after(command) };
+        finding.fix = format!("{}; {command}", finding.fix);
     }
     sort(&mut findings);
     findings

@@ -13,6 +13,7 @@ use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
+use super::losses::Loss;
 use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Instances, Rule, SECOND_US, Severity, joined, names, remedies};
 
 /// A check that has been critical for this long is a failure, and not just its instance starting or stopping.
@@ -80,7 +81,8 @@ impl CheckReport<'_> {
         } else if self.service.is_empty() {
             t!("repair what the node's check {id} checks, or give that check only to the services that need it", id)
         } else {
-            t!("repair the instance, or correct its check; deregister an instance that is retired").to_owned()
+            Loss::Instance
+                .after(t!("repair the instance, or correct its check; deregister an instance that is retired"))
         }
     }
 

@@ -297,6 +297,8 @@ pub struct CatalogNode {
     pub is_of_agent: bool,
     /// The status of the node's `serfHealth` check, if it has one.
     pub serf_health: Option<Health>,
+    /// The node has a session. Known only for a node that is neither external nor of an agent.
+    pub has_session: bool,
 }
 
 impl CatalogNode {

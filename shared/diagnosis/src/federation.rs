@@ -7,6 +7,7 @@ use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Critical, Warning};
+use super::losses::Loss;
 use super::{Facts, Finding, names};
 
 pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
@@ -14,11 +15,11 @@ pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         let (evidence, fix) = match it.servers_alive {
             Some(0) => (
                 t!("all of its servers have failed in the WAN pool").to_owned(),
-                t!(
+                Loss::WanMember.after(t!(
                     "if it is gone for good, for each: `{program} force-leave -wan -prune NODE.{name}`",
                     program = facts.program(),
                     name = it.name
-                ),
+                )),
             ),
             _ => (
                 t!("requests to it fail: {error}", error = it.error),
@@ -47,11 +48,11 @@ pub(super) fn failed_servers(facts: &Facts<'_>) -> Vec<Finding> {
             facts.survey.agents.iter().filter(|it| it.gossip.failed_in_wan.iter().any(|failed| failed == member));
         let servers = names(reporters.map(|agent| agent.node.as_str()));
         let evidence = t!("it has failed in the WAN pool of {servers}", servers);
-        let fix = t!(
+        let fix = Loss::WanMember.after(t!(
             "start it, or open port 8302 for TCP and UDP; if it is gone for good: `{program} force-leave -wan {name}`",
             program = facts.program(),
             name = quoted(member)
-        );
+        ));
         Finding::new(Advice, member, evidence, fix)
     };
     failed.iter().map(finding).collect()

@@ -14,6 +14,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names, per_finding, remedies};
 
 /// The local health score from which on an agent is named. A single lost member raises it by 1 or 2 for a moment.
@@ -46,11 +47,11 @@ pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
             Some(note) => format!("{word}, {note}"),
             None => format!("{word}, {} {address}", kind(member.state)),
         };
-        let fix = t!(
+        let fix = Loss::Node.after(t!(
             "start it, or open port 8301 for TCP and UDP; if it is gone for good: `{program} force-leave {name}`",
             program,
             name = quoted(name)
-        );
+        ));
         Some(Finding::new(severity, name, evidence, fix).marked(mark, word).since(member.since).about(name))
     };
     facts.members.iter().filter_map(finding).take(FINDINGS_MAX).collect()
@@ -163,7 +164,7 @@ fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
         let id = state.tags.get("id")?;
         let old = ids.get(state.name.as_str()).filter(|old| !old.is_empty())?;
         let evidence = t!("its node ID is {id}, and the catalog reserves its name for {old}", id, old);
-        let fix = super::catalog::deregister(&serde_json::json!({ "Node": state.name }));
+        let fix = super::catalog::deregister_node(&state.name);
         (!id.eq_ignore_ascii_case(old)).then(|| Finding::new(Warning, &state.name, evidence, fix))
     };
     running(facts).filter_map(finding).collect()

@@ -20,6 +20,7 @@ mod hosts;
 mod instances;
 mod interruptions;
 mod log;
+mod losses;
 mod name_claims;
 mod passed_checks;
 mod paths;

@@ -10,6 +10,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, DnsToken, Facts, Finding, Severity, joined, names, per_finding, remedies, requests};
 
 /// The longest label of a DNS name.
@@ -296,7 +297,8 @@ pub(super) fn bad_addresses(facts: &Facts<'_>) -> Vec<Finding> {
 pub(super) fn empty_queries(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |EmptyQuery { name, service, error, misses_instances }: &EmptyQuery| {
         let evidence = t!("this prepared query returns no instance of {service}", service);
-        let fix = t!("compare its service, tags, token and failover with the catalog; delete it if it is unused");
+        let fix = Loss::Query
+            .after(t!("compare its service, tags, token and failover with the catalog; delete it if it is unused"));
         let severity = if *misses_instances || error.is_some() { Warning } else { Advice };
         Finding::new(severity, name, joined([Some(evidence), error.clone()]), fix)
     };

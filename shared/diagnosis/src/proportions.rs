@@ -7,6 +7,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, Facts, Finding, Severity, joined};
 
 /// A group counts as growing if it gains this many records between the doctor's two counts.
@@ -68,6 +69,19 @@ impl Record {
             Self::Policy => t!("policies"),
             Self::Role => t!("roles"),
             Self::Query => t!("prepared queries"),
+        }
+    }
+
+    fn loss(self) -> Loss {
+        match self {
+            Self::Node | Self::FailedNode => Loss::Node,
+            Self::Service | Self::Instance | Self::CriticalInstance | Self::Check => Loss::Instance,
+            Self::Tag => Loss::Tag,
+            Self::Key => Loss::Key,
+            Self::Session => Loss::Session,
+            Self::Token => Loss::Token,
+            Self::Policy | Self::Role => Loss::Grant,
+            Self::Query => Loss::Query,
         }
     }
 
@@ -195,6 +209,7 @@ fn of_group(census: &Census, severity: Severity, group: &RecordGroup) -> Finding
     let fix = joined([
         Some(t!("find the program that creates them (`console top`), let it remove them, and delete the rest").into()),
         group.record.expiry().map(|field| t!("with `{field}` they end by themselves", field)),
+        Some(group.record.loss().text().to_owned()),
     ]);
     Finding::new(severity, if label.is_empty() { records } else { label }, joined([Some(share), size, growth]), fix)
 }

@@ -11,6 +11,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, Facts, Finding, joined, names};
 
 pub(super) const CLUSTER: &str = "cluster";
@@ -70,9 +71,9 @@ pub(super) fn bootstrap_waiting(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
-    let start = t!(
+    let start = Loss::Recovery.after(t!(
         "start the missing servers, or open port 8300 between them; if they are lost, `o` in the console shows the recovery"
-    );
+    ));
     let missing =
         || names(facts.servers.iter().filter(|row| row.in_raft && row.up == Some(false)).map(ServerRow::name));
     let is_unled = facts.survey.agents.iter().any(AgentFacts::has_no_leader) && facts.followers().next().is_none();
@@ -126,9 +127,9 @@ pub(super) fn two_leaders(facts: &Facts<'_>) -> Vec<Finding> {
     let side = |(leader, agents): (&str, Vec<&str>)| {
         Some(t!("{leader} leads {agents}", leader = facts.server_at(leader), agents = names(agents)))
     };
-    let fix = t!(
+    let fix = Loss::Cluster.after(t!(
         "these are separate clusters: save a snapshot of each, then stop the servers of one, remove `bootstrap`, move the contents of their data directories aside and start them"
-    );
+    ));
     vec![Finding::new(Critical, CLUSTER, joined(sides.into_iter().map(side)), fix)]
 }
 

@@ -4,6 +4,7 @@ use shared_api::conditions::Kind;
 use shared_i18n::t;
 
 use super::Facts;
+use super::losses::Loss;
 
 pub(super) fn cause(kind: Kind) -> &'static str {
     match kind {
@@ -149,5 +150,11 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         }
         Kind::Other => t!("a newer console explains it"),
     };
-    shared_i18n::fill(template, &[("program", &facts.program())])
+    let fix = shared_i18n::fill(template, &[("program", &facts.program())]);
+    match kind {
+        Kind::GossipKey => Loss::SavedKeyring.after(fix),
+        Kind::NodeIdConflict => Loss::DataDirectory.after(fix),
+        Kind::Stranger | Kind::TwoClusters => Loss::Cluster.after(Loss::DataDirectory.after(fix)),
+        _ => fix,
+    }
 }

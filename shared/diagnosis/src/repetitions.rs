@@ -9,6 +9,7 @@ use shared_time::Recurrence;
 
 use super::Severity::Advice;
 use super::log::moment;
+use super::losses::Loss;
 use super::{Facts, Finding, SECOND_US, joined, masked, name_shape, names};
 
 /// A series of changes counts as over after this time without another one.
@@ -86,6 +87,7 @@ fn finding(facts: &Facts<'_>, pattern: Pattern, label: &str, changes: &[&Change]
             t!("let that program keep its token, or delete the old one"),
         ),
     };
+    let fix = if matches!(pattern, Pattern::Multiplies) { Loss::Token.after(fix) } else { fix.to_owned() };
     let subject = if label.is_empty() { t!("tokens").to_owned() } else { masked(label) };
     Some(Finding::new(Advice, &subject, joined([Some(what)].into_iter().chain(origin(changes))), fix))
 }

@@ -6,6 +6,7 @@ use shared_events::StateDifference;
 use shared_i18n::t;
 
 use super::Severity::Critical;
+use super::losses::Loss;
 use super::{Facts, Finding, names};
 
 pub(super) fn state_differs(facts: &Facts<'_>) -> Vec<Finding> {
@@ -22,9 +23,9 @@ pub(super) fn state_differs(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let tables = names(reported().flat_map(|it| &it.tables).map(String::as_str).collect::<BTreeSet<_>>());
     let evidence = t!("state differs from another server's in {tables}; no majority says which is right", tables);
-    let fix = t!(
+    let fix = Loss::Restore.after(t!(
         "delete nothing; start the missing servers, or run `agent snapshot save -stale` on each and restore the right one"
-    );
+    ));
     vec![Finding::new(Critical, &names(servers), evidence, fix).listed("differs")]
 }
 
@@ -32,9 +33,9 @@ fn against_majority(difference: &StateDifference) -> Finding {
     let node = &difference.node;
     let tables = names(difference.tables.iter().map(String::as_str));
     let evidence = t!("state differs from the majority's in {tables}; it serves no reads of its own", tables);
-    let fix = t!(
+    let fix = Loss::DataDirectory.after(t!(
         "while the other servers are healthy, run `agent leave` on {node}, move the contents of its data directory aside, and start it again",
         node
-    );
-    Finding::new(Critical, node, evidence, fix).listed("differs").about(node)
+    ));
+    Finding::new(Critical, node, evidence, Loss::Node.after(fix)).listed("differs").about(node)
 }

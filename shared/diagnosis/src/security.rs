@@ -12,6 +12,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, ExpiringToken, Facts, Finding, joined, names};
 
 const DAY_US: u64 = 24 * 3_600 * 1_000_000;
@@ -31,11 +32,11 @@ pub(super) fn keyring(facts: &Facts<'_>) -> Vec<Finding> {
         None => (t!("each of them still lets an agent in").to_owned(), "-use NEW"),
     };
     let evidence = t!("{keys} gossip keys are installed, {state}", keys, state);
-    let fix = t!(
+    let fix = Loss::GossipKey.after(t!(
         "`{program} keyring -list` shows them; go on with `{program} keyring {step}`, and end with `{program} keyring -remove OLD`",
         program,
         step
-    );
+    ));
     vec![Finding::new(Warning, "gossip", evidence, fix)]
 }
 
@@ -118,12 +119,12 @@ pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
             return None;
         }
         let evidence = t!("a binding rule grants {target}, which does not exist", target = rule.target());
-        let fix = t!(
+        let fix = Loss::BindingRule.after(t!(
             "create it with `{program} acl {kind} create`, or `{program} acl binding-rule delete -id {id}`",
             program,
             kind = rule.bind_type,
             id = quoted(&rule.id)
-        );
+        ));
         Some(Finding::new(Warning, &rule.auth_method, evidence, fix))
     };
     logins.rules.iter().filter_map(finding).collect()
@@ -158,7 +159,7 @@ pub(super) fn script_checks(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let nodes = names(agents().filter(|agent| severity(agent).is_some()).map(|agent| agent.node.as_str()));
     let evidence = t!("whoever reaches the HTTP API can register a script check, and so run any command there");
-    let fix = t!("replace `enable_script_checks` by `enable_local_script_checks`");
+    let fix = Loss::ScriptChecks.after(t!("replace `enable_script_checks` by `enable_local_script_checks`"));
     agents().filter_map(severity).min().map(|worst| Finding::new(worst, &nodes, evidence, fix)).into_iter().collect()
 }
 

@@ -10,6 +10,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Critical, Warning};
+use super::losses::Loss;
 use super::{AgentFacts, Facts, Finding, MemberReport, joined, names};
 
 pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
@@ -197,7 +198,7 @@ pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
             Warning,
             row.name(),
             t!("it counts in the Raft configuration, and in gossip it is {state}", state),
-            t!("if it will not return: `{program} operator raft remove-peer -id={id}`", program, id),
+            Loss::Vote.after(t!("if it will not return: `{program} operator raft remove-peer -id={id}`", program, id)),
         );
         // A failed member already has a row in "Needs attention", so this finding gets none.
         Some(if row.status == Some(MemberStatus::Failed) { finding } else { finding.listed("raft") })

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use console_client::{datacenters, json};
 use console_ui::model::discovery::Discover;
 use futures_util::future::join_all;
+use serde::Deserialize;
 use serde_json::Value;
 use shared_api::acl::{Link, Token};
 use shared_api::address;
 use shared_api::changes::RecentChanges;
 use shared_client::Settings;
 use shared_cluster::datacenter::Datacenter;
-use shared_diagnosis::{ExpiringToken, Keyring, Logins, Survey};
+use shared_diagnosis::{CatalogNode, ExpiringToken, Keyring, Logins, Survey};
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -30,6 +31,25 @@ pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: D
         }
     };
     (survey.empty_queries, ()) = tokio::join!(queries::find_empty(&here.api), read);
+    mark_sessions(here, survey.catalog.as_deref_mut().unwrap_or_default()).await;
+}
+
+/// Marks the nodes without an agent that have a session. The sessions are read only if there is such a node.
+async fn mark_sessions(Contact { api, .. }: &Contact<'_>, catalog: &mut [CatalogNode]) {
+    #[derive(Deserialize)]
+    struct Session {
+        #[serde(rename = "Node")]
+        node: String,
+    }
+
+    let mut nodes = catalog.iter_mut().filter(|node| !node.is_of_agent && !node.is_external).peekable();
+    if nodes.peek().is_none() {
+        return;
+    }
+    let sessions = async { api.read("/v1/session/list").send().await?.large_json::<Option<Vec<Session>>>().await };
+    let sessions = api.or_omit("sessions of nodes without an agent", "session:read", sessions.await);
+    let holders: BTreeSet<String> = sessions.into_iter().flatten().flatten().map(|it| it.node.to_lowercase()).collect();
+    nodes.for_each(|node| node.has_session = holders.contains(&node.name.to_lowercase()));
 }
 
 async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {

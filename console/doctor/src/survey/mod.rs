@@ -357,7 +357,7 @@ fn no_answer(address: &str, error: &Error) -> String {
 fn catalog_node(node: &Node) -> CatalogNode {
     let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
     let is_of_agent = node.meta.as_ref().is_some_and(|meta| meta.contains_key(AGENT_METADATA));
-    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, is_of_agent, serf_health: None }
+    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, is_of_agent, ..CatalogNode::default() }
 }
 
 /// The members to ask besides the `known` agents: the servers, and a sample of the clients.

@@ -246,6 +246,7 @@ fn the_fix_of_dead_instances_has_a_command_and_all_their_ids() {
     let mut cluster = healthy();
     cluster.fail("web-1", "db", "refused");
     assert!(cluster.merged()[0].fix.ends_with("on web-1: `consul services deregister -id=db`"));
+    losses::assert_named(&cluster.merged()[0].fix);
     SERVERS.into_iter().for_each(|node| cluster.fail(node, "db", "refused"));
     assert!(cluster.merged()[0].fix.ends_with("each of db (srv-1), db (srv-2), db (srv-3), db (web-1)"));
 }

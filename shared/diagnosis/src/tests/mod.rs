@@ -3,6 +3,7 @@
 mod conditions;
 mod faults;
 mod general;
+mod losses;
 mod recent_past;
 
 use std::collections::BTreeMap;
@@ -113,6 +114,7 @@ fn healthy() -> Cluster {
         ..AgentFacts::default()
     };
     let node = |state: &MemberState| CatalogNode {
+        has_session: false,
         name: state.name.clone(),
         id: state.tags["id"].clone(),
         is_external: false,
@@ -226,6 +228,7 @@ fn check(id: &str, plant: impl FnOnce(&mut Cluster), expected: &[(Severity, &str
     plant(&mut cluster);
     assert!(Rule::ALL.iter().any(|rule| rule.id() == id), "{id} is no rule");
     let found: Vec<Finding> = diagnose(&cluster.facts()).into_iter().filter(|finding| finding.id.id() == id).collect();
+    found.iter().for_each(|finding| losses::assert_named(&finding.fix));
     let matches = |(it, (severity, words)): (&Finding, &(Severity, &str))| {
         it.severity == *severity && format!("{}: {} => {}", it.subject, it.evidence, it.fix).contains(words)
     };
@@ -497,6 +500,8 @@ fn catalog_entries_without_an_agent_are_orphans() {
     check("membership-mismatch", add(Some(Health::Passing), false), &[(Warning, "may run without servers")]);
     check(id, add(None, false), &[(Advice, "external-node=true")]);
     check(id, add(None, true), &[]);
+    let with_lock = CatalogNode { name: "litefs".into(), has_session: true, ..CatalogNode::default() };
+    check(id, |it| it.catalog().push(with_lock), &[]);
     let many = (0..9).map(|number| CatalogNode { name: format!("db{number}"), ..CatalogNode::default() });
     check(id, |it| it.catalog().extend(many), &[(Advice, "db0, db1")]);
     let in_catalog = ["consul".to_owned(), "old".to_owned()].into();
