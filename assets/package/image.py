@@ -216,6 +216,19 @@ class Starts(Case):
         run("docker", "restart", container.name)
         container.eventually(f"curl -s -w %{{http_code}} {HTTP}/kv/a", "404")
 
+    def test_the_default_command_leaves_the_data_of_a_server_alone(self) -> None:
+        data = f"--volume={self.folder()}:/consul/data"
+        server = self.start(data, IMAGE, "agent", "-server", "-bootstrap", "-bind=127.0.0.1")
+        server.eventually("consul kv put a b")
+        run("docker", "stop", server.name)
+        default = self.start(data, IMAGE)
+        default.eventually(f"curl -s -w %{{http_code}} {HTTP}/kv/a", "404")
+        default.run("consul kv delete -recurse /")
+        self.assertIn("to open that data", default.log())
+        run("docker", "stop", default.name)
+        run("docker", "start", server.name)
+        server.eventually(f"curl -s {HTTP}/kv/a?raw", "b")
+
     def test_the_log_is_in_the_time_zone(self) -> None:
         self.assertRegex(self.start("--env=TZ=Asia/Kolkata", IMAGE).log(), r"\d\+0530 \[INFO\]")
 

@@ -87,7 +87,7 @@ mod tests {
             std::fs::write(dir.path().join(FILE), text).expect("written");
             let data_dir = Some(dir.path().into());
             let server_rejoin_age_max = Duration::from_secs(limit_hours * 3_600);
-            let config = Config { is_in_memory: false, data_dir, server_rejoin_age_max, ..crate::agent::dev_config() };
+            let config = Config { dev: false, data_dir, server_rejoin_age_max, ..crate::agent::dev_config() };
             check(&config).is_ok()
         };
         assert_eq!([starts(9, 8), starts(7, 8), starts(-9, 8), starts(999, 0)], [false, true, true, true]);

@@ -117,10 +117,8 @@ fn open_and_run(
     let mut config = loaded.config.clone();
     let mut data = None;
     if let Some(path) = &config.data_dir {
-        // Releases up to 0.6.0 stored the state of `-dev`, and an upgrade must not lose it.
-        config.is_in_memory &= !agent_datadir::has_raft_log(path);
-        // A server in memory uses the directory as a client does, and so leaves Consul's Raft data in it alone.
-        let role = Config { server: config.server && !config.is_in_memory, ..config.clone() };
+        // Consul: `-dev` leaves Raft data alone, so such a server uses the directory as a client does.
+        let role = Config { server: config.server && !config.dev, ..config.clone() };
         data = Some(DataDir::open(path, &role).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
     }
     let origin = data.as_mut().map(DataDir::take_origin).unwrap_or_default();
@@ -143,7 +141,7 @@ fn open_and_run(
         log_data_dir_warnings(data, &config);
     }
     let audit = Audit::start(&config.audit).map_err(|error| format!("==> failed to start the audit log: {error}"))?;
-    let cluster_data = data.as_ref().filter(|_| !config.is_in_memory);
+    let cluster_data = data.as_ref().filter(|_| !config.dev);
     let start = StartContext {
         audit,
         descriptors: descriptors::raise(),
@@ -206,10 +204,10 @@ fn log_data_dir_warnings(data: &DataDir, config: &Config) {
                     unless this agent is meant to move, correct datacenter in its configuration";
         tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
     }
-    if config.dev && config.server && !config.is_in_memory {
-        let text = "-dev goes on with the Raft data in the data directory: to keep the state in memory, give an empty \
-                    directory";
-        tracing::warn!(target: "agent", "{text}");
+    if config.dev && agent_datadir::has_raft_log(data.path()) {
+        let text = "-dev starts empty, and leaves the Raft data in the data directory alone: to open that data, replace \
+                    -dev by -server, and give the configuration of the server that wrote it";
+        tracing::warn!(target: "agent", data_dir = %data.path().display(), "{text}");
     }
     for warning in data.warnings() {
         tracing::warn!(target: "agent", "{warning}");

@@ -148,20 +148,22 @@ fn a_dev_server_keeps_only_its_id_and_registrations() {
 }
 
 #[test]
-fn a_dev_server_goes_on_with_raft_data_that_it_finds() {
+fn a_dev_server_leaves_the_data_of_a_real_server_alone() {
     simulate!();
     let dir = scratch();
-    let mut earlier = Agent::server(dir.path());
-    assert_eq!(earlier.put("/v1/kv/earlier", "1").status, 200);
-    earlier.stop(Signal::KILL);
+    let mut real = Agent::server(dir.path());
+    assert_eq!(real.put("/v1/kv/real", "1").status, 200);
+    real.stop(Signal::KILL);
 
     let mut dev = dev_server(dir.path());
-    assert!(dev.log().contains("goes on with the Raft data"), "{}", dev.log());
-    assert_eq!(dev.put("/v1/kv/later", "1").status, 200);
-    dev.stop(Signal::KILL);
-    dev.start_again();
-    dev.wait_for_leader();
-    assert_eq!(dev.get("/v1/kv/?keys").json(), serde_json::json!(["earlier", "later"]));
+    assert!(dev.log().contains("to open that data, replace -dev by -server"), "{}", dev.log());
+    assert_eq!(dev.get("/v1/kv/real").status, 404);
+    assert_eq!(dev.put("/v1/txn", r#"[{"KV": {"Verb": "delete-tree", "Key": ""}}]"#).status, 200);
+    assert_eq!(dev.put("/v1/kv/fleeting", "1").status, 200);
+    dev.stop(Signal::TERM);
+
+    real.restart();
+    assert_eq!(real.get("/v1/kv/?keys").json(), serde_json::json!(["real"]));
 }
 
 /// Starts `-dev` with the name and the data directory of [`Agent::server`].

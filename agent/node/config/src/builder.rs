@@ -48,7 +48,6 @@ fn config(v: &mut Values<'_>) -> Config {
     let addresses = Addresses::read(v);
     Config {
         dev: v.is_dev,
-        is_in_memory: v.is_dev,
         server,
         node_name: node_name(v),
         node_id,

@@ -152,8 +152,6 @@ pub struct Config {
     pub bootstrap_snapshot: Option<PathBuf>,
     pub backup: Option<Backup>,
     pub dev: bool,
-    /// Whether the state of the cluster stays out of the data directory, as with `dev`.
-    pub is_in_memory: bool,
     /// The data directory; `None` only if `dev` is set.
     pub data_dir: Option<PathBuf>,
     pub pid_file: Option<PathBuf>,
@@ -261,7 +259,7 @@ impl Config {
     /// The data directory, for Raft's data and for the members and the ID of the cluster. Consul: `-dev` keeps these in
     /// memory, and only the node's own ID and registrations in a data directory.
     pub fn cluster_dir(&self) -> Option<PathBuf> {
-        self.data_dir.clone().filter(|_| !self.is_in_memory)
+        self.data_dir.clone().filter(|_| !self.dev)
     }
 
     /// Whether this server starts an election without waiting for other servers.
