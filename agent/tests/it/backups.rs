@@ -52,6 +52,24 @@ fn only_the_leader_saves_and_the_next_one_goes_on() {
 }
 
 #[test]
+fn a_wiped_cluster_prunes_no_backup_of_the_former_one() {
+    simulate!();
+    let dir = scratch();
+    let backups = dir.path().join("backups");
+    let mut agent = server(dir.path(), "one", &backups, r#"interval = "1s" retain = 2"#, &["-bootstrap"]);
+    let saved = |agent: &Agent| agent.log().matches("Saved backup").count();
+    eventually("pruned backups", || saved(&agent), |count| *count >= 4);
+    agent.stop(Signal::TERM);
+    let good = files(&backups);
+    assert_eq!(good.len(), 2);
+
+    let agent = server(dir.path(), "wiped", &backups, r#"interval = "1s" retain = 2"#, &["-bootstrap"]);
+    eventually("pruned backups", || saved(&agent), |count| *count >= 4);
+    assert!(good.iter().all(|file| file.exists()));
+    eventually("two backups of each", || fs::read_dir(&backups).unwrap().count(), |count| *count == 4);
+}
+
+#[test]
 fn a_hanging_command_is_ended_and_its_file_is_shipped_after_a_kill() {
     let dir = scratch();
     let backups = dir.path().join("it's $here");

@@ -236,9 +236,7 @@ def back_up_and_restore(reader: Reader) -> None:
     reader.follow(FROM_OUTSIDE, before="--interval")
     reader.shell(OPERATOR, "agent snapshot inspect quorate-*.snap")
     [schedule] = reader.steps(FROM_OUTSIDE, "--interval")
-    # The schedule would wait for an hour after a recent backup.
-    reader.shell(CLIENT, "rm -r backups")
-    has_saved = "until ls backups/*.snap; do kill -0 $!; sleep 1; done"
+    has_saved = "until ls backups/*-schedule.snap; do kill -0 $!; sleep 1; done"
     reader.shell(CLIENT, f"set -m\n({schedule.text}) &\n{has_saved}\nkill -- -$!")
     reader.done.add(schedule)
 

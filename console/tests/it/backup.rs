@@ -43,8 +43,10 @@ fn a_hanging_command_is_killed_with_its_children() {
 #[test]
 fn the_doctor_finds_backups_that_fail_and_are_overdue() {
     let directory = tempfile::tempdir().expect("a directory");
-    fs::write(directory.path().join("quorate-dc1-20200101T000000.000000Z.snap"), "").expect("written");
-    let agent = DevAgent::start(&format!(r#"backup {{ directory = {:?} command = "false" }}"#, directory.path()));
+    let path = directory.path();
+    // The command succeeds only for the first backup.
+    let command = format!("mkdir {}/shipped", path.display());
+    let agent = DevAgent::start(&format!(r#"backup {{ directory = {path:?} interval = "1s" command = {command:?} }}"#));
     eventually("both findings", || {
         let (_, text) = agent.run(&["doctor", "--json"]);
         text.contains("backup-failing") && text.contains("backup-overdue")

@@ -1,4 +1,5 @@
-//! The files of one datacenter's backups. A file gets the name of a backup only when it is synced and verified.
+//! The backups that one writer has saved of one cluster, in a directory that others may share. A file gets the name of
+//! a backup only when it is synced and verified.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -15,10 +16,12 @@ use shared_time::WallTime;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::{Error, Source, Writer};
+use crate::{Archive, Error, Writer};
 
 /// The limit of one operation, for a network file system that hangs. Verifying gigabytes fits in it.
 const DISK_TIMEOUT: Duration = Duration::from_secs(600);
+/// The length of a UUID.
+const ID_CHARS_MAX: usize = 36;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
@@ -33,9 +36,9 @@ pub(crate) enum Kind {
 pub(crate) struct Directory {
     path: PathBuf,
     datacenter: String,
+    /// Empty while the cluster is unknown, so that no file is this writer's.
+    cluster: String,
     writer: Writer,
-    /// Another kind of [`Writer`] shares the directory and uses the plain file names, so this one must use others.
-    is_guest: bool,
 }
 
 impl Writer {
@@ -55,27 +58,22 @@ impl Directory {
         }
         // The path is made absolute because the operator's command may change its working directory.
         let path = std::path::absolute(path).map_err(failed("resolve", path))?;
-        Ok(Self { path, datacenter: datacenter.to_owned(), writer, is_guest: false })
+        Ok(Self { path, datacenter: datacenter.to_owned(), cluster: String::new(), writer })
     }
 
-    /// Marks the directory as used by this kind of writer, and reads the marks of the others.
-    pub(crate) async fn claim(&mut self) {
-        let Self { datacenter, writer: own, .. } = self.clone();
-        let claim = move |path: &Path| {
-            let mark = |writer: Writer| path.join(format!(".quorate-{datacenter}.{}", writer.name()));
-            if own != Writer::Single && !mark(own).exists() {
-                // An error is ignored here: the next backup fails for the same cause, and reports it.
-                let _ = create_private_directory(path).and_then(|()| create_locked(&mark(own)));
-            }
-            Ok([Writer::Servers, Writer::Schedule].into_iter().any(|other| other < own && mark(other).exists()))
-        };
-        self.is_guest = on_disk("claim", &self.path, Box::new(claim)).await.unwrap_or(self.is_guest);
+    /// Turns to the files of this cluster. Returns false if they were in use already.
+    pub(crate) fn set_cluster(&mut self, id: &str) -> bool {
+        // The ID comes from a server, and must not lead out of the directory.
+        let safe = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
+        let cluster: String = id.chars().map(safe).take(ID_CHARS_MAX).collect();
+        let is_other = cluster != self.cluster;
+        self.cluster = cluster;
+        is_other
     }
 
     pub(crate) fn file(&self, at: WallTime, kind: Kind) -> PathBuf {
         let time = at.to_string().replace(['-', ':'], "");
-        let writer = if self.is_guest { format!(".{}", self.writer.name()) } else { String::new() };
-        let stem = format!("quorate-{}{writer}-{time}", self.datacenter);
+        let stem = format!("quorate-{}-{time}-{}-{}", self.datacenter, self.cluster, self.writer.name());
         self.path.join(match kind {
             Kind::Backup => format!("{stem}.snap"),
             Kind::Partial => format!(".{stem}.partial"),
@@ -97,7 +95,7 @@ impl Directory {
         on_disk("list", &self.path, Box::new(list)).await
     }
 
-    pub(crate) async fn save(&self, source: &dyn Source, at: WallTime, needs_shipping: bool) -> Result<(), Error> {
+    pub(crate) async fn save(&self, archive: Archive, at: WallTime, needs_shipping: bool) -> Result<(), Error> {
         on_disk("create", &self.path, Box::new(create_private_directory)).await?;
         for (at, kind) in self.list().await?.into_iter().filter(|(_, kind)| *kind == Kind::Partial) {
             // An error is ignored: a partial file that belongs to another user must not stop the backups.
@@ -105,7 +103,7 @@ impl Directory {
         }
         let partial = self.file(at, Kind::Partial);
         let file = Arc::new(on_disk("create", &partial, Box::new(create_locked)).await?);
-        let result = match download(source, &file, &partial).await {
+        let result = match download(archive, &file, &partial).await {
             Ok(()) => self.publish(at, needs_shipping).await,
             failure => failure,
         };
@@ -165,7 +163,8 @@ impl Directory {
     }
 
     fn parse(&self, path: &Path) -> Option<(WallTime, Kind)> {
-        let (_, time) = path.file_stem()?.to_str()?.rsplit_once('-')?;
+        let (_, rest) = path.file_name()?.to_str()?.split_once(&format!("quorate-{}-", self.datacenter))?;
+        let (time, _) = rest.split_once('-')?;
         let at = WallTime::from_micros(time.parse::<Timestamp>().ok()?.as_microsecond());
         let kind =
             [Kind::Backup, Kind::Partial, Kind::Unshipped].into_iter().find(|kind| self.file(at, *kind) == path)?;
@@ -183,8 +182,7 @@ impl Directory {
 }
 
 /// Writes an archive, syncs it, and verifies the file.
-async fn download(source: &dyn Source, file: &Arc<File>, path: &Path) -> Result<(), Error> {
-    let mut archive = source.open().await.map_err(Error::Snapshot)?;
+async fn download(mut archive: Archive, file: &Arc<File>, path: &Path) -> Result<(), Error> {
     while let Some(chunk) = archive.try_next().await.map_err(Error::Snapshot)? {
         let mut file = Arc::clone(file);
         on_disk("write", path, Box::new(move |_| file.write_all(&chunk))).await?;

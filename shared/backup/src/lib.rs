@@ -2,9 +2,11 @@
 //! Servers and `console backup` share this package, so the caller provides the archives, the command and the time.
 //!
 //! The file names in the directory are the whole state of the schedule. It therefore survives restarts, and holds among
-//! servers that share the directory.
+//! servers that share the directory. A name has the cluster and the writer, so a schedule never counts or removes the
+//! files of another one.
 
 mod directory;
+mod origin;
 #[cfg(test)]
 mod tests;
 
@@ -51,9 +53,7 @@ pub struct Settings {
 }
 
 /// The kind of program that saves. Each kind counts, ships and removes only its own files.
-///
-/// Where several share a directory, the kind that is listed first here uses the plain file names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writer {
     Servers,
     /// The schedule of `console backup --interval`.
@@ -84,7 +84,8 @@ impl Error {
     }
 }
 
-/// The backup schedule of one datacenter. Backups whose time is in the future are neither counted nor removed.
+/// The backup schedule of one datacenter. It follows the cluster that its snapshots come from, and leaves the files of
+/// an earlier one alone. Backups whose time is in the future are neither counted nor removed.
 pub struct Schedule {
     settings: Settings,
     directory: Directory,
@@ -103,16 +104,24 @@ impl Schedule {
         Ok(Self { settings, directory, saved: None, newest: None, last_good: None, failures: 0 })
     }
 
+    /// Names the cluster. Otherwise the schedule learns it from a snapshot, which its first step has to open.
+    pub fn set_cluster(&mut self, id: &str) {
+        if self.directory.set_cluster(id) {
+            self.saved = None;
+            self.newest = None;
+            self.last_good = None;
+        }
+    }
+
     /// The start time of the last backup that was verified and, if the operator has configured a command, shipped by
     /// it.
     pub fn last_good(&self) -> Option<WallTime> {
         self.last_good
     }
 
-    /// Reads the directory, and changes no backup in it.
+    /// Reads the directory, and changes nothing in it.
     pub fn refresh(&mut self, now: WallTime) -> BoxFuture<'_, Result<(), Error>> {
         async move {
-            self.directory.claim().await;
             let files = self.directory.list().await?;
             let is_past = |at: &WallTime| *at <= now;
             let is_good = |at: &WallTime| self.settings.command.is_none() || !files.contains(&(*at, Kind::Unshipped));
@@ -157,8 +166,6 @@ impl Schedule {
         self.refresh(now).await?;
         if self.until_due(now).is_zero() {
             self.save(source, now).await?;
-            self.saved = Some(now);
-            self.newest = self.saved;
         }
         let shipped = self.ship_newest(source).await;
         // Old backups are pruned even if the operator's command has failed, so that a broken command cannot fill the
@@ -171,14 +178,26 @@ impl Schedule {
     }
 
     /// Saves a backup. If the disk is full, removes the backups that the new one would displace, and tries once more.
-    async fn save(&self, source: &dyn Source, now: WallTime) -> Result<(), Error> {
-        let save = || self.directory.save(source, now, self.settings.command.is_some());
-        match save().await {
+    async fn save(&mut self, source: &dyn Source, now: WallTime) -> Result<(), Error> {
+        match self.try_save(source, now).await {
             Err(error) if error.is_disk_full() && self.directory.make_room(now, self.settings.retain).await? => {
-                save().await
+                self.try_save(source, now).await
             }
             saved => saved,
         }
+    }
+
+    /// Saves a backup, unless the snapshot turns out to come from a cluster that has a recent one.
+    async fn try_save(&mut self, source: &dyn Source, now: WallTime) -> Result<(), Error> {
+        let (cluster, archive) = origin::identify(source.open().await.map_err(Error::Snapshot)?).await?;
+        self.set_cluster(&cluster);
+        self.refresh(now).await?;
+        if self.until_due(now).is_zero() {
+            self.directory.save(archive, now, self.settings.command.is_some()).await?;
+            self.saved = Some(now);
+            self.newest = self.saved;
+        }
+        Ok(())
     }
 
     async fn ship_newest(&mut self, source: &dyn Source) -> Result<Option<PathBuf>, Error> {

@@ -3,14 +3,20 @@
 use std::fs;
 
 use futures_util::{StreamExt, stream};
-use shared_snapshot::Metadata;
+use shared_snapshot::{Metadata, Server};
 use tempfile::tempdir;
 use tokio::sync::Notify;
 
 use super::*;
 
+const CLUSTER: &str = "c1";
+
 enum Fake {
     Good,
+    /// A good archive of another cluster.
+    Of(&'static str),
+    /// A good archive without the ID of its cluster, which has servers with these IDs.
+    OfConsul(&'static [&'static str]),
     Truncated,
     Disconnected,
     /// Sends a whole archive, signals the `Notify`, and then never ends its stream.
@@ -22,7 +28,13 @@ enum Fake {
 impl Source for Fake {
     fn open(&self) -> BoxFuture<'_, Result<Archive, Cause>> {
         let mut bytes = Vec::new();
-        let metadata = Metadata::new(1, 1, at(0), Vec::new());
+        let (cluster_id, servers) = match *self {
+            Self::Of(id) => (Some(id), &[][..]),
+            Self::OfConsul(servers) => (None, servers),
+            _ => (Some(CLUSTER), &[][..]),
+        };
+        let servers = servers.iter().map(|id| Server { id: (*id).to_owned(), ..Server::default() }).collect();
+        let metadata = Metadata { cluster_id: cluster_id.map(str::to_owned), ..Metadata::new(1, 1, at(0), servers) };
         shared_snapshot::write(&mut bytes, metadata, at(0), |out| out.write_all(b"state")).unwrap();
         if matches!(self, Self::Truncated) {
             bytes.pop();
@@ -36,7 +48,8 @@ impl Source for Fake {
             .boxed(),
             _ => stream::empty().boxed(),
         };
-        std::future::ready(Ok(stream::iter([Ok(bytes.into())]).chain(end).boxed())).boxed()
+        let chunks: Vec<_> = bytes.chunks(50).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
+        std::future::ready(Ok(stream::iter(chunks).chain(end).boxed())).boxed()
     }
 
     fn ship<'a>(&'a self, _: &'a str, file: &'a Path) -> BoxFuture<'a, Result<(), Cause>> {
@@ -148,17 +161,20 @@ async fn only_its_own_files_are_removed() {
     let dir = tempdir().unwrap();
     let others = [
         "backup.snap",
-        "quorate-sin-19700101T000001.000000Z.snap",
-        "quorate-fra-2-19700101T000001.000000Z.snap",
-        "quorate-fra-19700101T000001Z.snap",
-        "quorate-fra-19700101T000001.000000Z.snap.gpg",
-        "quorate-fra-19700101T000001.000000Z.keep",
-        ".quorate-sin-19700101T000001.000000Z.partial",
+        "quorate-sin-19700101T000001.000000Z-c1-servers.snap",
+        "quorate-fra-2-19700101T000001.000000Z-c1-servers.snap",
+        "quorate-fra-19700101T000001Z-c1-servers.snap",
+        "quorate-fra-19700101T000001.000000Z-c1-servers.snap.gpg",
+        "quorate-fra-19700101T000001.000000Z-c1-servers.keep",
+        ".quorate-sin-19700101T000001.000000Z-c1-servers.partial",
+        // Releases before 0.8.0 gave these names, to the backups of any cluster.
+        "quorate-fra-19700101T000001.000000Z.snap",
+        "quorate-fra.schedule-19700101T000001.000000Z.snap",
     ]
     .map(|name| dir.path().join(name));
-    let own = dir.path().join("quorate-fra-19700101T000001.000000Z.snap");
+    let own = dir.path().join("quorate-fra-19700101T000001.000000Z-c1-servers.snap");
     others.iter().chain([&own]).for_each(|path| fs::write(path, "").unwrap());
-    fs::create_dir(dir.path().join("quorate-fra-19700101T000002.000000Z.snap")).unwrap();
+    fs::create_dir(dir.path().join("quorate-fra-19700101T000002.000000Z-c1-servers.snap")).unwrap();
     check(&mut start(dir.path(), 1), Fake::Good, 500, "good: 500").await;
     assert!(others.iter().all(|path| path.exists()) && !own.exists());
 }
@@ -168,22 +184,52 @@ fn the_name_of_a_datacenter_cannot_leave_the_directory() {
     assert!(matches!(Directory::new(Path::new("d"), "a/../../b", Writer::Single), Err(Error::Datacenter(_))));
 }
 
+fn names(directory: &Path) -> Vec<String> {
+    let name = |entry: io::Result<fs::DirEntry>| entry.unwrap().file_name().into_string().unwrap();
+    let mut names: Vec<String> = fs::read_dir(directory).unwrap().map(name).collect();
+    names.sort();
+    names
+}
+
 #[tokio::test]
-async fn other_writers_neither_postpone_the_servers_nor_share_their_retention() {
+async fn no_writer_of_any_cluster_postpones_or_prunes_another() {
+    let writers = [Writer::Servers, Writer::Schedule, Writer::Single];
+    let all: Vec<_> = writers.into_iter().flat_map(|writer| [(writer, "c1"), (writer, "c2")]).collect();
+    for (first, second) in all.iter().flat_map(|a| all.iter().map(move |b| (*a, *b))).filter(|(a, b)| a != b) {
+        let dir = tempdir().unwrap();
+        let start = |writer| Schedule::new(start(dir.path(), 1).settings, "fra", writer).unwrap();
+        check(&mut start(first.0), Fake::Of(first.1), 0, "good: 0").await;
+        check(&mut start(second.0), Fake::Of(second.1), 10, "good: 10").await;
+        check(&mut start(second.0), Fake::Of(second.1), 110, "good: 110").await;
+        check(&mut start(first.0), Fake::Of(first.1), 90, "idle: 0").await;
+        assert_eq!(names(dir.path()).len(), 2, "{first:?} {second:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_that_outlives_its_cluster_keeps_the_backups_of_that_one() {
+    for (before, after) in [
+        ([Fake::Good, Fake::Good], || Fake::Of("c2")),
+        ([Fake::OfConsul(&["b", "a"]), Fake::OfConsul(&["a", "c"])], || Fake::OfConsul(&["d", "e"])),
+    ] as [([Fake; 2], fn() -> Fake); 2]
+    {
+        let dir = tempdir().unwrap();
+        let mut schedule = start(dir.path(), 1);
+        let [first, second] = before;
+        check(&mut schedule, first, 0, "good: 0").await;
+        check(&mut schedule, second, 100, "good: 100").await;
+        let kept = names(dir.path());
+        check(&mut schedule, after(), 200, "good: 200").await;
+        check(&mut schedule, after(), 300, "good: 300").await;
+        assert_eq!(names(dir.path())[..1], kept);
+    }
+}
+
+#[tokio::test]
+async fn the_id_of_a_cluster_cannot_leave_the_directory() {
     let dir = tempdir().unwrap();
-    let mut servers = start(dir.path(), 1);
-    check(&mut servers, Fake::Good, 0, "good: 0").await;
-    let settings = Settings { command: None, ..servers.settings.clone() };
-    let mut guests = [Writer::Schedule, Writer::Single].map(|it| Schedule::new(settings.clone(), "fra", it).unwrap());
-    for guest in &mut guests {
-        check(guest, Fake::Good, 90, "good: 90").await;
-    }
-    check(&mut servers, Fake::Good, 95, "idle: 0").await;
-    assert_eq!(servers.last_good(), Some(at(0)));
-    check(&mut servers, Fake::Good, 100, "good: 100").await;
-    for guest in &mut guests {
-        check(guest, Fake::Good, 110, "idle: 90").await;
-    }
+    check(&mut start(dir.path(), 1), Fake::Of("/../x"), 0, "good: 0").await;
+    assert_eq!(names(dir.path()), ["quorate-fra-19700101T000000.000000Z-----x-servers.snap"]);
 }
 
 #[tokio::test]
@@ -196,9 +242,10 @@ async fn room_is_made_for_the_next_backup_but_never_by_the_last_intact_one() {
         (6, None, &[0, 100, 200, 300, 400]),
     ] {
         let dir = tempdir().unwrap();
-        let directory = start(dir.path(), retain).directory;
+        let mut directory = start(dir.path(), retain).directory;
+        directory.set_cluster(CLUSTER);
         for seconds in [0, 100, 200, 300, 400] {
-            directory.save(&Fake::Good, at(seconds), false).await.unwrap();
+            directory.save(Fake::Good.open().await.unwrap(), at(seconds), false).await.unwrap();
         }
         if let Some(seconds) = damaged {
             fs::write(directory.file(at(seconds), Kind::Backup), "damaged").unwrap();
@@ -221,5 +268,5 @@ async fn only_the_owner_may_read_backups() {
     let files = fs::read_dir(&backups).unwrap().map(|entry| entry.unwrap().path());
     let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(&backups), 0o700);
-    assert_eq!(files.map(|file| mode(&file)).collect::<Vec<_>>(), [0o600; 2], "the backup, and the mark of its writer");
+    assert_eq!(files.map(|file| mode(&file)).collect::<Vec<_>>(), [0o600]);
 }

@@ -49,6 +49,9 @@ pub struct Metadata {
     pub configuration_index: u64,
     /// The size of `state.bin` in bytes.
     pub size: u64,
+    /// Not in Consul, which ignores it: the cluster that has saved the archive. A restore does not adopt it.
+    #[serde(rename = "QuorateClusterID", skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +140,19 @@ pub fn verify(input: &mut dyn BufRead) -> Result<Metadata, Error> {
     let (metadata, state_bytes) = read(input, VERIFIED_BYTES_MAX, |state| io::copy(state, &mut io::sink()))?;
     metadata.check_restorable(state_bytes)?;
     Ok(metadata)
+}
+
+/// Reads the metadata from the beginning of an archive, where servers write it. Verifies no checksum.
+pub fn peek(head: &[u8]) -> Result<Metadata, Error> {
+    let mut archive = tar::Archive::new(MultiGzDecoder::new(head).take(OTHER_BYTES_MAX));
+    for entry in archive.entries().map_err(Error::Tar)? {
+        let entry = entry.map_err(Error::Tar)?;
+        if *entry.path_bytes() == *METADATA.as_bytes() {
+            let text = File::new(entry, METADATA, METADATA_BYTES_MAX).read_whole("snapshot metadata")?;
+            return serde_json::from_slice(&text).map_err(Error::DecodeMetadata);
+        }
+    }
+    Err(Error::Integrity(IntegrityError::MissingFile(METADATA.to_owned())))
 }
 
 /// Reads and verifies an archive. `read_state` gets the contents of `state.bin`, up to `state_bytes_max`; its result

@@ -8,12 +8,14 @@ use agent_runtime::clock;
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::{self, Program};
 use agent_runtime::tasks::Tasks;
+use agent_store::command::CLUSTER_ID_FORMAT;
 use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use shared_backup::{Archive, Cause, POLL_INTERVAL, Schedule, Settings, Source, Writer};
 use shared_time::WallTime;
 use tokio::time::{sleep, timeout};
+use uuid::Uuid;
 
 use crate::{SnapshotReader, save};
 
@@ -56,22 +58,37 @@ impl Backups {
             Err(error) => return report(Err(error)),
         };
         loop {
-            let is_leader = self.backend.is_leader();
-            let result = if is_leader {
+            let saves = self.saves();
+            let cluster_id = self.cluster_id();
+            if let Some(id) = cluster_id {
+                schedule.set_cluster(&id.to_string());
+            }
+            let result = if saves {
                 schedule.step(self, clock::wall()).await
             } else {
                 schedule.refresh(clock::wall()).await.map(|()| None)
             };
             *last_good.lock() = schedule.last_good();
             report(result);
-            let pause = if is_leader { schedule.pause(clock::wall()) } else { POLL_INTERVAL };
+            let pause = if saves { schedule.pause(clock::wall()) } else { POLL_INTERVAL };
             let role_changes = async {
-                while self.backend.is_leader() == is_leader {
+                while self.saves() == saves && self.cluster_id() == cluster_id {
                     sleep(TICK).await;
                 }
             };
             let _ = timeout(pause, role_changes).await;
         }
+    }
+
+    /// Whether this server saves the backups. The first leader waits for the ID that it is about to assign, since that
+    /// is part of each name.
+    fn saves(&self) -> bool {
+        let awaits_id = self.cluster_id().is_none() && self.backend.all_servers_read(CLUSTER_ID_FORMAT);
+        self.backend.is_leader() && !awaits_id
+    }
+
+    fn cluster_id(&self) -> Option<Uuid> {
+        self.backend.local_server()?.store().cluster_id()
     }
 }
 

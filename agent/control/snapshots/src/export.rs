@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use shared_events::RaftState;
 use shared_snapshot::{Metadata, Server};
-use shared_time::Moment;
+use shared_time::{Moment, WallTime};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::timeout;
@@ -117,13 +117,14 @@ impl Exports {
             open.insert(id, Arc::new(reading));
         }
         let applied = view.index_of_entry(raft.applied);
-        let export = tokio::task::spawn_blocking(move || Export::new(&view))
+        let exported = Arc::clone(&view);
+        let export = tokio::task::spawn_blocking(move || Export::new(&exported))
             .await
             .map_err(|error| ExportError::Write(error.to_string()))?;
         let index = export.last_index().max(applied);
         let at = clock::wall();
         let handle = Handle::current();
-        let metadata = Metadata::new(raft.term, index, at, servers(raft));
+        let metadata = metadata(&view, raft, index, at);
         tokio::task::spawn_blocking(move || {
             let mut out = ChunkWriter { sender, handle, buffer: BytesMut::new() };
             let written = shared_snapshot::write(&mut out, metadata, at, |out| export.write(out));
@@ -157,13 +158,14 @@ impl Exports {
     }
 }
 
-fn servers(raft: &RaftState) -> Vec<Server> {
+pub(crate) fn metadata(view: &Store, raft: &RaftState, index: u64, at: WallTime) -> Metadata {
     let server = |peer: &shared_events::RaftPeer| Server {
         suffrage: u8::from(!peer.voter),
         id: peer.id.clone(),
         address: peer.address.clone(),
     };
-    raft.peers.iter().map(server).collect()
+    let servers = raft.peers.iter().map(server).collect();
+    Metadata { cluster_id: view.cluster_id().map(|id| id.to_string()), ..Metadata::new(raft.term, index, at, servers) }
 }
 
 /// Sends what is written in chunks. Blocks while the reader is behind.
