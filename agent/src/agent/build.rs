@@ -20,7 +20,7 @@ use agent_raft::{OnApplied, Raft};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, conditions, sockets};
-use agent_snapshots::Backups;
+use agent_snapshots::{Backups, StateKeeper};
 use agent_store::command::AutopilotFields;
 use agent_stream::{Bus, Relay, Sources, pump, session_events};
 use agent_swim::admission::AdmissionPolicy;
@@ -111,6 +111,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let watches = Watches::new();
     let pool = rpc_pool(start, &engines);
     let (on_applied, session_notices) = session_events::observe(watches.on_applied());
+    let (on_applied, state_keeper) = keep_replaced_states(on_applied);
     let raft = open_raft(start, seed, pool.clone(), &engines, raft_notices, on_applied).await?;
     let wan = open_wan(start, raft.as_ref(), &engines, member_notices.clone()).await?;
     let lan = open_pool(start, Pool::Lan, raft.as_ref(), &engines, member_notices, serf_events).await?;
@@ -120,6 +121,9 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
     let backend = federation::start(config, backend, &pool, &lan, wan.as_ref(), &workers);
+    if let Some(server) = backend.local_server() {
+        state_keeper.start(server, &config.node_name, &workers);
+    }
     auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
@@ -166,6 +170,17 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         names,
         systemd: start.systemd.clone(),
     })
+}
+
+/// Adds a keeper to Raft's callback. It is no observer of the server, which exists only after Raft has replayed its log.
+fn keep_replaced_states(next: OnApplied) -> (OnApplied, StateKeeper) {
+    let keeper = StateKeeper::default();
+    let observer = keeper.clone();
+    let on_applied: OnApplied = Arc::new(move |store, changes| {
+        observer.observe(store, changes);
+        next(store, changes);
+    });
+    (on_applied, keeper)
 }
 
 /// Binds outgoing connections to the RPC address, because other agents limit connections by address.

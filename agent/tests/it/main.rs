@@ -60,6 +60,7 @@ mod raft_faults;
 mod real_cli;
 mod recovery;
 mod rejoin;
+mod replaced_state;
 mod replica_check;
 mod request_forwarding;
 mod reregistration;

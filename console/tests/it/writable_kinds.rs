@@ -252,6 +252,7 @@ fn whole_snapshot_is_verified_compared_and_restored() {
     save(&snapshot);
     operator.run(&command);
     operator.sees(&["2 -> 1", "The snapshot has your token, with the grants: global-management", "type  dc1"]);
+    operator.sees(&["Servers with room"]);
     save(&later);
     operator.confirm("has changed since it was shown");
 

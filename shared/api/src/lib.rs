@@ -33,6 +33,7 @@ pub mod server_health;
 pub mod service_options;
 pub mod session;
 pub mod settings;
+pub mod snapshot;
 pub mod top;
 pub mod txn;
 pub mod wan_address;

@@ -435,7 +435,7 @@ impl Answer {
 
     /// The value of a header. Names are in [`shared_api::query`].
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.response.headers().get(name)?.to_str().ok()
+        std::str::from_utf8(self.response.headers().get(name)?.as_bytes()).ok()
     }
 
     /// The agent's certificate in DER, with HTTPS.

@@ -155,9 +155,18 @@ pub fn is_quorate(tags: &Tags) -> bool {
 
 /// Whether the agent keeps conditions and tells them to the servers, as Quorate does since 0.5.0.
 pub fn keeps_conditions(tags: &Tags) -> bool {
+    is_quorate_since(tags, 0, 5)
+}
+
+/// Whether the server keeps the state that a restore replaces, as Quorate does since 0.8.0.
+pub fn keeps_replaced_state(tags: &Tags) -> bool {
+    is_quorate_since(tags, 0, 8)
+}
+
+fn is_quorate_since(tags: &Tags, major: u32, minor: u32) -> bool {
     let Some(version) = tags.get("impl").and_then(|name| name.strip_prefix("quorate-")) else { return false };
     let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0_u32));
-    (numbers.next(), numbers.next()) >= (Some(0), Some(5))
+    (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
 }
 
 /// The agent's program and its version: `Quorate 0.1.0`, `Consul 1.8.7`. None for members of other programs.

@@ -10,6 +10,7 @@ use agent_runtime::atomic_file;
 use agent_state_file::StateError;
 use serde_json::Value;
 use shared_api::query;
+use shared_api::snapshot::KeptState;
 use shared_client::{Answer, Client};
 use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
@@ -44,9 +45,10 @@ const RESTORE: Command = Command {
     path: "snapshot restore",
     synopsis: "Replaces the state of the servers by a snapshot",
     arguments: "[options] FILE",
-    description: "  Replaces the whole state of the servers by that of the snapshot. Everything\n  \
-            that was written since is lost. Nothing changes unless the whole file is\n  \
-            valid.\n\n      \
+    description: "  Replaces the whole state of the servers by that of the snapshot. Nothing\n  \
+            changes unless the whole file is valid. The servers keep the replaced state\n  \
+            as a snapshot, until the next restore or for a week; the command prints\n  \
+            where.\n\n      \
             $ {program} snapshot restore backup.snap",
     flags: &[],
     target: Target::Servers,
@@ -116,7 +118,19 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     let request = call.scoped(client.put("/v1/snapshot")).streaming().body_file(file);
     let response = request.send().await.map_err(failure("Error restoring snapshot"))?;
     let warning = response.header(query::WARNING).map(|warning| format!("Warning: {warning}\n"));
-    Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success("Restored snapshot\n") })
+    let kept = KeptState::from_headers(|name| response.header(name)).map(|kept| undo_advice(&call.program, &kept));
+    // Consul: standard output has this one line, which scripts compare.
+    Ok(Output { stderr: warning.into_iter().chain(kept).collect(), ..Output::success("Restored snapshot\n") })
+}
+
+fn undo_advice(program: &str, KeptState { server, file }: &KeptState) -> String {
+    let is_plain = file.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
+    let file = if is_plain { file.clone() } else { format!("'{}'", file.replace('\'', r"'\''")) };
+    format!(
+        "The replaced state is kept on the server {server}, until the next restore or for a week.\n\
+         To put it back, run this there as root or the agent's user; with ACLs, give a token of the restored state:\n  \
+         {program} snapshot restore {file}\n"
+    )
 }
 
 /// Refuses a large file that is not an archive before sending it, because the servers verify an archive only after the

@@ -96,12 +96,10 @@ async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: 
 async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), MethodError> {
     backend.authorizer().await?.require_scope(Scope::Acl, Access::Write).map_err(Error::from)?;
     let archive = receive(stream, received).await?;
-    let unused = agent_snapshots::restore(backend, archive).await.map_err(MethodError::rejected)?;
-    tracing::info!(target: "agent.server.snapshot", "restored snapshot");
-    if let Some(warning) = unused.warning() {
-        tracing::warn!(target: "agent.server.snapshot", "{warning}");
-    }
-    answer(stream, Meta::at(1), "").await;
+    let restored = agent_snapshots::restore(backend, archive).await.map_err(MethodError::rejected)?;
+    // Consul skips the field that it does not know. A Quorate agent of another datacenter reads it.
+    let answer = Meta::at(1).write().field("Error", "").field("QuorateRestored", &restored).finish();
+    agent_rpc::flush(stream, &mut BytesMut::from(&*answer)).await;
     Ok(())
 }
 

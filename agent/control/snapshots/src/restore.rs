@@ -7,7 +7,7 @@ use std::io::{BufReader, Read, Seek};
 use std::time::Duration;
 
 use agent_archive::{Contents, Unused};
-use agent_backend::operations::snapshot::UploadSnapshot;
+use agent_backend::operations::snapshot::{FindKeptState, Keeping, UploadSnapshot};
 use agent_backend::{Backend, Error, RETRY_PAUSE};
 use agent_runtime::clock;
 use agent_state_file::StateError;
@@ -15,6 +15,7 @@ use agent_store::command::{Command, FORMAT, RestoreCommand};
 use agent_store::restore::downgrade_piece;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use shared_api::snapshot::{KeptState, Restored};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -26,6 +27,8 @@ pub const STATE_BYTES_MAX: u64 = 4 << 30;
 const PIECE_FORMAT: u32 = 4;
 /// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long the answer to a restore waits for the snapshot of the replaced state. Gigabytes are written in this time.
+const KEEPING_TIME_MAX: Duration = Duration::from_secs(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a snapshot was not restored. Nothing changed, unless the outcome of the last step is unknown.
@@ -37,36 +40,33 @@ pub enum RestoreError {
     Backend(#[from] Error),
 }
 
-/// Replaces the whole state by that of an archive. Returns the records that are kept and not used.
-pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Unused, RestoreError>> {
+/// The warning of a restore that has taken effect, and cannot name a file with the state that it has replaced.
+#[derive(Debug, thiserror::Error)]
+enum NotKept {
+    #[error("the leader has not kept the replaced state ({0}); any other server that has kept it logs the file")]
+    Failed(String),
+    #[error("the replaced state may not be kept ({0}); any server that has kept it logs the file")]
+    Unknown(String),
+}
+
+/// Replaces the whole state by that of an archive, and logs the result.
+pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Restored, RestoreError>> {
     Box::pin(async move {
-        if backend.asks_consul().await {
-            backend.perform(UploadSnapshot(archive)).await?;
-            return Ok(Unused::default());
-        }
-        let format = (PIECE_FORMAT..=FORMAT).rfind(|format| backend.all_servers_read(*format));
-        // The first run only checks that the archive is intact and that all of its state can be restored.
-        let (archive, contents) = blocking(move || {
-            let contents = read(&archive, &Contents::for_format(format.unwrap_or(PIECE_FORMAT)), |_| Ok(()))?;
-            Ok((archive, contents))
-        })
-        .await?;
-        let id = Uuid::new_v4();
-        let is_tagged = format.is_some();
-        let begin = match contents.access_control {
-            _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) },
-            // An archive without ACLs uses the old command, so that servers that read only format 2 can restore it.
-            0 => RestoreCommand::Begin { id },
-            _ => RestoreCommand::BeginFormat { id, format: 3 },
+        let restored = if backend.asks_consul().await {
+            backend.perform(UploadSnapshot(archive)).await?.unwrap_or_else(|| {
+                let warning = "the replaced state is not kept: the servers run Consul, or Quorate before 0.8.0";
+                Restored { kept: None, warnings: vec![warning.to_owned()] }
+            })
+        } else {
+            restore_by_log(backend, archive).await?
         };
-        write_step(backend, begin).await?;
-        let restored = restore_pieces(backend, id, archive, contents.clone(), is_tagged).await;
-        if restored.is_err() {
-            // A failed abort is harmless, because the servers drop the pieces after some time anyway.
-            let _ = backend.write(Command::Restore(RestoreCommand::Abort { id })).await;
+        let kept_on = restored.kept.as_ref().map(|kept| kept.server.as_str());
+        let kept_file = restored.kept.as_ref().map(|kept| kept.file.as_str());
+        tracing::info!(target: "agent.server.snapshot", kept_on, kept_file, "restored snapshot");
+        for warning in &restored.warnings {
+            tracing::warn!(target: "agent.server.snapshot", "{warning}");
         }
-        let switched_off = if backend.has_access_control() { 0 } else { contents.access_control };
-        restored.map(|()| Unused { switched_off, ..contents.unused })
+        Ok(restored)
     })
 }
 
@@ -89,6 +89,49 @@ pub fn restore_steps(
     })?;
     apply(RestoreCommand::Commit { id, pieces, checksum: checksum.finalize(), last_index });
     Ok(())
+}
+
+async fn restore_by_log(backend: &Backend, archive: File) -> Result<Restored, RestoreError> {
+    let format = (PIECE_FORMAT..=FORMAT).rfind(|format| backend.all_servers_read(*format));
+    // The first run only checks that the archive is intact and that all of its state can be restored.
+    let (archive, contents) = blocking(move || {
+        let contents = read(&archive, &Contents::for_format(format.unwrap_or(PIECE_FORMAT)), |_| Ok(()))?;
+        Ok((archive, contents))
+    })
+    .await?;
+    let id = Uuid::new_v4();
+    let is_tagged = format.is_some();
+    let begin = match contents.access_control {
+        _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) },
+        // An archive without ACLs uses the old command, so that servers that read only format 2 can restore it.
+        0 => RestoreCommand::Begin { id },
+        _ => RestoreCommand::BeginFormat { id, format: 3 },
+    };
+    write_step(backend, begin).await?;
+    let restored = restore_pieces(backend, id, archive, contents.clone(), is_tagged).await;
+    if restored.is_err() {
+        // A failed abort is harmless, because the servers drop the pieces after some time anyway.
+        let _ = backend.write(Command::Restore(RestoreCommand::Abort { id })).await;
+    }
+    restored?;
+    let switched_off = if backend.has_access_control() { 0 } else { contents.access_control };
+    let mut warnings = Vec::from_iter(Unused { switched_off, ..contents.unused }.warning());
+    let kept = find_kept_state(backend, id).await.map_err(|warning| warnings.push(warning.to_string())).ok();
+    Ok(Restored { kept, warnings })
+}
+
+/// Waits until the leader has written the state that a restore has replaced.
+async fn find_kept_state(backend: &Backend, restore: Uuid) -> Result<KeptState, NotKept> {
+    let until = clock::now() + KEEPING_TIME_MAX;
+    while clock::now() < until {
+        match backend.perform(FindKeptState { restore }).await {
+            Ok(Keeping::Writing) => {}
+            Ok(Keeping::Kept(kept)) => return Ok(kept),
+            Ok(Keeping::Failed(reason)) => return Err(NotKept::Failed(reason)),
+            Err(error) => return Err(NotKept::Unknown(error.origin().to_string())),
+        }
+    }
+    Err(NotKept::Unknown("the leader is still writing it".to_owned()))
 }
 
 async fn restore_pieces(

@@ -3,6 +3,7 @@
 //! Each read has one [`Topic`]. A command touches every topic whose reads it may have changed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use shared_api::changes::{Action, Change, Object};
 use shared_time::WallTime;
@@ -94,7 +95,7 @@ impl Store {
 }
 
 /// The topics touched by one command or a batch of them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
     pub topics: BTreeSet<Topic>,
     /// The whole state was replaced, which touches every topic.
@@ -103,6 +104,8 @@ pub struct Changes {
     pub notices: Vec<SessionNotice>,
     /// The changed objects for `/v1/changes`, in order.
     pub objects: Vec<Change>,
+    /// The state that the last restore of a snapshot has replaced, with the time of that restore.
+    pub replaced: Option<Arc<Store>>,
     /// Restores of a snapshot that were not finished.
     pub restores_dropped: u32,
     /// Set while a command writes many keys that it has already recorded as one change of their prefix, so that they
@@ -127,6 +130,7 @@ impl Changes {
         self.everything |= other.everything;
         self.notices.append(&mut other.notices);
         self.objects.append(&mut other.objects);
+        self.replaced = other.replaced.or(self.replaced.take());
         self.restores_dropped += other.restores_dropped;
     }
 

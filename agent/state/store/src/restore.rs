@@ -148,6 +148,7 @@ impl Store {
         if (progress.pieces, progress.checksum) != contents {
             return Err(RestoreError::Checksum);
         }
+        changes.replaced = Some(self.clone().into());
         store.keep_registrations(self);
         let untimed_through = self.kv.history.untimed_through();
         let in_log = at.index - self.restored.offset;

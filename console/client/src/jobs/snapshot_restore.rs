@@ -12,7 +12,9 @@ use console_ui::job::Outcome;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use shared_api::query;
+use shared_api::snapshot::KeptState;
 use shared_client::{Client, Error};
+use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
@@ -99,6 +101,14 @@ pub(super) async fn run(client: &Client, path: &str, id: &str, index: u64) -> Re
         answer => answer?,
     };
     let mut outcome = vec![(Mark::Good, t!("restored the state of index {index}", index))];
+    if let Some(KeptState { server, file }) = KeptState::from_headers(|name| answer.header(name)) {
+        let text = t!(
+            "the replaced state is kept for a week; to put it back, on {server}: `agent snapshot restore {file}`",
+            server,
+            file = quoted(&file)
+        );
+        outcome.push((Mark::Good, text));
+    }
     outcome.extend(answer.header(query::WARNING).map(|warning| (Mark::Warning, warning.to_owned())));
     Ok(outcome)
 }

@@ -13,6 +13,7 @@ use futures_util::stream;
 use http_body_util::BodyExt;
 use shared_acl::{Access, Scope};
 use shared_api::query;
+use shared_api::snapshot::{KEPT_FILE, KEPT_SERVER};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
@@ -59,13 +60,13 @@ async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
         request.backend.raft_peers(Consistency::Default).await?;
     }
     let archive = receive(&mut request).await?;
-    let unused = agent_snapshots::restore(&request.backend, archive).await.map_err(Error::Restore)?;
-    tracing::info!(target: "agent.server.snapshot", "restored snapshot");
+    let restored = agent_snapshots::restore(&request.backend, archive).await.map_err(Error::Restore)?;
+    let kept = restored.kept.into_iter().flat_map(|kept| [(KEPT_SERVER, kept.server), (KEPT_FILE, kept.file)]);
+    let warning = (!restored.warnings.is_empty()).then(|| (query::WARNING, restored.warnings.join("; ")));
     let mut response = response::empty();
-    if let Some(warning) = unused.warning() {
-        tracing::warn!(target: "agent.server.snapshot", "{warning}");
-        if let Ok(value) = HeaderValue::from_str(&warning) {
-            response.headers_mut().insert(HeaderName::from_static(query::WARNING), value);
+    for (name, text) in kept.chain(warning) {
+        if let Ok(value) = HeaderValue::from_str(&text) {
+            response.headers_mut().insert(HeaderName::from_static(name), value);
         }
     }
     Ok(response)

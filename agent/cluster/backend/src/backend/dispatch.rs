@@ -24,7 +24,7 @@ use crate::requests::operations::changes::ListChanges;
 use crate::requests::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
 use crate::requests::operations::read_index::ReadIndex;
 use crate::requests::operations::session::RenewSession;
-use crate::requests::operations::snapshot::{OpenSnapshot, OpenedSnapshot, ReadSnapshot};
+use crate::requests::operations::snapshot::{FindKeptState, OpenSnapshot, OpenedSnapshot, ReadSnapshot};
 use crate::requests::wire::{CaRequest, Envelope, Request, Response};
 use crate::requests::writes::Written;
 use crate::requests::{Consistency, Error, Reply, RequestKind};
@@ -103,6 +103,12 @@ impl Backend {
             ),
             Request::Call { method, consistency, .. } if method == ReadIndex::METHOD => {
                 self.operation(origin, ReadIndex(consistency), ReadIndex::response)
+            }
+            Request::Call { method, arguments, .. } if method == FindKeptState::METHOD => {
+                match FindKeptState::from_arguments(&arguments) {
+                    Some(find) => self.operation(origin, find, FindKeptState::response),
+                    None => refusal(format!("{method} needs the ID of a restore")),
+                }
             }
             Request::Call { method, arguments, consistency, min_index, wait_ms, known, rows } => {
                 let Some(row) = call_table::find(&method) else {

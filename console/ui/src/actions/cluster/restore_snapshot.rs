@@ -4,6 +4,7 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::wording::consequences::marked;
+use shared_events::consul_server::{ConsulServer, keeps_replaced_state};
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
@@ -145,8 +146,18 @@ impl DialogAction for RestoreSnapshot {
 impl SnapshotPreview {
     pub(crate) fn lines(&self, model: &Model) -> Vec<(Mark, String)> {
         let time = self.time.map_or("?".to_owned(), |at| format::when(at, model.now, model.setup.utc_offset_s));
-        let text =
-            t!("Replaces all state with that of {time}, index {index}. There is no undo.", time, index = self.index);
+        let index = self.index;
+        let servers = model.cluster.members.lan().filter_map(|member| ConsulServer::from_member(&member.state));
+        let is_kept = servers.filter(ConsulServer::is_alive).any(|server| keeps_replaced_state(&server.member.tags));
+        let text = if is_kept {
+            t!(
+                "Replaces all state with that of {time}, index {index}. Servers with room on their disks keep the present one for a week.",
+                time,
+                index
+            )
+        } else {
+            t!("Replaces all state with that of {time}, index {index}. There is no undo.", time, index)
+        };
         let mut lines = vec![(Mark::Warning, text)];
         if !self.datacenter.is_empty() && model.cluster.datacenter.as_ref() != Some(&self.datacenter) {
             let other = format::clean(&self.datacenter);

@@ -11,6 +11,7 @@ use agent_runtime::bulk;
 use bytes::{Bytes, BytesMut};
 use flate2::write::GzDecoder;
 use serde::Deserialize;
+use shared_api::snapshot::Restored;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -71,6 +72,7 @@ struct Answer {
     known_leader: bool,
     /// Consul's `LastContact`, in nanoseconds.
     last_contact: i64,
+    quorate_restored: Option<Restored>,
 }
 
 impl Server<'_> {
@@ -91,7 +93,7 @@ impl Server<'_> {
     }
 
     /// Replaces the state by that of an archive. The server verifies it first.
-    pub(crate) async fn restore(&self, archive: &File) -> Result<(), AttemptError> {
+    pub(crate) async fn restore(&self, archive: &File) -> Result<Option<Restored>, AttemptError> {
         let unsent = |error: io::Error| AttemptError::NotApplied(failed(error));
         let mut archive = archive.try_clone().map_err(unsent)?;
         archive.rewind().map_err(unsent)?;
@@ -107,7 +109,7 @@ impl Server<'_> {
             chunk.clear();
         }
         let _ = timeout(IDLE_MAX, stream.shutdown()).await;
-        self.answer(&mut stream, &mut BytesMut::new()).await.map(drop)
+        Ok(self.answer(&mut stream, &mut BytesMut::new()).await?.quorate_restored)
     }
 
     async fn open(&self, operation: u8, is_stale: bool) -> Result<Box<dyn ByteStream>, AttemptError> {

@@ -2,17 +2,20 @@
 
 use std::fs::File;
 
+use agent_rpc::payload;
 use agent_store::Store;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use shared_acl::{Access, Authorizer, Denial, Scope};
+use shared_api::snapshot::{KeptState, Restored};
 use uuid::Uuid;
 
 use super::{read_kind, sent_as};
 use crate::requests::consul::{ArchiveStream, Server, unsupported};
-use crate::requests::expected::carried_by;
+use crate::requests::expected::{self, carried_by};
 use crate::requests::operations::{Attempted, Encoding, Operation};
 use crate::requests::wire::{Request, Response};
-use crate::requests::{AttemptError, Consistency, Reply, RequestKind};
+use crate::requests::{AttemptError, Consistency, Error, ReadOptions, Reply, RequestKind};
 
 /// An archive that a server has begun to write.
 pub struct OpenedSnapshot {
@@ -104,11 +107,11 @@ impl Operation for DownloadSnapshot {
     }
 }
 
-/// Restores a snapshot by Consul's RPC.
+/// Restores a snapshot by Consul's RPC. The reply is none from Consul, and from Quorate before 0.8.0.
 pub struct UploadSnapshot(pub File);
 
 impl Operation for UploadSnapshot {
-    type Reply = ();
+    type Reply = Option<Restored>;
 
     fn kind(&self) -> RequestKind {
         RequestKind::Write
@@ -116,5 +119,59 @@ impl Operation for UploadSnapshot {
 
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
         server.restore(&self.0).await
+    }
+}
+
+/// Asks the leader where it keeps the state that the restore with this ID has replaced.
+pub struct FindKeptState {
+    pub restore: Uuid,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Keeping {
+    /// The file is not complete yet: ask again.
+    Writing,
+    Kept(KeptState),
+    /// The leader has no such file, for this reason.
+    Failed(String),
+}
+
+impl FindKeptState {
+    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
+    /// name.
+    pub(crate) const METHOD: &str = "Quorate.KeptState";
+
+    pub(crate) fn from_arguments(arguments: &[u8]) -> Option<Self> {
+        Some(Self { restore: payload::decode(arguments).ok()? })
+    }
+
+    pub(crate) fn response(keeping: Keeping) -> Response {
+        Response::of_operation(0, payload::encode(&keeping), false)
+    }
+
+    fn request(&self) -> Request {
+        let options = ReadOptions { consistency: Consistency::Default, ..ReadOptions::STALE };
+        Request::call(Self::METHOD, payload::encode(&self.restore), options)
+    }
+
+    fn reply(response: Response) -> Result<Keeping, Error> {
+        let Response::Reply { answer, .. } = response else { return Err(expected::mismatch()) };
+        payload::decode(&answer).map_err(|_| expected::mismatch())
+    }
+}
+
+impl Operation for FindKeptState {
+    type Reply = Keeping;
+    const ENCODING: Option<Encoding<Self>> = Some(Encoding { request: Self::request, reply: Self::reply });
+    /// The restore may have removed the token that has sent it. Its random ID stands for that token.
+    const IS_PUBLIC: bool = true;
+    const IS_SLOW: bool = true;
+
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(Consistency::Default)
+    }
+
+    async fn ask_consul(&self, _: &Server<'_>) -> Attempted<Self> {
+        Err(AttemptError::Permanent(unsupported("keeping the state that a restore replaces")))
     }
 }
