@@ -13,7 +13,7 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
 /// Call this when no request is served any more, and while the data directory is still locked.
 pub(super) fn write_consul_files(config: &Config) {
     // A server in memory uses the directory as a client does.
-    let is_client = !config.server || config.is_in_memory;
+    let is_client = !config.server || config.dev;
     let Some(data_dir) = config.data_dir.clone().filter(|_| is_client) else { return };
     let node = config.node_name.clone();
     let (sender, receiver) = mpsc::sync_channel(1);
