@@ -76,7 +76,13 @@ shell(
     exit=0,
     sort=True,
 )
-shell("n1", "cat {dir}/open/meta.json", json=True, exit=0, ignore=["ID", "Term", "Size", "ConfigurationIndex", "Peers"])
+shell(
+    "n1",
+    "jq . {dir}/open/meta.json",
+    json=True,
+    exit=0,
+    ignore=["ID", "Term", "Size", "ConfigurationIndex", "Peers"],
+)
 shell(
     "n1",
     "cat {dir}/open/meta.json",
