@@ -252,7 +252,7 @@ fn whole_snapshot_is_verified_compared_and_restored() {
     save(&snapshot);
     operator.run(&command);
     operator.sees(&["2 -> 1", "The snapshot has your token, with the grants: global-management", "type  dc1"]);
-    operator.sees(&["Servers with room"]);
+    operator.sees(&["week"]);
     save(&later);
     operator.confirm("has changed since it was shown");
 

@@ -4,13 +4,14 @@ use super::*;
 use crate::losses::Loss::{self, *};
 
 /// The words of a destructive step, and the losses of which its fix must name one.
-const STEPS: [(&str, &[Loss]); 14] = [
+const STEPS: [(&str, &[Loss]); 15] = [
     ("catalog/deregister", &[Node, Instance]),
     ("services deregister", &[Instance]),
     ("deregister an instance", &[Instance]),
     ("force-leave", &[Node, WanMember]),
     ("`agent leave`", &[Node]),
     ("remove-peer", &[Vote]),
+    ("binding-rule delete", &[Loss::BindingRule]),
     ("keyring -remove", &[GossipKey]),
     (" aside", &[DataDirectory, Loss::Cluster]),
     ("the recovery", &[Recovery]),
