@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::judge::Exemption;
 use crate::perform::Run;
 use crate::programs::Key;
 use crate::site::{Role, data_dir, keys_on_disk};
@@ -23,12 +24,25 @@ pub(crate) fn quorum_at(server: &str) -> usize {
 
 impl Run {
     /// Records that the operator has chosen a state without these keys.
-    pub(crate) fn forfeit(&mut self, datacenter: &'static str, keys: impl IntoIterator<Item = Key>) {
+    pub(crate) fn forfeit(
+        &mut self,
+        datacenter: &'static str,
+        exemption: Exemption,
+        keys: impl IntoIterator<Item = Key>,
+    ) {
         let now = self.programs.now();
         let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
-        forfeits.keys.extend(keys);
+        for key in keys {
+            forfeits.keys.entry(key).or_insert(exemption);
+        }
         forfeits.periods.push(now..Duration::MAX);
         self.may_need_advice = true;
+    }
+
+    /// Gives up the keys of a replaced server that the new ones do not start from.
+    pub(crate) fn forfeit_replaced(&mut self, host: &str) {
+        let keys = &keys_on_disk(&data_dir(host)) - &self.restored;
+        self.forfeit(datacenter_of(host), Exemption::ReplacedServers, keys);
     }
 
     /// Notes from when the clients may follow empty servers, while all that have data are down or out of reach: at once
@@ -62,7 +76,9 @@ impl Run {
         for (datacenter, from) in self.followed_from.iter().filter(|(_, from)| **from <= now) {
             let history = self.programs.history();
             let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
-            forfeits.keys.extend(history.acknowledged.iter().filter(|(_, seen)| seen.at >= *from).map(|(key, _)| *key));
+            for (key, _) in history.acknowledged.iter().filter(|(_, seen)| seen.at >= *from) {
+                forfeits.keys.entry(*key).or_insert(Exemption::EmptyServers);
+            }
             forfeits.periods.push(*from..Duration::MAX);
             self.may_need_advice = true;
         }
@@ -87,7 +103,7 @@ impl Run {
         let kept: BTreeSet<Key> = others.into_iter().flatten().collect();
         let last_copies = &keys_on_disk(&data_dir(host)) - &kept;
         if self.disks_lost >= quorum_at(host) && (kept.is_empty() || !last_copies.is_empty()) {
-            self.forfeit(datacenter_of(host), last_copies);
+            self.forfeit(datacenter_of(host), Exemption::DestroyedQuorum, last_copies);
         }
     }
 
@@ -98,7 +114,7 @@ impl Run {
         let mut outvoted = &keys_on_disk(&data_dir(host)) - in_image;
         outvoted.retain(|key| 1 + others.iter().filter(|keys| !keys.contains(key)).count() >= quorum);
         if !outvoted.is_empty() {
-            self.forfeit(datacenter_of(host), outvoted);
+            self.forfeit(datacenter_of(host), Exemption::OlderImage, outvoted);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Judges what the programs have recorded. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
@@ -44,10 +44,25 @@ impl fmt::Display for Failure {
     }
 }
 
+/// The operator's choice that excuses a missing write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Exemption {
+    /// Its last copy was destroyed, with the data of a quorum.
+    DestroyedQuorum,
+    /// An older image has taken it from a quorum.
+    OlderImage,
+    /// Only servers that a snapshot, a `peers.json` or a reinstallation has replaced had it.
+    ReplacedServers,
+    /// The snapshot of a `snapshot restore` lacks it.
+    SnapshotRestore,
+    EmptyServers,
+}
+
 /// The writes and guarantees that the operator has given up in a datacenter by choosing an older state.
 #[derive(Default)]
 pub(crate) struct Forfeits {
-    pub keys: BTreeSet<Key>,
+    /// Each key with the first exemption that has covered it.
+    pub keys: BTreeMap<Key, Exemption>,
     /// The periods from such a choice to the recovery. In them, clients may use the old state or the new one.
     pub periods: Vec<Range<Duration>>,
 }
@@ -62,20 +77,24 @@ fn fail(kind: Kind, text: String) -> Result<(), Failure> {
     Err(Failure { kind, text })
 }
 
-/// `stored` are the keys of a consistent read that began at `read_at`.
+/// Returns the missing writes that are excused. `stored` are the keys of a consistent read that began at `read_at`.
 pub(crate) fn writes(
     history: &History,
     datacenter: &str,
     forfeits: &Forfeits,
     stored: &BTreeSet<Key>,
     read_at: Duration,
-) -> Result<(), Failure> {
+) -> Result<BTreeMap<Key, Exemption>, Failure> {
     let is_due = |seen: &Seen| datacenter_of(&seen.client) == datacenter && seen.at < read_at;
     let due: Vec<_> = history.acknowledged.iter().filter(|(_, seen)| is_due(seen)).collect();
-    let lost: Vec<_> = due.iter().filter(|(key, _)| !stored.contains(key) && !forfeits.keys.contains(key)).collect();
-    let Some((key, Seen { client, at })) = lost.first() else { return Ok(()) };
+    let missing = due.iter().filter(|(key, _)| !stored.contains(key));
+    let (excused, lost): (Vec<_>, Vec<_>) = missing.copied().partition(|(key, _)| forfeits.keys.contains_key(key));
+    let Some((key, Seen { client, at })) = lost.first() else {
+        return Ok(excused.into_iter().map(|(key, _)| (*key, forfeits.keys[key])).collect());
+    };
     let counts = format!("{} of {} acknowledged writes are missing", lost.len(), due.len());
-    fail(Kind::LostWrite, format!("{counts}, first {key}, which {client} acknowledged at {at:.2?}"))
+    let text = format!("{counts}, first {key}, which {client} acknowledged at {at:.2?}");
+    Err(Failure { kind: Kind::LostWrite, text })
 }
 
 /// Judges the reads, the locks and the services of a datacenter.
@@ -89,7 +108,7 @@ pub(crate) fn responses(history: &History, datacenter: &str, forfeits: &Forfeits
         let holder = &first.acquired.client;
         return fail(Kind::TwoHolders, format!("{client} acquired the lock at {at:.2?}, while {holder} held it"));
     }
-    let is_stale = |(key, _, seen): &&(Key, &str, Seen)| counts(seen) && !forfeits.keys.contains(key);
+    let is_stale = |(key, _, seen): &&(Key, &str, Seen)| counts(seen) && !forfeits.keys.contains_key(key);
     if let Some((key, mode, Seen { client, at })) = history.missed.iter().find(is_stale) {
         return fail(Kind::StaleRead, format!("a {mode} read at {client} missed {key} at {at:.2?}"));
     }
@@ -124,10 +143,14 @@ fn an_acknowledged_key_must_be_stored_unless_it_is_forfeited_or_newer_than_the_r
     let key = Key::default();
     let mut history = History::default();
     history.acknowledged.insert(key, Seen { client: "c1".to_owned(), at: Duration::from_secs(5) });
-    let is_lost = |stored: &[Key], forfeited: &[Key], read_at| {
-        let forfeits = Forfeits { keys: forfeited.iter().copied().collect(), periods: Vec::new() };
-        writes(&history, "fra", &forfeits, &stored.iter().copied().collect(), Duration::from_secs(read_at)).is_err()
+    let excused = |stored: &[Key], forfeited: &[Key], read_at| {
+        let keys = forfeited.iter().map(|key| (*key, Exemption::OlderImage)).collect();
+        let forfeits = Forfeits { keys, periods: Vec::new() };
+        let stored = stored.iter().copied().collect();
+        writes(&history, "fra", &forfeits, &stored, Duration::from_secs(read_at)).ok().map(|excused| excused.len())
     };
-    assert!(is_lost(&[], &[], 6));
-    assert!(!is_lost(&[key], &[], 6) && !is_lost(&[], &[key], 6) && !is_lost(&[], &[], 4));
+    assert_eq!(excused(&[], &[], 6), None);
+    assert_eq!(excused(&[], &[key], 6), Some(1));
+    assert_eq!(excused(&[key], &[key], 6), Some(0));
+    assert_eq!(excused(&[], &[], 4), Some(0));
 }

@@ -103,6 +103,11 @@ fn draw_all(simulator: &Simulator, draw: Draw, seeds: Range<u64>) -> Option<Tria
         *counts.entry(if trial.has_failed() { trial.kind() } else { trial.verdict() }).or_default() += 1;
     }
     counts.iter().for_each(|(verdict, count)| println!("{count:6} {verdict}"));
+    let mut writes = BTreeMap::<&str, usize>::new();
+    for (kind, count) in trials.iter().flat_map(Trial::writes) {
+        *writes.entry(kind).or_default() += count;
+    }
+    writes.iter().for_each(|(kind, count)| println!("{count:6} writes {kind}"));
     let failures = trials.into_iter().filter(Trial::has_failed);
     failures.min_by_key(|trial| trial.steps.0.len()).map(|shortest| shortest.shrink(simulator))
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::data_loss::quorum_at;
 use crate::impatient::Impatient;
-use crate::judge::{Failure, Forfeits};
+use crate::judge::{Exemption, Failure, Forfeits};
 use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, cluster_of, copy_directory, data_dir, keys_on_disk, remove_directory};
 use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
@@ -114,6 +114,10 @@ pub(crate) struct Run {
     /// The names of the advice that the operator had to follow.
     pub followed: BTreeSet<&'static str>,
     pub forfeits: BTreeMap<&'static str, Forfeits>,
+    /// The acknowledged writes that are missing, with the exemption of each.
+    pub excused: BTreeMap<Key, Exemption>,
+    /// The number of given-up writes of each datacenter that a fault has held up on their way.
+    pub late_writes: BTreeMap<&'static str, usize>,
     /// Servers have new addresses, so that the operator has to finish with joins.
     pub needs_joins: bool,
     /// The operator has changed the data or the identity of an agent since the last recovery.
@@ -151,6 +155,8 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         failure: None,
         followed: BTreeSet::new(),
         forfeits: [PRIMARY, SECONDARY].map(|datacenter| (datacenter, Forfeits::default())).into(),
+        excused: BTreeMap::new(),
+        late_writes: BTreeMap::new(),
         needs_joins: false,
         may_need_advice: false,
         disks_lost: 0,
@@ -523,7 +529,7 @@ impl Run {
             self.cut_power(host);
             self.before_destroying(host);
             if self.site.machine(host).role == Role::Replaced {
-                self.forfeit(datacenter_of(host), &keys_on_disk(&data_dir(host)) - &self.restored);
+                self.forfeit_replaced(host);
             }
             self.site.machine(host).role = Role::Outsider;
             self.site.machine(host).is_retired = true;
@@ -557,7 +563,7 @@ impl Run {
             let written = history.acknowledged.iter().filter(|(_, seen)| datacenter_of(&seen.client) == PRIMARY);
             let written: BTreeSet<Key> = written.map(|(key, _)| *key).collect();
             drop(history);
-            self.forfeit(PRIMARY, &written - &self.saved.clone().unwrap_or_default());
+            self.forfeit(PRIMARY, Exemption::SnapshotRestore, &written - &self.saved.clone().unwrap_or_default());
         }
     }
 
@@ -579,12 +585,12 @@ impl Run {
         for old in [servers, former].concat() {
             self.site.machine(&old).role = Role::Replaced;
         }
-        self.forfeit(datacenter, []);
+        self.forfeit(datacenter, Exemption::ReplacedServers, []);
         for host in hosts {
             if self.site.machines.contains_key(*host) {
                 self.halt(host, Signal::KILL);
             }
-            self.forfeit(datacenter, &keys_on_disk(&data_dir(host)) - &self.restored);
+            self.forfeit_replaced(host);
             remove_directory(&data_dir(host));
         }
         self.install_founders(hosts, false);
@@ -619,7 +625,7 @@ impl Run {
         let have_quorum = left_out.iter().any(|other| left_out.len() >= quorum_at(other));
         for other in left_out {
             self.site.machine(&other).role = Role::Replaced;
-            self.forfeit(datacenter, []);
+            self.forfeit(datacenter, Exemption::ReplacedServers, []);
             if have_quorum {
                 self.cut_power(&other);
                 self.site.machine(&other).is_retired = true;

@@ -362,7 +362,7 @@ impl Run {
     /// them.
     fn finish_replacements(&mut self) {
         for host in self.site.with_role(Role::Replaced) {
-            self.forfeit(datacenter_of(&host), &keys_on_disk(&data_dir(&host)) - &self.restored);
+            self.forfeit_replaced(&host);
             self.site.machine(&host).role = Role::Outsider;
         }
         for machine in self.site.machines.values_mut() {
@@ -401,14 +401,14 @@ impl Run {
         self.forfeits.iter().try_for_each(|(datacenter, forfeits)| judge::responses(&history, datacenter, forfeits))
     }
 
-    fn judge_writes(&self) -> Result<(), Failure> {
+    fn judge_writes(&mut self) -> Result<(), Failure> {
         for (datacenter, forfeits) in &self.forfeits {
             let Some(server) = self.site.servers(datacenter).into_iter().next() else { continue };
             let read_at = self.programs.now();
             let no_read = || Failure { kind: Kind::NoRecovery, text: format!("{server} has stopped serving again") };
             let stored = self.keys(&server, "consistent").ok_or_else(no_read)?;
-            judge::writes(&self.programs.history(), datacenter, forfeits, &stored, read_at)?;
-            self.impatient.judge(&self.site.machines[&server].host)?;
+            self.excused.extend(judge::writes(&self.programs.history(), datacenter, forfeits, &stored, read_at)?);
+            self.late_writes.insert(datacenter, self.impatient.judge(&self.site.machines[&server].host)?);
         }
         Ok(())
     }

@@ -10,7 +10,9 @@ use crate::steps::Steps;
 
 const SHRINK_RUNS_MAX: usize = 80;
 const PASSED: &str = "passed";
-const EXCUSED: &str = "passed after advice";
+const ADVISED: &str = "passed after advice";
+/// Begins the lines of a result that count writes: `writes: COUNT KIND`.
+const WRITES: &str = "writes: ";
 
 /// Must be the first statement of the program or of a test.
 pub(crate) fn simulator() -> Simulator {
@@ -19,13 +21,19 @@ pub(crate) fn simulator() -> Simulator {
         if std::env::var_os("SIM_LOGS").is_some() {
             run.site.machines.keys().for_each(|host| eprintln!("=== {host}\n{}", run.site.whole_log(host)));
         }
+        let mut writes = BTreeMap::from([("acknowledged".to_owned(), run.programs.history().acknowledged.len())]);
+        writes.insert("given up, and excused as held up on their way".to_owned(), run.late_writes.values().sum());
+        for exemption in run.excused.values() {
+            *writes.entry(format!("excused as {exemption:?}")).or_default() += 1;
+        }
+        let writes: String = writes.iter().map(|(kind, count)| format!("\n{WRITES}{count} {kind}")).collect();
         let verdict = match run.failure {
             Some(failure) => failure.to_string(),
             None if run.has_skipped_restore => format!("{PASSED} without its restore"),
             None if run.followed.is_empty() => PASSED.to_owned(),
-            None => format!("{EXCUSED}: {}", Vec::from_iter(run.followed).join(", ")),
+            None => format!("{ADVISED}: {}", Vec::from_iter(run.followed).join(", ")),
         };
-        format!("{verdict}\n{}", run.transcript.join("\n"))
+        format!("{verdict}\n{}{writes}", run.transcript.join("\n"))
     })
 }
 
@@ -48,6 +56,15 @@ impl Trial {
     /// Returns the verdict without its details.
     pub(crate) fn kind(&self) -> &str {
         self.verdict().split(':').next().unwrap_or_default()
+    }
+
+    /// Returns the numbers of acknowledged writes, and of the missing ones that each exemption has excused.
+    pub(crate) fn writes(&self) -> impl Iterator<Item = (&str, usize)> {
+        let lines = self.outcome.result.iter().flat_map(|result| result.lines());
+        lines.filter_map(|line| {
+            let (count, kind) = line.strip_prefix(WRITES)?.split_once(' ')?;
+            Some((kind, count.parse().ok()?))
+        })
     }
 
     pub(crate) fn has_failed(&self) -> bool {
