@@ -82,16 +82,22 @@ class Judging(unittest.TestCase):
         self.assertEqual(verdicts(record(one, None, "s1 s3; s1", said=advice), record(one)), ["slow"])
         self.assertEqual(verdicts(record(RESTART, None, said=advice), record(RESTART)), ["slow"])
 
-    def test_a_smaller_cluster_excuses_one_minute(self) -> None:
+    def test_a_smaller_restored_cluster_excuses_one_minute(self) -> None:
         said = "this agent waits a minute for its own servers"
         for servers, seconds, verdict in [
-            ("s1", 65, "a client waits a minute"),
-            ("s1", 80, "slow"),
-            ("s1", None, "slow"),
-            ("s1 s2 s3", 65, "slow"),
+            ("s4", 65, "a client waits a minute"),
+            ("s4", 80, "slow"),
+            ("s4", None, "slow"),
+            ("s4 s5 s6", 65, "slow"),
         ]:
-            steps = f"{THREE}; stop s1 s2 s3; reinstall {servers}; await"
+            steps = f"{THREE}; save s1; stop s1 s2 s3; restore {servers}; await"
             self.assertEqual(verdicts(record(steps, seconds, said=said), record(steps)), [verdict])
+
+    def test_a_smaller_empty_cluster_excuses_the_clients_until_a_join(self) -> None:
+        said = "it does not follow a smaller cluster that began empty"
+        for procedure, verdict in [("s1", "a client needs a join"), ("s1; join s1 c1", "slow"), ("s1 s2 s3", "slow")]:
+            steps = f"{THREE}; stop s1 s2 s3; reinstall {procedure}; await"
+            self.assertEqual(verdicts(record(steps, None, said=said), record(steps)), [verdict])
 
     def test_only_the_copy_may_stop_and_it_may_not_crash(self) -> None:
         cloned = f"{THREE}; image s1; copy s1 x1; start x1; await"

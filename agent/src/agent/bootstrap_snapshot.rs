@@ -1,8 +1,7 @@
 //! The steps of a start that only a server with `bootstrap_snapshot` takes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
-use std::{fs, io};
 
 use agent_config::Config;
 use agent_datadir::Origin;
@@ -53,7 +52,8 @@ pub(super) fn log(config: &Config, origin: &Origin) {
     let Some(file) = config.bootstrap_snapshot.as_ref().map(|file| file.display()) else { return };
     match origin {
         Origin::Directory => {
-            tracing::warn!(target: "agent.server", %file, "ignoring bootstrap_snapshot: this server has Raft state");
+            let text = "ignoring bootstrap_snapshot: the file is gone, or this server's cluster has started from it";
+            tracing::warn!(target: "agent.server", %file, "{text}");
         }
         Origin::Leader => {
             let text =
@@ -70,33 +70,14 @@ pub(super) fn log(config: &Config, origin: &Origin) {
     }
 }
 
-/// Waits for a leader's state if the server has started from a snapshot with this restore index. Then deletes
-/// `found_file`, or renames it if it was not used, so that a later loss of the Raft data does not bring its state back.
-pub(super) async fn finish(raft: Raft, restore_index: Option<u64>, found_file: Option<PathBuf>) {
-    if restore_index.is_some() && raft.state().wait_for(|_| !raft.has_only_seed()).await.is_err() {
+/// Deletes the found file once the cluster has its state, so that a later loss of the Raft data does not bring that back.
+pub(super) async fn delete_when_used(raft: Raft, file: PathBuf) {
+    if raft.state().wait_for(|_| !raft.has_only_seed()).await.is_err() {
         return;
     }
-    let is_used = restore_index == Some(raft.store().restore_index());
-    if restore_index.is_some() && !is_used {
-        tracing::warn!(
-            target: "agent.server",
-            "bootstrap_snapshot was not used: this server has joined a running cluster with another state; if the \
-             file is meant to replace that state, run the command snapshot restore with it"
-        );
-    }
-    let Some(file) = found_file else { return };
-    let dispose = move || if is_used { atomic_file::remove(&file) } else { rename_unused(&file) };
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(dispose).await {
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || atomic_file::remove(&file)).await {
         tracing::warn!(target: "agent.server", %error, "cannot remove {DEFAULT_FILE} from the data directory: delete it");
     }
-}
-
-fn rename_unused(file: &Path) -> io::Result<()> {
-    if file.exists() {
-        fs::rename(file, file.with_extension("snap.unused"))?;
-        tracing::warn!(target: "agent.server", "renamed {DEFAULT_FILE} to {DEFAULT_FILE}.unused: to start from it, write it again");
-    }
-    atomic_file::sync_parent(file)
 }
 
 /// Joins the members that the Consul server on this data directory knew. This precedes the bootstrap, so that a running

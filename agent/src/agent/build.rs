@@ -24,6 +24,7 @@ use agent_snapshots::{Backups, StateKeeper};
 use agent_store::command::AutopilotFields;
 use agent_stream::{Bus, Relay, Sources, pump, session_events};
 use agent_swim::admission::AdmissionPolicy;
+use agent_swim::identity::StartOver;
 use agent_swim::timing::Timing;
 use agent_user_events::filter::Service;
 use agent_user_events::{UserEvents, remote_exec};
@@ -78,7 +79,9 @@ pub(super) struct Running {
     /// The node ID, which is also the Raft ID of a server.
     pub server_id: String,
     pub requests: mpsc::Receiver<Request>,
-    pub start_overs: watch::Receiver<Option<SocketAddr>>,
+    pub start_overs: watch::Receiver<Option<StartOver>>,
+    /// A request to start over has found this server's cluster in use.
+    pub was_used: bool,
     pub agent_events: mpsc::Sender<AgentEvent>,
     pub addresses: edges::Addresses,
     /// The handles through which a reload reconfigures the DNS servers.
@@ -152,6 +155,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         watchers,
         rpc_connections,
         start_overs: lan.start_overs(),
+        was_used: false,
         edges,
         workers,
         engines,
@@ -330,7 +334,7 @@ async fn open_pool(
     let options = agent_gossip::Options {
         membership,
         has_join_addresses: !config.join_lan.retry.is_empty(),
-        raft: raft.map(Raft::state),
+        standing: raft.map(identity::standing),
         admission: Some(admission),
         pool,
         name,

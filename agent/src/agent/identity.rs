@@ -2,17 +2,18 @@
 //! the ID of a client's requests, the files for the next start and the advice come out.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_config::Config;
-use agent_datadir::{CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE};
-use agent_gossip::Gossip;
+use agent_datadir::{CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE, FORMER_CLUSTER_ID_FILE};
+use agent_gossip::{Gossip, StandingSource};
 use agent_raft::Raft;
 use agent_raft::bootstrap::BootstrapCoordinator;
 use agent_runtime::atomic_file;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
-use agent_swim::identity::{Decision, Identity, Membership};
+use agent_swim::identity::{Decision, Identity, Membership, Standing};
 use futures_util::FutureExt;
 use shared_api::conditions::Kind;
 use tokio::sync::watch;
@@ -42,7 +43,18 @@ pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Membershi
     // 0.6.0 wrote a name after each address.
     let server = |line: &str| line.split(' ').next()?.parse().ok();
     let servers = read(CLUSTER_SERVERS_FILE).unwrap_or_default().lines().filter_map(server).collect();
-    Some(Membership { cluster_id: id.to_string(), servers })
+    let former_id = read(FORMER_CLUSTER_ID_FILE).map(|text| text.trim().to_owned());
+    Some(Membership { cluster_id: id.to_string(), servers, former_id })
+}
+
+pub(super) fn standing(raft: &Raft) -> StandingSource {
+    let raft = raft.clone();
+    let state = raft.state();
+    Arc::new(move || Standing {
+        has_leader: state.borrow().confirmed,
+        is_restored: raft.store().restore_index() > 0,
+        is_survivor: raft.is_survivor(),
+    })
 }
 
 pub(super) fn follow(
@@ -175,11 +187,16 @@ async fn record(mut identity: watch::Receiver<Identity>, data_dir: Option<PathBu
 }
 
 fn write(data_dir: &Path, membership: Option<Membership>) -> std::io::Result<()> {
-    let Some(Membership { cluster_id, servers }) = membership else {
-        return [CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE]
+    let Some(Membership { cluster_id, servers, former_id }) = membership else {
+        return [CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE, FORMER_CLUSTER_ID_FILE]
             .iter()
             .try_for_each(|name| atomic_file::remove(&data_dir.join(name)));
     };
+    let former = data_dir.join(FORMER_CLUSTER_ID_FILE);
+    match former_id {
+        Some(id) => atomic_file::replace(&former, format!("{id}\n").as_bytes())?,
+        None => atomic_file::remove(&former)?,
+    }
     let lines: String = servers.iter().map(|address| format!("{address}\n")).collect();
     atomic_file::replace(&data_dir.join(CLUSTER_SERVERS_FILE), lines.as_bytes())?;
     atomic_file::replace(&data_dir.join(CLUSTER_ID_FILE), format!("{cluster_id}\n").as_bytes())
@@ -203,20 +220,16 @@ async fn advise(mut identity: watch::Receiver<Identity>, kind: Kind, advice_for:
     }
 }
 
-/// No step needs a token at an agent without a leader, which could not resolve it.
 fn advice_for_waiting(identity: &Identity, is_server: bool, elects_itself: bool) -> Option<String> {
-    let Identity { decision, other, conflict, membership, .. } = identity;
+    let Identity { decision, other, join_advice, conflict, membership, .. } = identity;
     let is_empty_server = is_server && membership.is_none();
-    let step = format!("if that cluster is meant, run the command join on {other}, with the address of this agent");
     Some(match (conflict, decision) {
         (Some(conflict), _) => conflict.to_string(),
-        (_, Decision::Refuse) => format!(
-            "no server of this client answers, and its join addresses lead to no other; {step}, or put those servers \
-             into its retry_join and restart it"
+        (_, Decision::Refuse(_)) => identity.refusal()?,
+        (_, Decision::Wait) if !is_server || (is_empty_server && !other.is_empty()) => format!(
+            "this agent waits a minute for its own servers, or until a recovered cluster has a leader, before it \
+             follows another cluster; {join_advice}"
         ),
-        (_, Decision::Wait) if !is_server || (is_empty_server && !other.is_empty()) => {
-            format!("this agent waits a minute for its own servers, before it follows another cluster; {step}")
-        }
         // Any other server is meant to wait for a leader, and logs its own advice if there is none.
         (_, Decision::Join) if is_empty_server && elects_itself => format!(
             "this server founds no cluster, since {other} runs with one, and waits for its leader; to replace that \

@@ -37,7 +37,6 @@ mod watch_api;
 mod web_ui;
 
 use std::io::Write;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -53,6 +52,7 @@ use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::scope::Scope;
 use agent_runtime::tasks::Tasks;
+use agent_swim::identity::StartOver;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::{self, Logs};
 use agent_tls::Certificates;
@@ -299,11 +299,9 @@ async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String], si
 async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
     // Parse the watches first, so that an invalid one fails the start before any socket is bound.
     let watches = watch_definitions(&start.config)?;
-    let restore_index = seed.as_ref().map(|seed| seed.store.restore_index());
     let mut running = build(start, seed, tasks).await?;
-    if let Some(raft) = running.raft.clone() {
-        let finish = bootstrap_snapshot::finish(raft, restore_index, bootstrap_snapshot::found_file(start));
-        running.workers.spawn_until_end("bootstrap snapshot", finish);
+    if let Some((raft, file)) = running.raft.clone().zip(bootstrap_snapshot::found_file(start)) {
+        running.workers.spawn_until_end("bootstrap snapshot", bootstrap_snapshot::delete_when_used(raft, file));
     }
     if start.snapshot.is_some() {
         bootstrap_snapshot::rejoin(&running).await?;
@@ -346,11 +344,11 @@ async fn try_serve(
                 start.logs.print_line(agent_http::metrics_text(&running.api.context).await.trim_end());
                 continue;
             }
-            Next::StartOver(peer) => {
-                if !start_over::close_if_unused(&start.config, &mut running).await {
+            Next::StartOver(request) => {
+                if !request.is_successor && !start_over::close_if_unused(&start.config, &mut running).await {
                     continue;
                 }
-                running = start_over::restart(&mut start, running, peer, &tasks).await?;
+                running = start_over::restart(&mut start, running, request, &tasks).await?;
                 config = start.config.clone();
                 if was_reloaded && let Err(error) = reload(&mut config, &start, arguments, &mut running).await {
                     error.report(&running.api);
@@ -404,7 +402,7 @@ fn start_retry_join(config: &Config, running: &Running) {
 enum Next {
     PrintMetrics,
     End(Cause),
-    StartOver(SocketAddr),
+    StartOver(StartOver),
     Reload(Option<tokio::sync::oneshot::Sender<Result<(), Refused>>>),
 }
 
@@ -426,7 +424,7 @@ async fn wait(running: &mut Running, signals: &mut Signals, tasks: &Tasks) -> Ne
             Request::Leave { lose_quorum, answer } => Next::End(Cause::Leave { lose_quorum, answer }),
             Request::Reload { answer } => Next::Reload(Some(answer)),
         },
-        Some(peer) = start_over::requested(&mut running.start_overs) => Next::StartOver(peer),
+        Some(request) = start_over::requested(&mut running.start_overs) => Next::StartOver(request),
     }
 }
 

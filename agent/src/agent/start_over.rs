@@ -1,8 +1,8 @@
-//! Lets a server whose cluster is unused start over without Raft state, and join another cluster.
+//! Lets a server start over without Raft state, and join another cluster: the successor of its own, or any that is meant
+//! if its own is unused.
 //!
 //! Both have elected a leader, and two Raft logs cannot be merged. Consul: one of the two loses its data.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_config::{Config, JoinTarget};
@@ -12,6 +12,7 @@ use agent_runtime::tasks::Tasks;
 use agent_store::SERF_HEALTH;
 use agent_store::command::{ANONYMOUS_TOKEN, MANAGEMENT_POLICY, READ_ONLY_POLICY, Secret};
 use agent_store::query::NodeHealth;
+use agent_swim::identity::StartOver;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -22,8 +23,7 @@ use super::start_context::StartContext;
 /// Time for gossip to send its answer to the operator's `join` that has caused the request.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
-/// Returns the gossip address of a server whose cluster this one should join.
-pub(super) async fn requested(requests: &mut watch::Receiver<Option<SocketAddr>>) -> Option<SocketAddr> {
+pub(super) async fn requested(requests: &mut watch::Receiver<Option<StartOver>>) -> Option<StartOver> {
     requests.changed().await.ok()?;
     *requests.borrow_and_update()
 }
@@ -32,9 +32,9 @@ pub(super) async fn requested(requests: &mut watch::Receiver<Option<SocketAddr>>
 pub(super) async fn close_if_unused(config: &Config, running: &mut Running) -> bool {
     let Some(raft) = &running.raft else { return false };
     let is_unused = || is_unused(config, raft);
-    if !is_unused() {
-        // Further requests are ignored, since a cluster is not unused again when its last key or session goes.
-        running.start_overs = watch::channel(None).1;
+    // A cluster is not unused again when its last key or session goes.
+    running.was_used = running.was_used || !is_unused();
+    if running.was_used {
         return false;
     }
     let closing = async {
@@ -50,10 +50,16 @@ pub(super) async fn close_if_unused(config: &Config, running: &mut Running) -> b
 pub(super) async fn restart(
     start: &mut StartContext,
     running: Running,
-    peer: SocketAddr,
+    StartOver { peer, is_successor }: StartOver,
     tasks: &Tasks,
 ) -> Result<Running, StartError> {
-    tracing::info!(target: "agent.server", address = %peer, "this server holds no data, and starts over to join another cluster");
+    if is_successor {
+        let text = "a recovery with peers.json has replaced this server's cluster, so it moves its Raft data to \
+                    raft/set-aside, and joins the recovered servers";
+        tracing::warn!(target: "agent.server", address = %peer, "{text}");
+    } else {
+        tracing::info!(target: "agent.server", address = %peer, "this server holds no data, and starts over to join another cluster");
+    }
     let local = running.local.clone();
     running.stop_for_restart().await;
     let registrations = local.unpersisted();

@@ -165,10 +165,11 @@ fn servers_with_other_files_or_none_form_no_cluster() {
 }
 
 #[test]
-fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
+fn a_server_joins_a_cluster_only_if_that_has_started_from_its_snapshot() {
     simulate!();
     let backups = Backups::new();
-    let one = backups.launch("one", "-bootstrap");
+    fs::remove_dir_all(backups.path("one")).unwrap();
+    let one = backups.launch("one", "-bootstrap new.snap");
     assert_eq!(first_value(&one), "new");
     // Write more entries than fit into one Raft message.
     for _ in 0..6 {
@@ -176,10 +177,34 @@ fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
     }
     one.put("/v1/kv/key", "latest");
     fs::create_dir_all(backups.path("two/raft/wal")).unwrap();
-    let two = backups.launch("two", "-bootstrap-expect=3 old.snap");
+    backups.refuses_start("two", "-bootstrap-expect=3 old.snap", "stop all servers of that cluster first");
+    assert!(backups.path("two/raft/wal").exists());
+    let two = backups.launch("two", "-bootstrap-expect=3 new.snap");
     assert_eq!(first_value(&two), "latest");
-    logs(&two, "bootstrap_snapshot was not used");
     assert_eq!(names(&backups.path("two/raft/set-aside/001-consul")), ["wal"]);
+}
+
+#[test]
+fn a_server_with_data_starts_only_with_the_snapshot_that_its_cluster_has_started_from() {
+    simulate!();
+    let backups = Backups::new();
+    let refusal = "run the command data set-aside on each";
+    backups.refuses_start("one", "-bootstrap new.snap", refusal);
+    fs::remove_dir_all(backups.path("one")).unwrap();
+    let mut one = backups.launch("one", "-bootstrap old.snap");
+    // This one is refused with the other file, and then joins without any.
+    backups.refuses_start("two", "-bootstrap-expect=3 new.snap", "cannot start from its snapshot");
+    let mut two = backups.launch("two", "");
+    assert_eq!(first_value(&two), "old");
+    two.stop(Signal::TERM);
+    backups.refuses_start("two", "new.snap", refusal);
+    let two = backups.launch("two", "old.snap");
+    assert_eq!(first_value(&two), "old");
+    backups.succeeds(&format!("snapshot restore -http-addr={} new.snap", one.http()));
+    one.stop(Signal::KILL);
+    backups.refuses_start("one", "-bootstrap new.snap", refusal);
+    let one = backups.launch("one", "-bootstrap old.snap");
+    eventually("the restored value", || first_value(&one), |value| value == "new");
 }
 
 #[test]
@@ -215,7 +240,7 @@ fn unpack_and_its_undo_can_be_repeated_and_lose_no_write() {
     backups.refuses_start("one", "-bootstrap new.snap", "is older than data directory");
     backups.succeeds(undo);
     assert_eq!(names(&backups.path("one/raft/set-aside/002-consul")), ["raft.db", "snapshots"]);
-    let server = backups.launch("one", "-bootstrap old.snap");
+    let server = backups.launch("one", "-bootstrap");
     assert_eq!(first_value(&server), "new");
     assert_eq!(server.get("/v1/agent/service/web").status, 200);
     assert!(backups.succeeds(undo).contains("nothing changed"));
@@ -246,7 +271,8 @@ fn a_stray_start_of_consul_does_not_bring_an_old_file_back() {
     fs::write(backups.path("one/raft/raft.db"), "Consul has run").unwrap();
     backups.refuses_start("one", "-bootstrap old.snap", "of both");
     backups.succeeds("snapshot unpack -data-dir one -undo");
-    assert_eq!(first_value(&backups.launch("one", "-bootstrap old.snap")), "new");
+    backups.refuses_start("one", "-bootstrap old.snap", "has Raft data with another state");
+    assert_eq!(first_value(&backups.launch("one", "-bootstrap")), "new");
 }
 
 #[test]

@@ -72,11 +72,17 @@ fn a_server_starts_once_from_a_snapshot_that_was_written_before_its_directory_ex
         eventually("the file's removal", || host.join("data/bootstrap.snap").exists(), |exists| !exists);
     }
     server.put("/v1/kv/key", "later");
+    succeeds(host, &format!("snapshot save -http-addr={} later.snap", server.http()), &[]);
+    let later_snapshot = fs::read(host.join("later.snap")).unwrap();
     server.stop(Signal::KILL);
+    check(host, "data write bootstrap.snap", &later_snapshot, 0, "Wrote");
+    let refused = server.refused_again();
+    assert!(refused.code == Some(1) && refused.output.contains("data set-aside"), "{refused:?}");
+    // The cluster has started from this one.
     check(host, "data write bootstrap.snap", &snapshot, 0, "Wrote");
     server.start_again();
     eventually("the later value", || server.get("/v1/kv/key?raw").body, |value| value == "later");
-    eventually("the file's new name", || host.join("data/bootstrap.snap.unused").exists(), |exists| *exists);
+    eventually("the file's removal", || host.join("data/bootstrap.snap").exists(), |exists| !exists);
 }
 
 #[test]

@@ -77,6 +77,7 @@ mod sockets;
 mod staleness;
 mod strangers;
 mod streaming;
+mod successors;
 mod support;
 mod systemd;
 mod takeover;

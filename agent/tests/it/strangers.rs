@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use shared_events::cluster_id::{ClusterId, Kinship};
 use shared_events::consul_server::{CLUSTER_TAG, STRANGER_MESSAGE};
 use tempfile::TempDir;
 use uuid::Uuid;
@@ -309,7 +310,7 @@ fn a_stranger_in_the_place_of_a_server_gets_no_request() {
 }
 
 #[test]
-fn the_id_outlasts_a_restore_and_a_recovery_in_place_and_new_servers_get_their_own() {
+fn the_id_outlasts_a_restore_while_new_servers_get_their_own_and_recovered_ones_a_successor() {
     simulate!();
     let (source, source_dir) = start("-node=a -server -bootstrap");
     write(&source, "saved", 1);
@@ -321,12 +322,14 @@ fn the_id_outlasts_a_restore_and_a_recovery_in_place_and_new_servers_get_their_o
     assert_ne!(id, source_id);
     succeeds(source_dir.path(), "snapshot restore a.snap", &[("CONSUL_HTTP_ADDR", &server.http())]);
     write(&server, "later", 1);
+    assert_eq!(cluster_id(&dir), id);
     server.stop(Signal::TERM);
     let data = dir.path().join("data");
     fs::remove_file(data.join("cluster-id")).unwrap();
     fs::copy(data.join("raft/peers.info.json"), data.join("raft/peers.json")).unwrap();
     server.restart();
-    assert_eq!(cluster_id(&dir), id);
+    let [former, recovered] = [id, cluster_id(&dir)].map(|id| ClusterId::parse(id.trim()).unwrap());
+    assert_eq!(former.kinship_of(recovered), Kinship::Successor);
 }
 
 #[test]

@@ -9,7 +9,7 @@ from .model import Agent, Step, Steps, after, hosts_of
 
 # Both programs wait for random timers of gossip, elections and retries, and share a busy machine.
 TOLERANCE_S = 10
-# How long a client waits before it follows a cluster with fewer servers.
+# How long a client waits before it follows a restored cluster with fewer servers.
 PATIENCE_S = 60
 
 
@@ -112,10 +112,18 @@ def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
     return has_new_servers and any(it.is_reachable for it in formers)
 
 
+def has_fewer_servers(steps: Steps, finding: Finding) -> bool:
+    return finding.subject == "clients" and len(after(steps).servers()) < len(after(steps[:1]).servers())
+
+
 def has_waited_for_more_servers(steps: Steps, finding: Finding) -> bool:
-    has_fewer = len(after(steps).servers()) < len(after(steps[:1]).servers())
     is_in_time = finding.later_s is not None and finding.later_s <= PATIENCE_S + TOLERANCE_S
-    return finding.subject == "clients" and has_fewer and is_in_time
+    return has_fewer_servers(steps, finding) and is_in_time
+
+
+def was_reinstalled_smaller(steps: Steps, finding: Finding) -> bool:
+    verbs = {step.verb for step in last_procedure(steps)}
+    return has_fewer_servers(steps, finding) and "reinstall" in verbs and not verbs & {"join", "join-as-advised"}
 
 
 def is_the_copy(steps: Steps, finding: Finding) -> bool:
@@ -152,8 +160,15 @@ REASONS = [
         "a client waits a minute",
         "slow",
         has_waited_for_more_servers,
-        "A client follows a cluster with fewer servers only after a minute",
+        "It follows a smaller one that was restored from a snapshot after a minute",
         r"waits a minute for its own servers",
+    ),
+    Reason(
+        "a client needs a join",
+        "slow",
+        was_reinstalled_smaller,
+        "A client follows a smaller cluster that began empty only after `agent join`",
+        r"does not follow a smaller cluster that began empty",
     ),
     Reason(
         "a copy stops",

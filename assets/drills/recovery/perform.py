@@ -28,7 +28,7 @@ FORM_LIMIT_S = 120
 # An agent that gives no answer about itself for this long hangs.
 HANG_S = 30
 INTERRUPTED = threading.Event()
-JOIN_ADVICE = re.compile(r"run the command join on (.+?), with the address of this agent")
+JOIN_ADVICE = re.compile(r"run `agent join \S+` on (\S+ at \S+)")
 # What Quorate and Consul log when a server meets s1.
 MET_S1 = re.compile(r"shut out a server of another cluster|EventMemberJoin: s1 ")
 

@@ -7,6 +7,7 @@
 //!
 //! The package has only the types, so that the console reads the stream without depending on the agent that writes it.
 
+pub mod cluster_id;
 pub mod consul_server;
 mod member;
 mod service;

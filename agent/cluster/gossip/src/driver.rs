@@ -5,7 +5,7 @@
 //! reader is slow: the watch of members always has the current state.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use agent_runtime::clock;
 use agent_runtime::sockets::Datagrams;
 use agent_runtime::tasks::Tasks;
 use agent_swim::codec::kind;
-use agent_swim::identity::Identity;
+use agent_swim::identity::{Identity, StartOver};
 use agent_swim::key_query::KeyAction;
 use agent_swim::query::ReplyTo;
 use agent_swim::{Input, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
-use shared_events::{MemberEvent, MemberState, RaftState};
+use shared_events::{MemberEvent, MemberState};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::sleep;
@@ -56,9 +56,9 @@ pub(super) struct DriverParts {
     pub(super) identity: watch::Sender<Identity>,
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
-    pub(super) start_over: watch::Sender<Option<SocketAddr>>,
+    pub(super) start_over: watch::Sender<Option<StartOver>>,
     pub(super) direct: broadcast::Sender<Vec<u8>>,
-    pub(super) raft: Option<watch::Receiver<RaftState>>,
+    pub(super) standing: Option<super::StandingSource>,
     pub(super) requests: mpsc::Receiver<Request>,
 }
 
@@ -74,9 +74,9 @@ pub(super) struct Driver {
     stats: watch::Sender<Stats>,
     member_events: mpsc::Sender<MemberEvent>,
     member_events_dropped: u64,
-    start_over: watch::Sender<Option<SocketAddr>>,
+    start_over: watch::Sender<Option<StartOver>>,
     direct: broadcast::Sender<Vec<u8>>,
-    raft: Option<watch::Receiver<RaftState>>,
+    standing: Option<super::StandingSource>,
     tasks: Tasks,
     pending_replies: PendingReplies,
     /// Replies to streams that peers opened.
@@ -120,7 +120,7 @@ impl Driver {
             member_events: parts.member_events,
             member_events_dropped: 0,
             start_over: parts.start_over,
-            raft: parts.raft,
+            standing: parts.standing,
             direct: parts.direct,
             tasks: tasks.clone(),
             pending_replies: PendingReplies::default(),
@@ -158,6 +158,7 @@ impl Driver {
                 () = sleep(wait), if deadline.is_some() => self.swim.handle(clock::now(), Input::Wake, &mut out),
             }
             self.perform(&mut out).await;
+            self.update_standing();
         }
         super::conditions::note_strangers(&self.identity.borrow().strangers, &BTreeMap::new());
         if !self.has_left {
@@ -191,12 +192,16 @@ impl Driver {
         }
     }
 
+    fn update_standing(&mut self) {
+        self.swim.standing = self.standing.as_ref().map(|standing| standing()).unwrap_or_default();
+    }
+
     fn on_stream_event(&mut self, event: StreamEvent, out: &mut Output) {
         let now = clock::now();
         match event {
             StreamEvent::Request { stream, from, received, reply } => {
                 self.stream_replies.insert(stream, reply);
-                self.swim.has_leader = self.raft.as_ref().is_some_and(|state| state.borrow().confirmed);
+                self.update_standing();
                 self.swim.handle(now, Input::StreamRequest { stream, from, bytes: &received.bytes }, out);
             }
             StreamEvent::DialAnswered { dial, received } => {
@@ -281,7 +286,7 @@ impl Driver {
             // An error is ignored: it means that nobody reads direct messages, as in the WAN pool.
             Notice::Direct(payload) => drop(self.direct.send(payload)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
-            Notice::StartOver { peer } => drop(self.start_over.send_replace(Some(peer))),
+            Notice::StartOver(request) => drop(self.start_over.send_replace(Some(request))),
             // A server with Raft state keeps running after a lost vote on its name: Raft knows servers by their IDs,
             // and may need this one for its quorum.
             Notice::NameConflictLost { .. } if self.has_state.load(Ordering::Relaxed) => tracing::error!(

@@ -8,6 +8,7 @@ use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::scope::PerAgent;
 use agent_swim::admission::Rejection;
 use agent_swim::cluster::Server;
+use agent_swim::identity::StartOver;
 use agent_swim::{JoinCause, Operation, PushPullError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -114,8 +115,8 @@ impl Gossip {
         })
     }
 
-    /// Watches the gossip address of the latest server for whose cluster this server should start over.
-    pub fn start_overs(&self) -> watch::Receiver<Option<SocketAddr>> {
+    /// Watches the latest request that this server start over.
+    pub fn start_overs(&self) -> watch::Receiver<Option<StartOver>> {
         self.start_overs.clone()
     }
 

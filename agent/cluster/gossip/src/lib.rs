@@ -43,7 +43,7 @@ use agent_runtime::clock;
 use agent_runtime::sockets::{self, Datagrams};
 use agent_runtime::tasks::Tasks;
 use agent_swim::admission::AdmissionPolicy;
-use agent_swim::identity::{Identity, Membership};
+use agent_swim::identity::{Identity, Membership, Standing, StartOver};
 use agent_swim::query::QueryParams;
 use agent_swim::timing::Timing;
 use agent_swim::{ForceLeaveRefusal, Operation, Output, Stats, Swim};
@@ -61,7 +61,7 @@ pub use rejoin::{ForeignServerError, Rejoined};
 use request::Request;
 use serf_events::SerfEventSender;
 pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
-use shared_events::{MemberEvent, MemberState, Pool, RaftState};
+use shared_events::{MemberEvent, MemberState, Pool};
 use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -74,7 +74,10 @@ const UDP_BUFFER_BYTES: usize = 2 << 20;
 /// The time limit of a leave: more than all its phases take together.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 
-#[derive(Clone, Debug)]
+/// Returns the current standing of a server.
+pub type StandingSource = Arc<dyn Fn() -> Standing + Send + Sync>;
+
+#[derive(Clone)]
 pub struct Options {
     pub pool: Pool,
     /// Node name; `node.datacenter` in the WAN pool.
@@ -100,8 +103,8 @@ pub struct Options {
     /// The cluster that this agent belonged to before its start.
     pub membership: Option<Membership>,
     pub has_join_addresses: bool,
-    /// The state of Raft, on a server.
-    pub raft: Option<watch::Receiver<RaftState>>,
+    /// `None` on a client.
+    pub standing: Option<StandingSource>,
     /// Stores the members for the next start.
     pub snapshot: Option<snapshot::Options>,
 }
@@ -141,7 +144,7 @@ pub struct Gossip {
     identity: watch::Receiver<Identity>,
     stats: watch::Receiver<Stats>,
     name: String,
-    start_overs: watch::Receiver<Option<SocketAddr>>,
+    start_overs: watch::Receiver<Option<StartOver>>,
     direct: broadcast::Sender<Vec<u8>>,
     has_state: Arc<AtomicBool>,
     snapshot_writer: Option<snapshot::Handle>,
@@ -184,7 +187,7 @@ impl Gossip {
             let (start_over, start_overs) = watch::channel(None);
             let direct = broadcast::Sender::new(direct::WAITING_MAX);
             let parts = DriverParts {
-                raft: options.raft,
+                standing: options.standing,
                 direct: direct.clone(),
                 start_over,
                 has_state: Arc::clone(&has_state),

@@ -24,7 +24,7 @@ fn options(name: &str) -> Options {
         admission: None,
         membership: None,
         has_join_addresses: false,
-        raft: None,
+        standing: None,
         snapshot: None,
     }
 }

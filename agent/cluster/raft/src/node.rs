@@ -83,6 +83,7 @@ struct Inner {
     voter: Voter,
     first_step: FirstStep,
     has_started_with_log: bool,
+    is_survivor: bool,
     observed: Observations,
     notices: mpsc::Sender<Notice>,
     initializer: Initializer,
@@ -145,7 +146,7 @@ impl Raft {
     ) -> Result<Self, OpenError> {
         let id = ServerId::from(options.node_id);
         let own = Peer { name: options.node_name.clone(), address: options.address.clone() };
-        let Storage { log, snapshots, incoming, agreement, seed, is_recovered } = storage;
+        let Storage { log, snapshots, incoming, agreement, seed, is_recovered, is_survivor } = storage;
         let takeover = seed.as_ref().map(|seed| seed.takeover.clone());
         let published = Arc::new(seed.map(|seed| PublishedStore::with_seed(seed.store)).unwrap_or_default());
         let timing = Timing::new(options.multiplier);
@@ -154,7 +155,13 @@ impl Raft {
             timing: timing.clone(),
             ..Observations::new(id, own.clone(), notices.clone())
         };
-        let clients = ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone() };
+        let clients = ClientFactory {
+            id,
+            pool: pool.clone(),
+            observed: observed.clone(),
+            log: log.clone(),
+            published: Arc::clone(&published),
+        };
         let on_applied = sharing_cluster_id(on_applied, pool.clone());
         let machine = StateMachine::new(Arc::clone(&published), on_applied, Arc::clone(&snapshots));
         let core = OpenRaft::new(id, Arc::new(openraft_config(&timing)?), clients.clone(), log.clone(), machine)
@@ -214,6 +221,7 @@ impl Raft {
             commit_time: metrics::histogram!("consul.raft.commitTime"),
             voter,
             has_started_with_log: membership.log_id().is_some() && !matches!(first_step, FirstStep::Initialize(_)),
+            is_survivor,
             first_step,
             observed,
             notices,
@@ -250,6 +258,11 @@ impl Raft {
     pub fn has_log(&self) -> bool {
         // openraft publishes its first metrics only after the start.
         self.inner.has_started_with_log || self.inner.core.metrics().borrow_watched().last_log_index.is_some()
+    }
+
+    /// Whether this server's own data has been recovered with `peers.json`.
+    pub fn is_survivor(&self) -> bool {
+        self.inner.is_survivor
     }
 
     /// Whether this server is the whole cluster, and elects itself at the start.

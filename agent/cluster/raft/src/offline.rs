@@ -8,7 +8,7 @@ use std::sync::Arc;
 use agent_store::Store;
 
 use crate::bootstrap::agreement;
-use crate::recovery::{BATCH, CURRENT_PEERS, next_index};
+use crate::recovery::{BATCH, CURRENT_PEERS, SURVIVOR, next_index, origin};
 use crate::replica_check::quarantine;
 use crate::storage::file::RealDisk;
 use crate::storage::log::{self, OfflineLog};
@@ -17,7 +17,7 @@ use crate::types::{Payload, consul_index};
 
 /// Quorate's own files and folders, relative to `dir`.
 pub fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let fixed = ["log", agreement::NAME, CURRENT_PEERS, quarantine::NAME].map(PathBuf::from);
+    let fixed = ["log", agreement::NAME, CURRENT_PEERS, SURVIVOR, origin::FILE, quarantine::NAME].map(PathBuf::from);
     let snapshots = snapshot_names(dir)?.into_iter().map(|name| Path::new("snapshots").join(name));
     Ok(fixed.into_iter().chain(snapshots).filter(|name| dir.join(name).exists()).collect())
 }

@@ -9,7 +9,7 @@ use openraft::storage::RaftLogStorage as _;
 
 use super::bootstrap::Seed;
 use super::bootstrap::agreement::Agreement;
-use super::recovery::Recovery;
+use super::recovery::{Recovery, SURVIVOR};
 use super::storage::file::{Disk, MemoryDisk, RealDisk, blocking};
 use super::storage::log::{self, LogStore, RecoverError};
 use super::storage::server_id;
@@ -27,6 +27,8 @@ pub(super) struct Storage {
     pub(super) seed: Option<Seed>,
     /// A `peers.json` has replaced the configuration at this start.
     pub(super) is_recovered: bool,
+    /// It has done so at this start or an earlier one.
+    pub(super) is_survivor: bool,
 }
 
 /// Opens log and snapshots below `options.dir`, or in memory, and recovers the configuration from `peers.json` if there
@@ -123,6 +125,8 @@ fn open_dir(
         server_id::write(data_dir, node_id).map_err(io)?;
     }
     let is_recovered = recovery.is_some();
-    let storage = Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, seed: None, is_recovered };
+    let is_survivor = is_recovered || dir.is_some_and(|dir| dir.join(SURVIVOR).exists());
+    let snapshots = Arc::new(snapshots);
+    let storage = Storage { log, snapshots, incoming, agreement, seed: None, is_recovered, is_survivor };
     Ok((storage, cut_bytes, recovery))
 }

@@ -95,30 +95,6 @@ impl Swim {
         self.admission.policy.as_ref().is_some_and(|policy| policy.server)
     }
 
-    pub(super) fn is_own(&self, server: &Server) -> bool {
-        self.choice.own.as_ref() == Some(&server.cluster)
-    }
-
-    /// Whether the server is of our cluster, or of one that this agent may become part of.
-    pub(super) fn may_join(&self, server: &Server) -> bool {
-        match &self.choice.own {
-            Some(own) => *own == server.cluster,
-            // As a voter, a laptop would put the quorum of a durable cluster at risk.
-            None if self.choice.is_dev => server.is_dev,
-            None => !self.is_server() || server.cluster != Cluster::Consul,
-        }
-    }
-
-    /// Whether the server is certainly not of this agent's cluster.
-    pub(super) fn is_stranger(&self, server: &Server) -> bool {
-        let may_be_own = match server.cluster {
-            Cluster::New => !server.is_dev || self.choice.is_dev,
-            Cluster::Unassigned => true,
-            _ => self.is_own(server),
-        };
-        self.choice.own.is_some() && !may_be_own
-    }
-
     /// Whether a member with the server's name and address is listed. It may be a successor or a predecessor.
     pub(super) fn is_listed(&self, server: &Server) -> bool {
         self.members.get(&server.name).is_some_and(|member| member.address == server.address)
@@ -139,7 +115,7 @@ impl Swim {
 
     /// The servers of our cluster that have not left, including failed ones.
     pub(super) fn own_servers(&self) -> impl Iterator<Item = &Server> {
-        self.servers_where(|member| !member.has_left()).filter(|server| self.is_own(server))
+        self.servers_where(|member| !member.has_left()).filter(|server| self.choice.is_own(server))
     }
 }
 

@@ -53,7 +53,7 @@ impl Swim {
             self.choice.conflict = None;
         }
         if join.cause == JoinCause::Configured {
-            self.join_addresses.configured.get_or_insert_default().entry(join.to).or_default();
+            self.choice.join_addresses.configured.get_or_insert_default().entry(join.to).or_default();
         }
         if self.admission.policy.is_none() || join.to == self.config.address {
             return self.send_join(join, out);
@@ -77,7 +77,9 @@ impl Swim {
         match outcome {
             // A client that rejects the peer answers with an error instead of its state. It may list no live server, so
             // the peer could not tell from that state that the clusters differ.
-            Err(rejection) if !self.is_server() && !self.may_follow_soon() => stream::error(&rejection.to_string()),
+            Err(rejection) if !self.is_server() && !self.choice.may_follow_soon() => {
+                stream::error(&rejection.to_string())
+            }
             _ => self.local_state(false),
         }
     }

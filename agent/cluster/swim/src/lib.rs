@@ -20,12 +20,10 @@ mod deadlines;
 mod dedup;
 mod dissemination;
 pub mod identity;
-mod identity_rules;
 mod indirect_probe;
 mod intent;
 mod internal_query;
 mod join;
-mod join_addresses;
 pub mod key_query;
 mod lamport;
 mod leave;
@@ -249,10 +247,7 @@ pub enum Notice {
         /// Whether the other node also has our node ID, so that one data directory is a copy of the other.
         is_copy: bool,
     },
-    /// This server should start over and join the cluster of `peer`, unless somebody has stored anything in its own.
-    StartOver {
-        peer: SocketAddr,
-    },
+    StartOver(identity::StartOver),
     /// Our leave has spread; the driver may stop.
     Left,
     Log(LogEvent),
@@ -431,11 +426,10 @@ pub struct Swim {
     admission: admission::AdmissionControl,
     /// The other listed servers of this datacenter, by name.
     servers: BTreeMap<Name, cluster::Server>,
-    choice: cluster_choice::ClusterChoice,
-    join_addresses: join_addresses::JoinAddresses,
+    choice: identity::choice::ClusterChoice,
     strangers: stranger_review::Strangers,
-    /// This server has a leader, which it tells those that ping it over TCP. The caller keeps it current.
-    pub has_leader: bool,
+    /// This server's report to those that ping it over TCP. The caller keeps it current.
+    pub standing: identity::Standing,
     liveness_checks: liveness_check::LivenessChecks,
     /// The origin of the current input.
     source: Source,
@@ -512,10 +506,9 @@ impl Swim {
             me: Name::from(config.name.as_str()),
             admission: admission::AdmissionControl::default(),
             servers: BTreeMap::new(),
-            choice: cluster_choice::ClusterChoice::default(),
-            join_addresses: join_addresses::JoinAddresses::default(),
+            choice: identity::choice::ClusterChoice::default(),
             strangers: stranger_review::Strangers::default(),
-            has_leader: false,
+            standing: identity::Standing::default(),
             liveness_checks: liveness_check::LivenessChecks::default(),
             source: Source::Own,
             members: OrdMap::new(),
@@ -579,7 +572,8 @@ impl Swim {
             Input::Operation(Operation::Join { id, to, cause }) => self.start_join(Join { id, to, cause }, out),
             Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
             Input::Operation(Operation::EndJoinRound { addresses, have_all_answered }) => {
-                self.set_join_addresses(&addresses);
+                let own = self.is_server().then_some(self.config.address);
+                self.choice.join_addresses.keep(&addresses, own);
                 if have_all_answered {
                     self.deadlines.disarm(&Timer::Search);
                 }

@@ -18,6 +18,7 @@ use shared_time::Moment;
 use super::cluster::Server;
 use super::codec::{Message, Ping, PingSource};
 use super::deadlines::Timer;
+use super::identity::Standing;
 use super::member::{to_meta, to_tags};
 use super::name::Name;
 use super::packet::pack;
@@ -33,8 +34,8 @@ const UDP_GRACE: Duration = Duration::from_millis(100);
 const CHECKS_MAX: usize = 16;
 /// The most agents in one check: far more than two clusters have servers.
 const AGENTS_MAX: usize = 64;
-/// Marks the ack of a server that has a leader. No member has this tag.
-const LEADER_TAG: &str = "has_leader";
+/// The tags for a server's [`Standing`] in its ack. No member has them.
+const STANDING_TAGS: [&str; 3] = ["has_leader", "restored", "survivor"];
 
 /// An agent that a check asks.
 #[derive(Debug)]
@@ -67,8 +68,8 @@ pub(super) struct Liveness {
     pub(super) gone: Vec<Server>,
     /// The servers in `gone` that have given no sign at all. They may only be out of reach.
     pub(super) silent: Vec<Server>,
-    /// The running servers that have a leader.
-    pub(super) with_leader: Vec<SocketAddr>,
+    /// The reports of the running servers.
+    pub(super) standings: BTreeMap<SocketAddr, Standing>,
     pub(super) running_claimants: Vec<SocketAddr>,
 }
 
@@ -99,7 +100,7 @@ struct AgentPing {
     seq: u32,
     udp: UdpPing,
     tcp: TcpPing,
-    has_leader: bool,
+    standing: Standing,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,14 +188,16 @@ impl Swim {
             seq,
             udp,
             tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed },
-            has_leader: false,
+            standing: Standing::default(),
         }
     }
 
     /// The payload of this agent's ack to a ping over TCP.
     pub(super) fn liveness_answer(&self) -> Vec<u8> {
         let mut tags = self.config.tags.clone();
-        tags.extend(self.has_leader.then(|| (LEADER_TAG.to_owned(), String::new())));
+        let Standing { has_leader, is_restored, is_survivor } = self.standing;
+        let set = STANDING_TAGS.into_iter().zip([has_leader, is_restored, is_survivor]).filter(|(_, is_set)| *is_set);
+        tags.extend(set.map(|(name, _)| (name.to_owned(), String::new())));
         to_meta(&tags)
     }
 
@@ -202,7 +205,8 @@ impl Swim {
         let tags = if let PingResponse::Ack(meta) = response { to_tags(meta) } else { BTreeMap::new() };
         let announced = self.cluster_of(&tags);
         let Some((id, ping)) = self.liveness_checks.ping(seq) else { return };
-        ping.has_leader = tags.contains_key(LEADER_TAG);
+        let [has_leader, is_restored, is_survivor] = STANDING_TAGS.map(|name| tags.contains_key(name));
+        ping.standing = Standing { has_leader, is_restored, is_survivor };
         let is_in_other_cluster = matches!(&ping.asked, Asked::Server(it) if announced.as_ref() != Some(&it.cluster));
         ping.tcp = match response {
             PingResponse::Ack([]) => TcpPing::Acked,
@@ -234,7 +238,7 @@ impl Swim {
             match ping.asked {
                 Asked::Claimant(_, address) => liveness.running_claimants.extend(is_answered.then_some(address)),
                 Asked::Server(server) if is_answered => {
-                    liveness.with_leader.extend(ping.has_leader.then_some(server.address));
+                    liveness.standings.insert(server.address, ping.standing);
                     liveness.running.push(server);
                 }
                 Asked::Server(server) => {

@@ -199,7 +199,7 @@ impl Swim {
         {
             // A joiner from another cluster gets an error instead of our state, since it would treat our servers as its
             // own.
-            let is_refused = theirs.join && !self.may_follow_soon();
+            let is_refused = theirs.join && !self.choice.may_follow_soon();
             return if is_refused { stream::error(&stranger.to_string()) } else { self.local_state(false) };
         }
         // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.

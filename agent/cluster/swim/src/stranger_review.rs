@@ -13,7 +13,7 @@ use shared_time::Moment;
 use super::cluster::{Cluster, Server};
 use super::codec::{Alive, State};
 use super::deadlines::Timer;
-use super::identity_rules::Decision;
+use super::identity::Decision;
 use super::liveness_check::{Asked, Deferred, Liveness};
 use super::member::Member;
 use super::{Output, Swim};
@@ -41,6 +41,8 @@ struct Stranger {
     met_at: Moment,
     /// A check has asked this server.
     is_known: bool,
+    /// It has answered the same check as an own server with its node ID.
+    is_copy: bool,
     unanswered: u32,
     reported_at: Option<Moment>,
 }
@@ -53,6 +55,10 @@ impl Strangers {
     pub(super) fn first_met_at(&self, server: &Server) -> Option<Moment> {
         self.get(server).map(|stranger| stranger.record.state_changed)
     }
+
+    pub(super) fn is_copy(&self, server: &Server) -> bool {
+        self.get(server).is_some_and(|stranger| stranger.is_copy)
+    }
 }
 
 impl Swim {
@@ -64,8 +70,15 @@ impl Swim {
             _ if !has_room => self.counters.refused += 1,
             _ => {
                 let record = Member::new(alive, now);
-                let stranger =
-                    Stranger { server, record, met_at: now, is_known: false, unanswered: 0, reported_at: None };
+                let stranger = Stranger {
+                    server,
+                    record,
+                    met_at: now,
+                    is_known: false,
+                    is_copy: false,
+                    unanswered: 0,
+                    reported_at: None,
+                };
                 strangers.insert(alive.address, stranger);
             }
         }
@@ -89,14 +102,12 @@ impl Swim {
         if self.strangers.0.is_empty() || !is_due || self.liveness_checks.has_review() {
             return;
         }
-        let interval = if self.choice.decision == Decision::Wait || self.choice.own.is_none() {
-            WAITING_INTERVAL
-        } else {
-            INTERVAL
-        };
+        let interval =
+            if self.choice.decision.is_pending() || self.choice.own.is_none() { WAITING_INTERVAL } else { INTERVAL };
         self.deadlines.arm(Timer::Review, now + interval * (1 + self.live_count() / MEMBERS_PER_INTERVAL) as u32);
         // Thousands of clients may see the same stranger, so they do not ping servers about which gossip has no doubt.
-        let is_served = self.servers_where(|member| member.state == State::Alive).any(|server| self.is_own(server));
+        let is_served =
+            self.servers_where(|member| member.state == State::Alive).any(|server| self.choice.is_own(server));
         let asked =
             self.servers_to_ask(Vec::new(), has_newcomer || !is_served || self.choice.decision != Decision::Stay);
         if self.may_check_liveness(&asked) {
@@ -125,7 +136,9 @@ impl Swim {
             let server = &stranger.server;
             let runs = liveness.running.contains(server);
             let is_gone = liveness.gone.contains(server);
+            let is_original = |other: &Server| self.choice.is_own(other) && other.node_id == server.node_id;
             stranger.is_known |= runs || is_gone;
+            stranger.is_copy |= runs && liveness.running.iter().any(is_original);
             if runs {
                 stranger.unanswered = 0;
             } else if is_gone {
@@ -134,9 +147,9 @@ impl Swim {
             }
             let has_stopped = stranger.unanswered >= UNANSWERED_MAX;
             let is_forgotten =
-                has_several_servers && now.since(stranger.met_at) > MEMORY && !self.is_at_join_address(server);
+                has_several_servers && now.since(stranger.met_at) > MEMORY && !self.choice.is_at_join_address(server);
             let is_in_pool = self.living_servers().any(|listed| listed == server);
-            if self.is_own(server) || (!is_in_pool && (has_stopped || is_forgotten)) {
+            if self.choice.is_own(server) || (!is_in_pool && (has_stopped || is_forgotten)) {
                 continue;
             }
             if runs
@@ -154,13 +167,14 @@ impl Swim {
     pub(super) fn hide_strangers(&mut self, now: Moment, out: &mut Output) {
         for server in Vec::from_iter(self.living_servers().cloned()) {
             let Some(member) = self.members.get(&server.name).cloned() else { continue };
-            let is_stranger = self.is_stranger(&server);
+            let is_stranger = self.choice.is_stranger(&server);
             let known = self.strangers.get(&server);
             // The cluster ID may arrive before the news of a server's upgrade, so the review asks that server first.
             let is_certain =
                 server.cluster != Cluster::EarlierVersion || known.is_some_and(|it| it.reported_at.is_some());
             // A server without data does not wait until gossip has failed the dead servers of a former cluster.
-            let is_candidate = self.is_server() && !self.has_data() && matches!(server.cluster, Cluster::Id(_));
+            let is_candidate =
+                self.is_server() && !self.has_data() && ![Cluster::New, Cluster::Consul].contains(&server.cluster);
             if (is_stranger || is_candidate) && known.is_none() {
                 self.meet_stranger(now, &member.to_alive(), server.clone());
             }
@@ -190,8 +204,9 @@ impl Swim {
 
     pub(super) fn clusters_at_join_addresses(&self) -> Vec<String> {
         let others = self.running_strangers().map(|stranger| &stranger.server);
-        let others = others.filter(|server| server.cluster != Cluster::New && self.is_at_join_address(server));
-        let own = self.living_servers().filter(|server| self.is_own(server) && self.choice.decision == Decision::Stay);
+        let others = others.filter(|server| server.cluster != Cluster::New && self.choice.is_at_join_address(server));
+        let own =
+            self.living_servers().filter(|server| self.choice.is_own(server) && self.choice.decision == Decision::Stay);
         let mut names: BTreeMap<&Cluster, String> =
             others.chain(own).map(|it| (&it.cluster, format!("{} at {}", it.name, it.address))).collect();
         names.extend(self.choice.own.iter().filter(|_| self.is_server()).map(|own| (own, "this server".to_owned())));

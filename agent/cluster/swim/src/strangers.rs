@@ -19,7 +19,7 @@ impl Swim {
     /// Whether to process an alive message, as far as clusters are concerned. A server of another cluster is refused,
     /// unless it has the name and address of a listed member, whose record it must replace.
     pub(super) fn admits_cluster(&mut self, now: Moment, alive: &Alive<'_>) -> bool {
-        let Some(server) = self.server_of(alive).filter(|server| self.is_stranger(server)) else { return true };
+        let Some(server) = self.server_of(alive).filter(|server| self.choice.is_stranger(server)) else { return true };
         let is_listed = self.is_listed(&server);
         self.meet_stranger(now, alive, server);
         is_listed
@@ -49,7 +49,7 @@ impl Swim {
         for (alive, server) in self.strangers_in(members, exchange) {
             let is_gone = liveness.is_some_and(|liveness| liveness.gone.contains(&server));
             if !is_gone || has_sent_state(&server, members, exchange) {
-                if self.is_own(&server) && self.config.pool == Pool::Lan {
+                if self.choice.is_own(&server) && self.config.pool == Pool::Lan {
                     self.choice.conflict = Some(Conflict::Copy(server.name.to_string()));
                 }
                 outcome = Err(self.rejection(server));
@@ -81,7 +81,7 @@ impl Swim {
         let mut originals = Vec::new();
         for (alive, state) in members {
             let Some(server) = self.server_of(alive) else { continue };
-            if server.cluster == Cluster::New && !self.is_stranger(&server) {
+            if server.cluster == Cluster::New && !self.choice.is_stranger(&server) {
                 continue;
             }
             let is_living = matches!(state, State::Alive | State::Suspect);
@@ -91,13 +91,13 @@ impl Swim {
             let has_other_data = snapshot.is_some_and(|own| to_tags(alive.meta).get(SNAPSHOT_TAG) != Some(own));
             if is_living && sender.is_some() && self.may_be_original(&server) {
                 originals.push((alive, server));
-            } else if self.may_join(&server) && (!has_other_data || self.is_listed_in_its_cluster(&server)) {
+            } else if self.choice.may_join(&server) && (!has_other_data || self.is_listed_in_its_cluster(&server)) {
                 // For a client only a live server counts, since a pool that has moved on still lists the client's
                 // former servers.
                 has_own_server |= is_living || self.is_server();
             } else if alive.node == &*self.me && alive.address == self.config.address {
                 has_predecessor |= is_living && server.cluster != Cluster::Consul;
-            } else if is_living && !may_be_member && (self.is_server() || self.is_stranger(&server)) {
+            } else if is_living && !may_be_member && (self.is_server() || self.choice.is_stranger(&server)) {
                 strangers.push((alive, server));
             }
         }
@@ -126,7 +126,7 @@ impl Swim {
     /// The snapshot that this server waits to found a cluster from, if a pool that it was never part of joins it
     /// unasked. A leader of that pool would replace the snapshot by its own data.
     fn snapshot_at_stake(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Option<&String> {
-        let is_unasked = exchange == Exchange::TheirJoin && self.join_addresses.named.is_none();
+        let is_unasked = exchange == Exchange::TheirJoin && self.choice.join_addresses.named.is_none();
         let is_new = self.choice.own.is_none() && members.iter().all(|(alive, _)| alive.node != &*self.me);
         self.config.tags.get(SNAPSHOT_TAG).filter(|_| is_unasked && is_new)
     }
@@ -135,7 +135,7 @@ impl Swim {
     /// It is a copy if `server` still runs.
     fn may_be_original(&self, server: &Server) -> bool {
         let has_own_id = self.admission.policy.as_ref().is_some_and(|policy| policy.node_id == server.node_id);
-        self.is_server() && self.is_own(server) && has_own_id && server.address != self.config.address
+        self.is_server() && self.choice.is_own(server) && has_own_id && server.address != self.config.address
     }
 
     /// Whether a server of another cluster takes over the name of a former server, which is dead or hidden.
@@ -151,7 +151,7 @@ impl Swim {
             Some(policy) if policy.server && server.cluster == Cluster::Consul => {
                 Rejection::ForeignServer { name: server.name.to_string(), datacenter: policy.datacenter.clone() }
             }
-            _ if self.is_own(&server) => Rejection::Original { name: server.name.to_string() },
+            _ if self.choice.is_own(&server) => Rejection::Original { name: server.name.to_string() },
             _ => Rejection::OtherCluster(Box::new(server)),
         }
     }

@@ -33,21 +33,11 @@ pub(crate) struct Archive {
 
 impl Archive {
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
-        let unreadable = |source| Error::ReadArchive { file: path.to_owned(), source };
         let invalid = |source| Error::InvalidArchive { file: path.to_owned(), source };
-        // Only a regular file will do: a pipe would block, and cannot be read twice.
-        if !path.metadata().map_err(unreadable)?.is_file() {
-            return Err(unreadable(io::Error::other("not a regular file")));
-        }
-        let mut file = File::open(path).map_err(unreadable)?;
+        let (file, fingerprint) = open_with_fingerprint(path)?;
         let verify = |state: &mut dyn Read| convert(state, &Contents::default(), |_| Ok(()));
         let (metadata, contents) = read(&file, verify).map_err(invalid)?;
         metadata.check_restorable(contents.size).map_err(invalid)?;
-        file.rewind().map_err(unreadable)?;
-        let mut hasher = Sha256::new();
-        io::copy(&mut file, &mut hasher).map_err(unreadable)?;
-        let mut fingerprint = format!("{:x}", hasher.finalize());
-        fingerprint.truncate(FINGERPRINT_DIGITS);
         let archive = Self { path: path.to_owned(), file, fingerprint, metadata, contents };
         if archive.index() > INDEX_MAX {
             return Err(Error::Unrestorable { file: archive.path, reason: "its index is too high".to_owned() });
@@ -93,6 +83,25 @@ impl Archive {
         restored.map_err(|source| Error::InvalidArchive { file: self.path.clone(), source })?;
         refusal.map_or(Ok(store), |reason| Err(Error::Unrestorable { file: self.path.clone(), reason }))
     }
+}
+
+/// Returns the first digits of a file's SHA-256.
+pub(crate) fn fingerprint(path: &Path) -> Result<String, Error> {
+    open_with_fingerprint(path).map(|(_, fingerprint)| fingerprint)
+}
+
+fn open_with_fingerprint(path: &Path) -> Result<(File, String), Error> {
+    let unreadable = |source| Error::ReadArchive { file: path.to_owned(), source };
+    // Only a regular file will do: a pipe would block, and cannot be read twice.
+    if !path.metadata().map_err(unreadable)?.is_file() {
+        return Err(unreadable(io::Error::other("not a regular file")));
+    }
+    let mut file = File::open(path).map_err(unreadable)?;
+    let mut hasher = Sha256::new();
+    io::copy(&mut file, &mut hasher).map_err(unreadable)?;
+    let mut fingerprint = format!("{:x}", hasher.finalize());
+    fingerprint.truncate(FINGERPRINT_DIGITS);
+    Ok((file, fingerprint))
 }
 
 fn read<T>(

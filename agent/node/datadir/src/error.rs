@@ -87,6 +87,13 @@ pub enum Error {
         "data directory {path} has Raft state of an earlier run, so the snapshot would be ignored: check data_dir, or move its contents aside"
     )]
     HasState { path: PathBuf },
+    #[error(
+        "this server cannot start from snapshot {file}, since data directory {path} has Raft data with another state, \
+         and has changed nothing: to start from the snapshot, stop all servers, and run the command data set-aside on \
+         each; to go on with the data, delete that file or remove bootstrap_snapshot, and run the command snapshot \
+         restore if the state is to be replaced"
+    )]
+    UnusedSnapshot { file: PathBuf, path: PathBuf },
     #[error("snapshot {file} does not list node {id} among its servers: save one of this server's cluster")]
     OtherCluster { file: PathBuf, id: Uuid },
     #[error("'bootstrap_snapshot' requires 'bootstrap_expect' or 'bootstrap' on a server that {file} does not list")]

@@ -35,7 +35,7 @@ pub use self::error::Error;
 use self::error::unusable;
 pub use self::host_id::new_node_id;
 use self::raft_dir::RaftDir;
-pub use self::set_aside::set_all_raft_data_aside;
+pub use self::set_aside::{set_all_raft_data_aside, set_raft_data_aside};
 pub use self::takeover::{BootstrapSnapshot, Origin, check_takeover};
 pub use self::unpack::{Unpacked, undo_unpack, unpack};
 
@@ -50,6 +50,8 @@ const DATACENTER: &str = "datacenter";
 pub const CLUSTER_ID_FILE: &str = "cluster-id";
 /// Has a line with the gossip address of each server of that cluster.
 pub const CLUSTER_SERVERS_FILE: &str = "cluster-servers";
+/// Has the ID of the cluster that a client has left for a restored one.
+pub const FORMER_CLUSTER_ID_FILE: &str = "former-cluster-id";
 const NODE_ID: &str = "node-id";
 /// The file that marks a server's directory as a copy of another server's. It is needed because the original may be
 /// down at the next start.
@@ -128,8 +130,8 @@ impl DataDir {
         if format != Some(FORMAT) {
             write_format(&path).map_err(|source| unusable(&path, "write its format", source))?;
         }
-        if let Some(snapshot) = origin.snapshot() {
-            takeover::begin(&path, snapshot)
+        if config.server {
+            takeover::begin(&path, origin.snapshot())
                 .map_err(|source| unusable(&path, "prepare it for the snapshot", source))?;
         }
         warnings.extend(missing_sync_warning(&path));
@@ -170,12 +172,6 @@ impl DataDir {
     pub fn serf(&self) -> PathBuf {
         self.path.join("serf")
     }
-}
-
-/// Moves the Raft data of a stopped server to `raft/set-aside`, so that it starts as a new server.
-pub fn set_raft_data_aside(path: &Path) -> Result<(), Error> {
-    let raft = RaftDir::of(path);
-    raft.set_own_aside(&raft.new_own_folder()).map_err(|source| unusable(path, "set its Raft data aside", source))
 }
 
 /// Marks the directory as a copy of another server's, so that later starts refuse to open it. Returns the error with

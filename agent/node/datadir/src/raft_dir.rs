@@ -123,7 +123,7 @@ impl RaftDir {
     /// Removes the files which show that this directory had a Raft log, so that the next start creates a new log
     /// instead of reporting a lost one.
     fn forget_own_log(&self) -> io::Result<()> {
-        atomic_file::remove(&self.path.join(ATTEMPT))?;
+        self.forget_attempt()?;
         atomic_file::remove(&self.data_dir.join(server_id::NAME))
     }
 
@@ -142,6 +142,14 @@ impl RaftDir {
             if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
         }
         Ok(())
+    }
+
+    pub(crate) fn has_attempt(&self) -> bool {
+        self.path.join(ATTEMPT).exists()
+    }
+
+    pub(crate) fn forget_attempt(&self) -> io::Result<()> {
+        atomic_file::remove(&self.path.join(ATTEMPT))
     }
 
     pub(crate) fn is_attempt_with(&self, fingerprint: &str) -> bool {

@@ -17,7 +17,12 @@ pub fn set_all_raft_data_aside(data_dir: &Path) -> Result<Vec<PathBuf>, Error> {
     let _lock = lock(data_dir)?;
     read_format(data_dir)?;
     raft.check_consul_stopped()?;
-    move_all(&raft).map_err(|source| unusable(data_dir, "set its Raft data aside", source))
+    set_raft_data_aside(data_dir)
+}
+
+/// Like [`set_all_raft_data_aside`], for the agent that holds the directory's lock.
+pub fn set_raft_data_aside(data_dir: &Path) -> Result<Vec<PathBuf>, Error> {
+    move_all(&RaftDir::of(data_dir)).map_err(|source| unusable(data_dir, "set its Raft data aside", source))
 }
 
 fn move_all(raft: &RaftDir) -> io::Result<Vec<PathBuf>> {

@@ -10,11 +10,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use agent_archive::Unused;
 use agent_config::Config;
 use agent_raft::bootstrap::{Seed, Takeover};
+use agent_raft::offline;
 use agent_runtime::clock;
 use agent_store::history::HistoryCommand;
 use uuid::Uuid;
 
-use crate::archive::Archive;
+use crate::archive::{self, Archive};
 use crate::error::{Error, unusable};
 use crate::raft_dir::RaftDir;
 use crate::{consul_log, read_format, stored_id, write_id};
@@ -22,7 +23,7 @@ use crate::{consul_log, read_format, stored_id, write_id};
 /// The place from which a server gets its state.
 #[derive(Default)]
 pub enum Origin {
-    /// The server uses its data directory, because there is no `bootstrap_snapshot` or the directory already has state.
+    /// The server uses its data directory, because there is no `bootstrap_snapshot` or its cluster has started from it.
     #[default]
     Directory,
     Snapshot(Box<BootstrapSnapshot>),
@@ -72,7 +73,7 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error>
     };
     let has_state = raft.has_own_state();
     if has_state && !raft.has_consul_data() {
-        return Ok(Origin::Directory);
+        return check_has_started_from(&raft, file).map(|()| Origin::Directory);
     }
     let can_join = !config.bootstrap && !config.join_lan.retry.is_empty() && !raft.has_consul_data();
     if can_join && matches!(file.try_exists(), Ok(false)) {
@@ -154,6 +155,20 @@ fn check_consul_log(raft: &RaftDir, archive: &Archive) -> Result<Option<String>,
     Err(Error::LaterWrites { file: archive.path.clone(), path: raft.data_dir.clone(), writes })
 }
 
+/// Refuses a snapshot beside Raft state that has not come from it, since the operator expects its state.
+fn check_has_started_from(raft: &RaftDir, file: &Path) -> Result<(), Error> {
+    if matches!(file.try_exists(), Ok(false)) || raft.is_attempt_with(&archive::fingerprint(file)?) {
+        return Ok(());
+    }
+    // A server that has joined the cluster later has no record of the file.
+    let state =
+        offline::committed_state(&raft.path).map_err(|it| unusable(&raft.data_dir, "read its Raft data", it))?;
+    if !raft.has_attempt() && state.restore_index() == Archive::open(file)?.index() + 1 {
+        return Ok(());
+    }
+    Err(Error::UnusedSnapshot { file: file.to_owned(), path: raft.data_dir.clone() })
+}
+
 fn check_without_snapshot(raft: &RaftDir, is_handed_back: bool) -> Result<(), Error> {
     let path = raft.data_dir.clone();
     if is_handed_back {
@@ -187,8 +202,13 @@ fn implied_expect(data_dir: &Path, config: &Config, archive: &Archive) -> Result
 
 /// Prepares the directory for a new log from the snapshot. A restart with the same snapshot file keeps the server's
 /// bootstrap agreement and its vote.
-pub(crate) fn begin(data_dir: &Path, snapshot: &BootstrapSnapshot) -> io::Result<()> {
+pub(crate) fn begin(data_dir: &Path, snapshot: Option<&BootstrapSnapshot>) -> io::Result<()> {
     let raft = RaftDir::of(data_dir);
+    let Some(snapshot) = snapshot else {
+        // The record of a given-up attempt would later pass for proof that the state has come from that snapshot.
+        let has_given_up = raft.has_attempt() && !raft.has_own_state();
+        return if has_given_up { raft.forget_attempt() } else { Ok(()) };
+    };
     if raft.has_own_state() {
         raft.set_own_aside(&raft.new_own_folder())?;
     }

@@ -80,7 +80,7 @@ impl RetryJoin {
             }
             let mut backoff = Backoff::new(self.interval_max, 0);
             // A cluster that a client refuses may be at a join address that it has not resolved yet.
-            let mut pause = if doubt == Some(Decision::Refuse) { Duration::ZERO } else { SEARCH_PAUSE_MIN };
+            let mut pause = if matches!(doubt, Some(Decision::Refuse(_))) { Duration::ZERO } else { SEARCH_PAUSE_MIN };
             while timeout(pause, self.until_doubt(gossip, |current| current != doubt)).await.is_err() {
                 let addresses = finder.addresses(cluster).await;
                 if !addresses.is_empty() {
@@ -98,7 +98,7 @@ impl RetryJoin {
         let mut identity = gossip.identity();
         loop {
             let decision = identity.borrow_and_update().decision;
-            let is_undecided = matches!(decision, Decision::Found | Decision::Wait | Decision::Refuse);
+            let is_undecided = matches!(decision, Decision::Found | Decision::Wait | Decision::Refuse(_));
             let is_lost = self.is_client && !has_server(&members.borrow_and_update());
             let doubt = (is_undecided || is_lost).then_some(decision);
             if is_wanted(doubt) {

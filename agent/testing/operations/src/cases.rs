@@ -31,8 +31,11 @@ pub(crate) const CASES: &[(&str, &str)] = &[
          stop s2; wipe s2; start s2; catch-up s2; wait 2; stop s3; wipe s3; start s3",
     ),
     ("passed after advice: peers.json", "form s1 s2 c1 bootstrap; retire s1"),
-    ("passed", "form s1 s2 s3 c1 bootstrap; kill s1 s2 s3; retire s2 s3; wipe s1; start s1; wait 20"),
-    ("passed", "form s1 s2 s3 c1 c2 bootstrap; kill s1 s2 s3; wipe s1; start s1; wait 50; start s2 s3"),
+    (
+        "passed after advice: join",
+        "form s1 s2 s3 c1 bootstrap; kill s1 s2 s3; retire s2 s3; wipe s1; start s1; wait 20",
+    ),
+    ("passed", "form s1 s2 s3 c1 c2 bootstrap; kill s1 s2 s3; wipe s1; start s1; wait 200; start s2 s3"),
     (
         "passed",
         "form s1 s2 s3 c1; kill s2 s3; wipe s3; start s3; add s4 s5; wait 5; stop s1; peers s1; retire s2; wait 20",
@@ -45,7 +48,19 @@ pub(crate) const CASES: &[(&str, &str)] = &[
         "passed",
         "form s1 s2 s3 c1 join-name; interrupt s3; wait 3; kill s1 s2; retire s2; move s1 s4; peers s3 s4; start s3 s4",
     ),
+    // The lost servers return while the recovered one is cut off.
+    ("passed", "form s1 s2 s3 c1; kill s2 s3; stop s1; peers s1; start s1; wait 10; silence s1; start s2 s3; wait 40"),
+    // s1 has moved, and has never heard of s4.
+    (
+        "passed",
+        "form s1 s2 s3 c1; kill s1; add s4; wait 15; kill s2 s3 s4; retire s2 s3; move s1 s5; peers s4 s5; start s4 s5",
+    ),
     // Replacements
+    ("passed", "form s1 s2 s3 c1 join-name; save s1; kill s1 s2 s3; restore s1"),
+    (
+        "passed",
+        "form s1 c1; save s1; kill s1; restore s2; wait 2; join s2 c1; wait 5; kill s2; start s1; wait 40; start s2",
+    ),
     ("passed", "form s1 c1 dead-join; rebuild s2; await; stop s2; wait 41; wipe s2"),
     (
         "passed",
@@ -73,7 +88,7 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 s2 s3 c1; kill s2 s3; stop s1; peers s1; start s1; add s4 s5"),
     ("passed", "form s1 c1 t1 t2 t3 d1; silence t1 t2 t3; rebuild t4 t5 t6"),
     (
-        "passed after advice: snapshot restore",
+        "passed after advice: snapshot restore, start without the snapshot",
         "form s1 c1 join-clients; save s1; kill s1; rebuild s2; wait 20; restore s3 s4 s5; stop s4 s5; wipe s3 s4 s5; \
          wait 20; start s3; join s3 c1; wait 20",
     ),

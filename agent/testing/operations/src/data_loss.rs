@@ -8,14 +8,12 @@ use serde_json::Value;
 
 use crate::judge::Exemption;
 use crate::perform::Run;
-use crate::programs::Key;
-use crate::site::{Role, data_dir, keys_on_disk};
+use crate::programs::{Key, Seen};
+use crate::site::{Role, cluster_of, data_dir, keys_on_disk, keys_set_aside};
 use crate::steps::{datacenter_of, is_server};
 
-const CLIENTS_PATIENCE: Duration = Duration::from_secs(60);
-
 /// Returns the size of a quorum in the Raft configuration that a server last had, or is about to get.
-pub(crate) fn quorum_at(server: &str) -> usize {
+fn quorum_at(server: &str) -> usize {
     let read = |name| fs::read_to_string(data_dir(server).join("raft").join(name));
     let text = read("peers.json").or_else(|_| read("peers.info.json")).unwrap_or_default();
     let peers: Vec<Value> = serde_json::from_str(&text).unwrap_or_default();
@@ -41,47 +39,31 @@ impl Run {
 
     /// Gives up the keys of a replaced server that the new ones do not start from.
     pub(crate) fn forfeit_replaced(&mut self, host: &str) {
-        let keys = &keys_on_disk(&data_dir(host)) - &self.restored;
-        self.forfeit(datacenter_of(host), Exemption::ReplacedServers, keys);
+        let datacenter = datacenter_of(host);
+        // A server that has joined the recovered ones has set its former data aside.
+        let mut keys = &(&keys_on_disk(&data_dir(host)) | &keys_set_aside(&data_dir(host))) - &self.restored;
+        if !self.restored.is_empty() {
+            keys = &keys - &self.keys_after_following(datacenter);
+        }
+        self.forfeit(datacenter, Exemption::ReplacedServers, keys);
     }
 
-    /// Notes from when the clients may follow empty servers, while all that have data are down or out of reach: at once
-    /// if their cluster may be as large as the clients' own, and otherwise after a minute. Consul's would do so at once.
-    pub(crate) fn note_empty_servers(&mut self, datacenter: &'static str) {
-        let now = self.programs.now();
-        if self.followed_from.get(datacenter).is_some_and(|from| *from <= now) {
-            return;
-        }
-        let has_data = |server: &String| !keys_on_disk(&data_dir(server)).is_empty();
-        let (with_data, mut empty): (Vec<_>, Vec<_>) = self.site.servers(datacenter).into_iter().partition(has_data);
-        let mut runs = |server: &String| self.site.is_running(server) && !self.site.machine(server).is_stopping;
-        empty.retain(&mut runs);
-        let is_data_served = with_data.iter().any(|server| runs(server) && !self.out_of_reach.contains(server));
-        if empty.is_empty() || with_data.is_empty() || is_data_served {
-            self.followed_from.remove(datacenter);
-            return;
-        }
-        let expected = self.site.machine(&empty[0]).settings["bootstrap_expect"].as_u64().filter(|count| *count > 1);
-        let are_enough = expected.is_some_and(|count| empty.len() as u64 >= count);
-        let replaces_only_server = with_data.iter().all(|server| quorum_at(server) == 1);
-        let has_outsiders = self.site.with_role(Role::Outsider).iter().any(|host| self.site.is_running(host));
-        let takes_any_cluster = self.site.form.has("no-join") && has_outsiders;
-        let from = if are_enough || replaces_only_server || takes_any_cluster { now } else { now + CLIENTS_PATIENCE };
-        self.followed_from.entry(datacenter).and_modify(|known| *known = from.min(*known)).or_insert(from);
-    }
-
-    /// Gives up the writes since the clients were free to follow empty servers.
-    pub(crate) fn forfeit_followed(&mut self) {
-        let now = self.programs.now();
-        for (datacenter, from) in self.followed_from.iter().filter(|(_, from)| **from <= now) {
-            let history = self.programs.history();
-            let forfeits = self.forfeits.get_mut(datacenter).expect("a datacenter");
-            for (key, _) in history.acknowledged.iter().filter(|(_, seen)| seen.at >= *from) {
-                forfeits.keys.entry(*key).or_insert(Exemption::EmptyServers);
+    /// Returns each client's writes from the first one that restored or recovered servers have taken. It must not go
+    /// back to the former servers after that.
+    fn keys_after_following(&self, datacenter: &str) -> BTreeSet<Key> {
+        let former = self.site.with_role(Role::Replaced);
+        let is_new = |server: &String| former.iter().all(|it| cluster_of(it) != cluster_of(server));
+        let new_servers = self.site.servers(datacenter).into_iter().filter(is_new);
+        let taken: BTreeSet<Key> = new_servers.flat_map(|server| keys_on_disk(&data_dir(&server))).collect();
+        let mut followers = BTreeSet::new();
+        let mut keys = BTreeSet::new();
+        for (key, Seen { client, at }) in &self.programs.history().acknowledged {
+            if *at > self.replaced_at && taken.contains(key) && !self.restored.contains(key) {
+                followers.insert(client.clone());
             }
-            forfeits.periods.push(*from..Duration::MAX);
-            self.may_need_advice = true;
+            keys.extend(followers.contains(client).then_some(*key));
         }
+        keys
     }
 
     /// Counts a server whose data is about to be lost. Returns the keys on the disk of each other member, or none if

@@ -295,6 +295,10 @@ fn recover_quorum(operator: &mut Operator) -> Procedure {
     operator.servers = [&servers[..], &new].concat();
     let mut steps = vec![format!("{} {}", operator.one_of(&LOSSES), lost.join(" "))];
     steps.extend(["stop", "peers", "start"].map(|verb| format!("{verb} {}", servers.join(" "))));
+    if operator.rng.random_bool(0.4) {
+        steps.extend(["wait 10".to_owned(), format!("split {}", servers.join(" "))]);
+        steps.extend([format!("start {}", lost.join(" ")), "wait 20".to_owned()]);
+    }
     steps.push(format!("add {}", new.join(" ")));
     steps
 }

@@ -55,7 +55,6 @@ pub(crate) enum Exemption {
     ReplacedServers,
     /// The snapshot of a `snapshot restore` lacks it.
     SnapshotRestore,
-    EmptyServers,
 }
 
 /// The writes and guarantees that the operator has given up in a datacenter by choosing an older state.

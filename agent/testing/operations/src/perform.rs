@@ -11,7 +11,6 @@ use agent_simulator::{Chain, Disk, Link, Reject};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::data_loss::quorum_at;
 use crate::impatient::Impatient;
 use crate::judge::{Exemption, Failure, Forfeits};
 use crate::programs::{Key, Programs};
@@ -133,14 +132,16 @@ pub(crate) struct Run {
     /// The hosts whose nodes a leader may remove, since the last recovery: those that were out of reach when a server
     /// started, and those that returned from a leave while a server's disk was full.
     pub removable: BTreeSet<String>,
-    /// The time from which the clients of a datacenter may follow empty servers, since the last recovery.
-    pub followed_from: BTreeMap<&'static str, Duration>,
+    /// A server has refused to start with its snapshot, and the operator has started it without.
+    pub has_unused_snapshot: bool,
     /// A `restore` had no snapshot.
     pub has_skipped_restore: bool,
     /// The keys in the saved snapshot.
     saved: Option<BTreeSet<Key>>,
     /// The keys that the current servers are starting from, in a snapshot or after a `peers.json`.
     pub restored: BTreeSet<Key>,
+    /// The time at which the operator last replaced servers.
+    pub replaced_at: Duration,
 }
 
 /// Performs a sequence up to its first failure. It ends with an `await` in any case.
@@ -164,10 +165,11 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         out_of_reach: BTreeSet::new(),
         has_started_cold: false,
         removable: BTreeSet::new(),
-        followed_from: BTreeMap::new(),
+        has_unused_snapshot: false,
         has_skipped_restore: false,
         saved: None,
         restored: BTreeSet::new(),
+        replaced_at: Duration::ZERO,
     };
     let ends_with_await = steps.0.last().is_some_and(|last| last.verb == "await");
     let last = Steps::parse(if ends_with_await { "" } else { "await" });
@@ -203,9 +205,6 @@ impl Run {
             _ => {}
         }
         self.site.publish_names();
-        if (self.may_need_advice || !self.followed_from.is_empty()) && step.verb != "wait" {
-            [PRIMARY, SECONDARY].into_iter().for_each(|datacenter| self.note_empty_servers(datacenter));
-        }
     }
 
     /// Replaces the words `leader` and `follower` by servers that have these roles now.
@@ -286,7 +285,6 @@ impl Run {
         self.site.start(host);
         if is_server(host) {
             self.removable.extend(self.out_of_reach.iter().filter(|_| is_new_process).cloned());
-            self.note_empty_servers(datacenter_of(host));
         } else {
             self.programs.history().is_listed.entry(host.to_owned()).or_insert(false);
         }
@@ -577,6 +575,7 @@ impl Run {
     /// Starts a new cluster on these hosts in place of the current servers.
     pub(crate) fn replace_servers(&mut self, hosts: &[&str], snapshot: Option<&str>) {
         let Some(datacenter) = hosts.first().map(|host| datacenter_of(host)) else { return };
+        self.replaced_at = self.programs.now();
         let servers = self.site.servers(datacenter);
         // These may have joined the cluster of the servers that they were to replace, which is then replaced too.
         let clusters: Vec<_> = servers.iter().filter_map(|server| cluster_of(server)).collect();
@@ -621,15 +620,10 @@ impl Run {
         self.may_need_advice = true;
         let mut left_out = self.site.servers(datacenter);
         left_out.retain(|other| !peers.contains_key(other) && !keys_on_disk(&data_dir(other)).is_empty());
-        // The manual demands that servers which could form a second cluster never start again.
-        let have_quorum = left_out.iter().any(|other| left_out.len() >= quorum_at(other));
+        self.replaced_at = self.programs.now();
         for other in left_out {
             self.site.machine(&other).role = Role::Replaced;
             self.forfeit(datacenter, Exemption::ReplacedServers, []);
-            if have_quorum {
-                self.cut_power(&other);
-                self.site.machine(&other).is_retired = true;
-            }
         }
     }
 }

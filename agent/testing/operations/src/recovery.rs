@@ -52,7 +52,9 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 9] = [
+const ADVICE: [Advice; 11] = [
+    Advice { name: "start without the snapshot", text: "cannot start from", follow: start_without_snapshot },
+    Advice { name: "join", text: "no server of this client answers, and it does not", follow: join_clients },
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
     Advice { name: "correct peers.json", text: "Correct that file", follow: recover_with_peers },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
@@ -67,6 +69,18 @@ const ADVICE: [Advice; 9] = [
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
     Advice { name: "bootstrap again", text: "start the new ones again with bootstrap_expect", follow: bootstrap_again },
 ];
+
+fn start_without_snapshot(run: &mut Run, host: &str, _: &str) {
+    run.has_unused_snapshot = true;
+    for server in run.site.servers(datacenter_of(host)) {
+        run.site.machine(&server).settings["bootstrap_snapshot"].take();
+        run.start(&server);
+    }
+}
+
+fn join_clients(run: &mut Run, _: &str, _: &str) {
+    run.needs_joins = true;
+}
 
 fn restore_node_id(run: &mut Run, host: &str, line: &str) {
     let id = line.split("give it -node-id=").nth(1).and_then(|rest| rest.split(',').next());
@@ -159,7 +173,6 @@ impl Run {
         let mut uses_replaced = false;
         while let Err(obstacle) = self.await_service() {
             self.note(format_args!("  {obstacle}"));
-            self.forfeit_followed();
             // A client stays with a replaced server that answers, and only a `join` tells the operator so. That server
             // may also have added the new ones, and then its faults count.
             if !uses_replaced && self.is_replaced_server_in_use() {
@@ -182,13 +195,11 @@ impl Run {
         }
         self.note("  everything serves");
         self.restore_unused_snapshot()?;
-        // The manual's last step of a replacement, without which a client returns to the former servers in an outage.
+        // The manual's last step of a replacement.
         if !self.site.with_role(Role::Replaced).is_empty() {
             self.correct_join_addresses();
             self.await_service().map_err(|it| Failure { kind: Kind::NoRecovery, text: it.to_string() })?;
         }
-        self.forfeit_followed();
-        self.followed_from.clear();
         self.finish_replacements();
         self.judge_writes()?;
         self.judge_responses()?;
@@ -198,15 +209,17 @@ impl Run {
         Ok(())
     }
 
-    /// Follows the warning of a server that has joined a running cluster in place of starting one from the snapshot, if
+    /// Follows the last advice of a server that has met a running cluster in place of starting one from the snapshot, if
     /// that cluster lacks its keys. Consul needs this command in every restore.
     fn restore_unused_snapshot(&mut self) -> Result<(), Failure> {
-        let has_warned = |server: &String| self.site.log(server).contains("run the command snapshot restore");
-        let Some(server) = self.site.servers(PRIMARY).into_iter().find(has_warned) else { return Ok(()) };
+        if !std::mem::take(&mut self.has_unused_snapshot) {
+            return Ok(());
+        }
+        let server = self.site.servers(PRIMARY).remove(0);
         if self.keys(&server, "consistent").is_none_or(|stored| self.restored.is_subset(&stored)) {
             return Ok(());
         }
-        self.note(format_args!("  restores the snapshot that {server} has not used"));
+        self.note("  restores the snapshot that was not used");
         self.restore_in_place(&server);
         self.followed.insert("snapshot restore");
         self.await_service().map_err(|it| Failure { kind: Kind::NoRecovery, text: it.to_string() })

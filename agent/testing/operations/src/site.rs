@@ -371,7 +371,17 @@ fn security(datacenter: &str, is_server: bool, recovery_token: Option<&str>) -> 
 /// Returns the programs' keys in the Raft log and the snapshots of a data directory. It reads the files, so it neither
 /// takes time nor needs the server to answer.
 pub(crate) fn keys_on_disk(directory: &Path) -> BTreeSet<Key> {
-    let folders = ["raft/log", "raft/snapshots"].map(|folder| fs::read_dir(directory.join(folder)));
+    keys_in_raft_data(&directory.join("raft"))
+}
+
+/// Returns the programs' keys in the Raft data that a server has set aside.
+pub(crate) fn keys_set_aside(directory: &Path) -> BTreeSet<Key> {
+    let folders = fs::read_dir(directory.join("raft/set-aside")).into_iter().flatten().flatten();
+    folders.flat_map(|folder| keys_in_raft_data(&folder.path())).collect()
+}
+
+fn keys_in_raft_data(directory: &Path) -> BTreeSet<Key> {
+    let folders = ["log", "snapshots"].map(|folder| fs::read_dir(directory.join(folder)));
     let files = folders.into_iter().flatten().flatten().flatten();
     let texts: Vec<_> = files.map(|file| String::from_utf8_lossy(&used_part(&file.path())).into_owned()).collect();
     texts.iter().flat_map(|text| text.split(KEY_PREFIX).skip(1)).filter_map(Key::parse).collect()

@@ -88,7 +88,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         admission: None,
         membership: None,
         has_join_addresses: false,
-        raft: None,
+        standing: None,
         snapshot: None,
         keyring_file: None,
         serf_events: mpsc::channel(1).0,

@@ -300,6 +300,11 @@ impl Error {
         matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_))
     }
 
+    /// Whether no server has answered the request, or the question about its token.
+    pub(crate) fn lacks_server(&self) -> bool {
+        matches!(self, Self::Backend(error) if error.is_outage() || error.is_token_unresolved())
+    }
+
     /// Whether the error indicates a problem, and so belongs in the log. `DnsDisabled` does not, because it is how the
     /// doctor learns that DNS is off. Nor does `ShuttingDown`, which may also end a blocking query whose client has
     /// disconnected.

@@ -168,6 +168,11 @@ async fn call_endpoint(api: &Api, at: usize, request: ApiRequest, log: &RequestL
                 tracing::warn!(name: EXPLAINED, target: "agent.http", feature, from = %log.peer, "{MESH_MESSAGE}");
             }
             let mut response = response::error(&failure, &endpoint.allow());
+            if failure.error.lacks_server()
+                && let Some(refusal) = api.context.lan.identity().borrow().refusal()
+            {
+                *response.body_mut() = format!("{}: {refusal}", failure.error).into();
+            }
             if failure.error.is_logged() {
                 conditions::note_error(endpoint, log, &failure.error);
                 tracing::error!(name: EXPLAINED, target: "agent.http", method = %method, url = %log.url(), from = %log.peer,

@@ -75,7 +75,7 @@ impl Error {
         Self::AclNotFound(Some(format!("{UNRESOLVED}, since none answers this agent: {ACL_NOT_FOUND}").into()))
     }
 
-    pub(crate) fn is_token_unresolved(&self) -> bool {
+    pub fn is_token_unresolved(&self) -> bool {
         match self {
             Self::AclNotFound(Some(text)) => text.starts_with(UNRESOLVED),
             Self::PermissionDenied(denial) => denial.cause().starts_with(UNRESOLVED),

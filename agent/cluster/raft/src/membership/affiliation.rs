@@ -46,7 +46,7 @@ enum Stranger {
     ClusterId(Uuid),
     #[error("it has Raft state, and knows none of these servers as a voter; if it is a former member, upgrade it")]
     Voters,
-    #[error("it has a leader of its own, as after a recovery with peers.json that left it out")]
+    #[error("it has a leader of its own, as among copies of the servers' data directories")]
     Leader,
 }
 

@@ -5,7 +5,7 @@
 //! Recovery is committed by renaming the new snapshot: before that nothing has changed, after it the configuration is
 //! the new one. The remaining steps are repeated while `peers.json` is still there.
 
-mod origin;
+pub(crate) mod origin;
 mod peers_file;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,6 @@ use shared_files::Access;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use self::origin::Origin;
 use self::peers_file::ListedServer;
 use crate::OpenError;
 use crate::storage::log::LogStore;
@@ -37,6 +36,8 @@ use crate::types::{Entry, LogId, Membership, Payload, Peer, ServerId, StoredMemb
 const PEERS: &str = "peers.json";
 const EXPLANATION: &str = "peers.info";
 pub(crate) const CURRENT_PEERS: &str = "peers.info.json";
+/// Marks the data of a *survivor*, a server that was itself recovered. A server that joins it later is none.
+pub(crate) const SURVIVOR: &str = "recovered";
 /// The files for the operator are readable by everyone, since they have no secrets. A copy that root makes of one keeps
 /// this mode, so the agent can read it as `peers.json`.
 const READABLE: atomic_file::Options = atomic_file::Options { access: Access::Everyone, is_synced: true };
@@ -87,8 +88,8 @@ impl Recovery {
         snapshots: &Arc<Snapshots>,
     ) -> Result<(), OpenError> {
         let io = |source| OpenError::Io { dir: self.dir.clone(), source };
-        let Replayed { mut machine, last, addresses } = replay(log, snapshots).await.map_err(io)?;
-        let (_, old) = machine.applied_state().await.map_err(io)?;
+        let mut machine = replay(log, snapshots).await.map_err(io)?;
+        let (last, old) = machine.applied_state().await.map_err(io)?;
         let Some(last) = last else {
             return Err(refuse(&self.dir, "this server's Raft log is empty, so there is nothing to recover"));
         };
@@ -97,17 +98,15 @@ impl Recovery {
         let listed = listed.map_err(|why| refuse(&self.dir, &why))?;
         let membership = to_membership(&listed, id, name, &old_peers).map_err(|why| refuse(&self.dir, &why))?;
         if let Some(cluster) = machine.cluster_id() {
-            // A listed server may have been removed without learning of it, and must get the same ID as this one.
-            let of_listed = listed.iter().filter_map(|server| addresses.get(&server.id.into()));
-            let known = old_peers.iter().map(|peer| &peer.address).chain(of_listed).cloned().collect();
-            let origin = Origin::keep(&self.dir, Origin::new(cluster, known)).await.map_err(io)?;
-            machine.replace_cluster_id(origin.recovered_cluster(&listed));
+            let successor = origin::recovered_id(&self.dir, cluster, &old_peers, &listed).await.map_err(io)?;
+            machine.replace_cluster_id(successor);
         }
         machine.replace_membership(StoredMembership::new(Some(last), membership)).await.map_err(io)?;
         // Entries of the old configuration must not be replicated into the new one.
         log.purge_now(last).await.map_err(io)?;
         let dir = self.dir.clone();
         let removed = tokio::task::spawn_blocking(move || {
+            atomic_file::replace(&dir.join(SURVIVOR), b"")?;
             fs::remove_file(dir.join(PEERS))?;
             shared_files::sync_directory(&dir)
         });
@@ -125,25 +124,17 @@ fn refuse(dir: &Path, why: &(impl std::fmt::Display + ?Sized)) -> OpenError {
     ))
 }
 
-struct Replayed {
-    machine: StateMachine,
-    last: Option<LogId>,
-    /// The last address of each server in any of the replayed configurations.
-    addresses: BTreeMap<ServerId, String>,
-}
-
 /// Replays the log up to the entry that the new configuration replaces: the last committed one that is known, or the
 /// last configuration in the log if that is later. Entries after it stay in the log, and are kept if the new leader has
 /// them: differences between the servers' logs are resolved by ordinary Raft replication.
-async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<Replayed> {
+async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<StateMachine> {
     let mut machine =
         StateMachine::new(Arc::new(PublishedStore::default()), Arc::new(|_, _| {}), Arc::clone(snapshots));
     if let Some(body) = snapshots.newest() {
         machine.install_snapshot(&body.openraft_meta(), body.clone()).await?;
     }
     let mut log = log.clone();
-    let (applied, first) = machine.applied_state().await?;
-    let mut addresses: BTreeMap<_, _> = addresses_in(first.membership()).collect();
+    let (applied, _) = machine.applied_state().await?;
     let mut next = next_index(applied);
     let end = next_index(log.get_log_state().await?.last_log_id);
     let mut replay_end = next_index(log.read_committed().await?).min(end);
@@ -155,20 +146,10 @@ async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<Replay
     while next < replay_end {
         let entries = read_batch(&mut log, next, replay_end).await?;
         next += entries.len() as u64;
-        for entry in &entries {
-            if let Payload::Membership(membership) = &entry.payload {
-                addresses.extend(addresses_in(membership));
-            }
-        }
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         machine.apply(futures_util::stream::iter(entries)).await?;
     }
-    let (last, _) = machine.applied_state().await?;
-    Ok(Replayed { machine, last, addresses })
-}
-
-fn addresses_in(membership: &Membership) -> impl Iterator<Item = (ServerId, String)> {
-    membership.nodes().map(|(id, peer)| (*id, peer.address.clone()))
+    Ok(machine)
 }
 
 pub(crate) fn next_index(id: Option<LogId>) -> u64 {
@@ -214,7 +195,7 @@ pub fn recorded_voters(dir: &Path) -> usize {
 
 /// Writes `peers.info.json` whenever the configuration changes, until `tasks` end.
 pub(crate) fn start_recording_peers(dir: PathBuf, mut state: watch::Receiver<RaftState>, tasks: &Tasks) {
-    tasks.spawn_until_end("raft-origin", Origin::forget_when_recovered(dir.clone(), state.clone()));
+    tasks.spawn_until_end("raft-origin", origin::forget_when_recovered(dir.clone(), state.clone()));
     let end = tasks.token();
     tasks.spawn("raft-peers", async move {
         let mut written = None;

@@ -4,6 +4,7 @@
 
 use std::future::{Future, ready};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ use openraft::raft::{
 use openraft::{AnyError, OptionalSend};
 
 use super::message::{
-    AppendRequestRecord, AppendResponseRecord, Message, Response, SnapshotChunk, SnapshotChunkResponse,
-    TransferRequestRecord, TransferResponseRecord, id_bytes,
+    AdmissionRecord, AppendRequestRecord, AppendResponseRecord, Message, Response, SnapshotChunk,
+    SnapshotChunkResponse, TransferRequestRecord, TransferResponseRecord, id_bytes,
 };
 use super::pipeline::{self, Acknowledgement};
 use super::request::{self, RequestError};
@@ -35,6 +36,7 @@ use crate::membership::peer_directory::Suffrage;
 use crate::storage::file::blocking;
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::{SnapshotFile, SnapshotFileId};
+use crate::storage::state_machine::PublishedStore;
 use crate::types::{Config, Entry, LogId, Payload, Peer, ServerId, Vote};
 
 /// Bytes of entries in one message; a single larger entry is sent alone.
@@ -65,6 +67,7 @@ pub(crate) struct ClientFactory {
     pub(crate) observed: Observations,
     /// The log that entries are sent from.
     pub(crate) log: LogStore,
+    pub(crate) published: Arc<PublishedStore>,
 }
 
 impl RaftNetworkFactory<Config> for ClientFactory {
@@ -194,7 +197,8 @@ impl PeerClient {
     async fn admit_learner(&self, vote: &Vote) {
         let lost_voters = &self.context.observed.lost_voters;
         if lost_voters.needs_admission(self.target) {
-            let admitted = self.send(Priority::Urgent, Message::AdmitLearner(vote.into()), ROUND_TRIP_MAX).await;
+            let admission = AdmissionRecord::new(vote, self.context.published.store().restore_index());
+            let admitted = self.send(Priority::Urgent, Message::AdmitLearner(admission), ROUND_TRIP_MAX).await;
             if admitted.is_ok() {
                 lost_voters.confirm_admission(self.target);
             }

@@ -60,6 +60,7 @@ async fn with_peer<T, F: Future<Output = T>>(
         pool: Pool::new(None, &tasks),
         observed: Observations::new(ServerId(1), own, notices),
         log: log.clone(),
+        published: Default::default(),
     };
     let result = test(clients, peer).await;
     log.close().await;

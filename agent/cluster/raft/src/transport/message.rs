@@ -26,6 +26,28 @@ pub(crate) struct Request {
     pub(crate) message: Message,
 }
 
+/// The fields of a leader's [`VoteRecord`], and the origin of its state.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AdmissionRecord {
+    term: u64,
+    server: IdBytes,
+    committed: bool,
+    /// The index of the last restore in the leader's state; 0 without one.
+    #[serde(default)]
+    pub(crate) restore_index: u64,
+}
+
+impl AdmissionRecord {
+    pub(crate) fn new(vote: &Vote, restore_index: u64) -> Self {
+        let leader = &vote.leader_id;
+        Self { term: leader.term, server: id_bytes(leader.voted_for), committed: vote.committed, restore_index }
+    }
+
+    pub(crate) fn vote(&self) -> Vote {
+        Vote { committed: self.committed, ..Vote::new(self.term, ServerId(u128::from_be_bytes(self.server))) }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     Append(AppendRequestRecord),
@@ -35,7 +57,7 @@ pub(crate) enum Message {
     Snapshot(SnapshotChunk),
     Operate(Operation),
     /// From the leader to a server without a log: tells the server that it is a learner and may accept entries.
-    AdmitLearner(VoteRecord),
+    AdmitLearner(AdmissionRecord),
     /// Asks whether the disk takes more entries: it is neither full nor slow.
     HasSpace,
     /// Like `Vote` and `PreVote`, and answered with `VoteWithObjection`. Earlier versions refuse it as malformed.
@@ -394,7 +416,7 @@ mod tests {
         let chunk = SnapshotChunk { vote: (&vote).into(), file, offset: 2, bytes: b"xy".to_vec() };
         check_golden(Message::Snapshot(chunk), &format!("0405{id}00010407ac020102027879"));
         check_golden(Message::Operate(Operation::Transfer(Some(5))), "05010105");
-        check_golden(Message::AdmitLearner((&vote).into()), &format!("0605{id}00"));
+        check_golden(Message::AdmitLearner(AdmissionRecord::new(&vote, 0)), &format!("0605{id}00"));
         check_golden(Message::HasSpace, "07");
         check_golden(Message::Address, "09");
         let typed = |is_pre_vote| Message::RequestVote { request: (&request).into(), is_pre_vote };

@@ -1,7 +1,7 @@
 //! Refuses the Raft messages of other clusters before `server` acts on them.
 //!
-//! Two different cluster IDs decide at once. But earlier versions have none, and both sides of a recovery with
-//! `peers.json` have the same. So a leader that is no voter here is followed only if one of the voters follows it: it
+//! Two different cluster IDs decide at once. But earlier versions have none, and the copies of a cluster's disks have
+//! the same. So a leader that is no voter here is followed only if one of the voters follows it: it
 //! may have joined while this server was away.
 
 use std::collections::BTreeSet;

@@ -45,6 +45,11 @@ const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 /// which a long wait would hold up.
 const SPACE_TIMEOUT_IN_FLIGHT: Duration = Duration::from_millis(250);
 
+const UNUSABLE_SEED: &str = "this server cannot start from its snapshot, since it has met a running cluster with another \
+    state, and has stored nothing: to start from the snapshot, stop all servers of that cluster first; to join that \
+    cluster, delete bootstrap.snap or remove bootstrap_snapshot, and run the command snapshot restore if its state is \
+    to be replaced";
+
 pub(crate) struct Server {
     pub(crate) id: ServerId,
     pub(crate) log: LogStore,
@@ -143,8 +148,9 @@ impl Server {
             Message::Operate(operation) => Response::Operation(self.reconfiguration.execute(operation).await.into()),
             Message::Checkpoints => Response::Checkpoints(self.observed.replicas.checkpoints()),
             Message::Affiliation => Response::Affiliation(self.reconfiguration.affiliation()),
-            Message::AdmitLearner(leader) => {
-                self.admission.grant(&leader.into());
+            Message::AdmitLearner(admission) => {
+                self.check_seed(admission.restore_index)?;
+                self.admission.grant(&admission.vote());
                 Response::Admitted
             }
             Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none() && !self.log.is_slow()),
@@ -156,6 +162,16 @@ impl Server {
             Message::Address => Response::Address(self.observed.elections.own_address()),
         };
         Ok::<Bytes, Refusal>(payload::encode(&response))
+    }
+
+    /// Stops a server that waits with the state of `bootstrap_snapshot`, unless the leader that admits it has started
+    /// from the same. That leader's state would replace the snapshot.
+    fn check_seed(&self, leaders_restore_index: u64) -> Result<(), Refusal> {
+        if !self.published.is_seed() || self.published.store().restore_index() == leaders_restore_index {
+            return Ok(());
+        }
+        self.tasks.fail(UNUSABLE_SEED);
+        Err(failed(UNUSABLE_SEED))
     }
 
     /// Completes the takeover of the data directory, which must precede each message that Raft may store. A failure

@@ -144,7 +144,7 @@ fn a_server_refuses_a_pool_whose_servers_are_only_out_of_its_reach() {
 }
 
 #[test]
-fn clients_wait_a_minute_beside_a_cluster_with_fewer_servers_than_theirs() {
+fn clients_never_follow_an_empty_cluster_with_fewer_servers_than_theirs() {
     for count in [1, 3] {
         let (mut datacenter, old) = Datacenter::with_cluster(1, "own", count);
         old.iter().for_each(|server| datacenter.stop(server.host, Stop::Kill));
@@ -153,8 +153,11 @@ fn clients_wait_a_minute_beside_a_cluster_with_fewer_servers_than_theirs() {
         datacenter.permitted.insert(EMPTY.to_owned());
         datacenter.start_servers(&wiped);
         datacenter.retry_joins.extend(CLIENTS.map(|client| (client, wiped[0].host)));
-        let has_moved = datacenter.run_until(seconds(59), |it| it.clusters_seen_by(0).contains(EMPTY));
+        let has_moved = datacenter.run_until(seconds(900), |it| it.clusters_seen_by(0).contains(EMPTY));
         assert_eq!(has_moved, count == 1, "{count} servers");
+        for client in CLIENTS {
+            assert_eq!(datacenter.join_by_operator(wiped[0].host, client), Ok(()));
+        }
         assert!(datacenter.run_until(MOVED_WITHIN, |it| it.all_clients_use(EMPTY)), "{count} servers");
     }
 }

@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
+use shared_events::cluster_id::Kinship;
+
 /// How long an agent waits for the cluster that it expects, before it settles for another.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Evidence {
-    pub(super) agent: Agent,
+pub(crate) struct Evidence {
+    pub(crate) agent: Agent,
     /// This agent runs with `-dev`, or is a client of such servers.
-    pub(super) is_dev: bool,
-    pub(super) has_join_addresses: bool,
-    pub(super) other: Option<OtherCluster>,
+    pub(crate) is_dev: bool,
+    pub(crate) has_join_addresses: bool,
+    pub(crate) other: Option<OtherCluster>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Agent {
+pub(crate) enum Agent {
     /// A server with data. A lone founder has `bootstrap` or `-dev`, and lists no other server of its cluster.
     Server { is_lone_founder: bool },
     /// A server without data. It may found a cluster after its search, unless another founder goes first.
@@ -29,21 +31,29 @@ pub(super) enum Agent {
 
 /// A running cluster that is not the agent's own.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OtherCluster {
-    pub(super) route: Route,
-    pub(super) servers: usize,
-    pub(super) is_dev: bool,
-    pub(super) has_leader: bool,
+pub(crate) struct OtherCluster {
+    pub(crate) route: Route,
+    pub(crate) kinship: Kinship,
+    pub(crate) servers: usize,
+    pub(crate) is_dev: bool,
+    pub(crate) has_leader: bool,
+    /// Its state comes from a snapshot archive.
+    pub(crate) is_restored: bool,
+    /// One of its servers was recovered with `peers.json`, at the address of one of the agent's own servers.
+    pub(crate) has_survivor: bool,
+    /// One of its servers has run beside the own server that has the same node ID.
+    pub(crate) is_copy: bool,
     /// How long it has run while no server of the agent's own cluster answered.
-    pub(super) alone_for: Duration,
+    pub(crate) alone_for: Duration,
 }
 
 /// How an agent has met another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Route {
+pub(crate) enum Route {
     /// That cluster has joined the agent, or shares members with it.
     Unasked,
-    /// Likewise, and it has the name and node ID of an own server: that was recovered at a new address, or copied.
+    /// Likewise, and it has the name and node ID of an own server: that was restored or recovered at a new address,
+    /// or copied.
     Namesake,
     JoinAddress,
     /// An operator has run `join` between the two.
@@ -58,14 +68,32 @@ pub enum Decision {
     /// The server founds a cluster: alone with `bootstrap` or `-dev`, and otherwise with enough others.
     Found,
     /// The client has no server, and may not follow the other cluster.
-    Refuse,
+    Refuse(Refusal),
     /// The agent may join the other cluster later.
     Wait,
-    /// A client moves. A server with data starts over, provided that nobody has stored anything in its cluster.
+    /// A client moves, and a server with data [starts over](super::StartOver).
     Join,
 }
 
-pub(super) fn decide(evidence: Evidence) -> Decision {
+/// The reason for which a client stays away from another cluster. The texts are part of the advice for the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Refusal {
+    #[error("it has met another cluster, which its retry_join does not name")]
+    Unasked,
+    #[error("it does not return to a cluster that a recovery or a restore has replaced")]
+    Replaced,
+    #[error("it does not follow a smaller cluster that began empty")]
+    Smaller,
+}
+
+impl Decision {
+    /// Whether the decision may become `Join` at any moment. A smaller cluster may be one whose servers are starting.
+    pub(crate) fn is_pending(self) -> bool {
+        matches!(self, Self::Wait | Self::Refuse(Refusal::Smaller))
+    }
+}
+
+pub(crate) fn decide(evidence: Evidence) -> Decision {
     let Some(other) = evidence.other else {
         return match evidence.agent {
             Agent::EmptyServer { is_answered: true, .. } => Decision::Wait,
@@ -74,13 +102,20 @@ pub(super) fn decide(evidence: Evidence) -> Decision {
         };
     };
     let is_laptop = other.is_dev && !evidence.is_dev;
-    let is_meant = other.route >= Route::JoinAddress || (!evidence.has_join_addresses && !is_laptop);
+    let is_recovered = matches!(other.kinship, Kinship::Sibling | Kinship::Successor);
+    let is_staging = is_recovered && other.is_copy;
+    let is_meant = other.route >= Route::JoinAddress || (!evidence.has_join_addresses && !is_laptop && !is_staging);
+    let is_namesake = other.route == Route::Namesake && !is_staging;
     let has_waited = other.alone_for >= PATIENCE;
+    // There is no way back from a recovered cluster, and its `peers.json` may be a mistake until it has elected.
+    let once_it_leads = if other.has_leader { Decision::Join } else { Decision::Wait };
     match evidence.agent {
         // Rule 1
+        Agent::Server { .. } if other.kinship == Kinship::Successor && other.has_survivor => once_it_leads,
         Agent::Server { is_lone_founder } if !is_lone_founder || other.is_dev != evidence.is_dev => Decision::Stay,
+        Agent::Server { .. } if other.kinship != Kinship::Unrelated => Decision::Stay,
         Agent::Server { .. } if other.route < Route::JoinAddress && other.servers == 1 => Decision::Wait,
-        Agent::Server { .. } if is_meant && other.has_leader => Decision::Join,
+        Agent::Server { .. } if is_meant => once_it_leads,
         Agent::Server { .. } => Decision::Wait,
         // Rule 2
         Agent::EmptyServer { .. } if is_meant => Decision::Join,
@@ -89,9 +124,15 @@ pub(super) fn decide(evidence: Evidence) -> Decision {
         Agent::EmptyServer { .. } => Decision::Wait,
         // Rule 3
         Agent::NewClient => Decision::Join,
+        Agent::Client { is_answered: false, .. } if other.route == Route::Operator => Decision::Join,
+        Agent::Client { .. } if is_recovered && other.has_survivor => once_it_leads,
         Agent::Client { is_answered: true, .. } => Decision::Stay,
-        Agent::Client { .. } if other.route == Route::Operator => Decision::Join,
-        Agent::Client { .. } if is_laptop || !(is_meant || other.route == Route::Namesake) => Decision::Refuse,
+        Agent::Client { .. } if other.kinship == Kinship::Predecessor => Decision::Refuse(Refusal::Replaced),
+        Agent::Client { .. } if is_laptop || !(is_meant || is_namesake) => Decision::Refuse(Refusal::Unasked),
+        Agent::Client { .. } if is_recovered => once_it_leads,
+        Agent::Client { servers, .. } if other.servers < servers && !other.is_restored => {
+            Decision::Refuse(Refusal::Smaller)
+        }
         Agent::Client { servers, .. } if (is_meant && other.servers >= servers) || has_waited => Decision::Join,
         Agent::Client { .. } => Decision::Wait,
     }
@@ -100,6 +141,7 @@ pub(super) fn decide(evidence: Evidence) -> Decision {
 #[cfg(test)]
 mod tests {
     use super::Decision::*;
+    use super::Refusal::*;
     use super::*;
 
     const SERVER: Agent = Agent::Server { is_lone_founder: false };
@@ -109,12 +151,19 @@ mod tests {
     const SERVED: Agent = Agent::Client { servers: 3, is_answered: true };
     const LOST: Agent = Agent::Client { servers: 3, is_answered: false };
 
-    /// Without further words, the other cluster is a durable one of three servers that has just come unasked, and has a
-    /// leader.
+    /// Without further words, the other cluster is a durable one of three servers that began empty, has just come
+    /// unasked, and has a leader.
     const TABLE: &[(Agent, &str, Decision)] = &[
         (SERVER, "nobody", Stay),
         (SERVER, "at-address", Stay),
         (SERVER, "operator", Stay),
+        (SERVER, "successor at-address survivor", Join),
+        (SERVER, "successor at-address survivor leaderless late", Wait),
+        (SERVER, "successor operator late", Stay),
+        (SERVER, "sibling at-address survivor", Stay),
+        (SERVER, "predecessor at-address survivor", Stay),
+        (SERVER, "at-address survivor", Stay),
+        (FOUNDER, "predecessor at-address", Stay),
         (FOUNDER, "nobody", Stay),
         (FOUNDER, "at-address", Join),
         (FOUNDER, "operator", Join),
@@ -140,18 +189,36 @@ mod tests {
         (Agent::NewClient, "dev one", Join),
         (SERVED, "at-address late", Stay),
         (SERVED, "operator", Stay),
+        (SERVED, "successor at-address survivor one", Join),
+        (SERVED, "sibling at-address survivor one", Join),
+        (SERVED, "successor at-address survivor leaderless", Wait),
+        (SERVED, "successor at-address late", Stay),
+        (SERVED, "successor namesake late", Stay),
+        (SERVED, "predecessor at-address survivor", Stay),
         (LOST, "nobody", Stay),
         (LOST, "at-address", Join),
         (LOST, "no-addresses", Join),
-        (LOST, "late", Refuse),
-        (LOST, "namesake", Wait),
-        (LOST, "namesake late", Join),
-        (LOST, "at-address one", Wait),
-        (LOST, "no-addresses one", Wait),
-        (LOST, "at-address one late", Join),
+        (LOST, "late", Refuse(Unasked)),
+        (LOST, "namesake restored", Wait),
+        (LOST, "namesake restored one late", Join),
+        (LOST, "at-address one", Refuse(Smaller)),
+        (LOST, "no-addresses one late", Refuse(Smaller)),
+        (LOST, "namesake one late", Refuse(Smaller)),
+        (LOST, "at-address one late", Refuse(Smaller)),
+        (LOST, "at-address restored one", Wait),
+        (LOST, "at-address restored one late", Join),
         (LOST, "operator one", Join),
-        (LOST, "at-address dev late", Refuse),
-        (LOST, "no-addresses dev late", Refuse),
+        (LOST, "successor at-address one", Join),
+        (LOST, "successor namesake one", Join),
+        (LOST, "successor namesake leaderless late", Wait),
+        (LOST, "successor late", Refuse(Unasked)),
+        (LOST, "successor namesake copy late", Refuse(Unasked)),
+        (LOST, "successor no-addresses copy late", Refuse(Unasked)),
+        (LOST, "successor at-address copy", Join),
+        (LOST, "predecessor at-address restored late", Refuse(Replaced)),
+        (LOST, "predecessor operator", Join),
+        (LOST, "at-address dev late", Refuse(Unasked)),
+        (LOST, "no-addresses dev late", Refuse(Unasked)),
         (LOST, "operator dev one", Join),
         (LOST, "at-address dev own-dev", Join),
     ];
@@ -162,7 +229,16 @@ mod tests {
             let has = |word: &str| words.split(' ').any(|it| it == word);
             let routes =
                 [("namesake", Route::Namesake), ("at-address", Route::JoinAddress), ("operator", Route::Operator)];
+            let kinships = [
+                ("predecessor", Kinship::Predecessor),
+                ("sibling", Kinship::Sibling),
+                ("successor", Kinship::Successor),
+            ];
             let other = OtherCluster {
+                kinship: kinships.into_iter().find(|(word, _)| has(word)).map_or(Kinship::Unrelated, |(_, it)| it),
+                is_restored: has("restored"),
+                has_survivor: has("survivor"),
+                is_copy: has("copy"),
                 route: routes.into_iter().find(|(word, _)| has(word)).map_or(Route::Unasked, |(_, route)| route),
                 servers: if has("one") { 1 } else { 3 },
                 is_dev: has("dev"),

@@ -1,9 +1,16 @@
 //! An agent's cluster and its standing there, as the rest of the agent sees them.
+//!
+//! `choice` keeps the cluster, and changes it by the `rules`. Neither knows the pool: `cluster_choice` gives them their
+//! evidence, and carries their decisions out.
+
+pub(crate) mod choice;
+mod join_addresses;
+pub(crate) mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-pub use super::identity_rules::Decision;
+pub use self::rules::{Decision, Refusal};
 
 /// The cluster of an agent, as it is kept for the next start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,6 +18,27 @@ pub struct Membership {
     pub cluster_id: String,
     /// The gossip addresses of its servers. This agent is not among them.
     pub servers: BTreeSet<SocketAddr>,
+    /// The cluster that a client has left for this one, which was restored from a snapshot.
+    pub former_id: Option<String>,
+}
+
+/// A server's report about itself, in its answer to a liveness check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    pub has_leader: bool,
+    /// The state of its cluster comes from a snapshot archive.
+    pub is_restored: bool,
+    /// Its own data has been recovered with `peers.json`.
+    pub is_survivor: bool,
+}
+
+/// Asks a server with data to set that aside, and to join another cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StartOver {
+    /// The gossip address of a server of that cluster.
+    pub peer: SocketAddr,
+    /// That cluster is the successor of this server's. Otherwise the server starts over only if its own is unused.
+    pub is_successor: bool,
 }
 
 /// Another running agent, given by its name, that claims to be this one. The texts are advice for the operator.
@@ -35,6 +63,8 @@ pub struct Identity {
     pub decision: Decision,
     /// A server of the cluster that the decision is about, as `NAME at ADDRESS`.
     pub other: String,
+    /// The advice that moves this agent to that cluster, with the command.
+    pub join_advice: String,
     pub conflict: Option<Conflict>,
     /// `None` while the agent has no cluster with an ID.
     pub membership: Option<Membership>,
@@ -49,5 +79,11 @@ pub struct Identity {
 impl Identity {
     pub fn is_passive(&self) -> bool {
         matches!(self.conflict, Some(Conflict::Passive(_)))
+    }
+
+    /// Explains why a client without a server does not follow another cluster that it has met, with the next step.
+    pub fn refusal(&self) -> Option<String> {
+        let Decision::Refuse(why) = self.decision else { return None };
+        Some(format!("no server of this client answers, and {why}; {}", self.join_advice))
     }
 }
