@@ -37,7 +37,7 @@ impl LocalServer {
         let data_dir = self.data_dir().map(Path::to_owned);
         let Ok(host) = spawn_blocking(move || Host::measure(data_dir.as_deref())).await else { return };
         let store = self.store();
-        let size = next_size(store.trash_limit(), host, store.weight_of_prefix("") as u64);
+        let size = next_size(store.trash_limit(), store.trash_bytes(), host, store.weight_of_prefix("") as u64);
         drop(store);
         if let Some(bytes) = size
             && let Err(failure) = self.write(HistoryCommand::LimitTrash { bytes }.into()).await
@@ -66,11 +66,12 @@ impl Host {
     }
 }
 
-/// The size to propose for the trash, if any. `key_bytes` is the size of the existing keys in a snapshot.
-fn next_size(current: Option<u64>, host: Host, key_bytes: u64) -> Option<u64> {
+/// The size to propose for the trash, which has `kept_bytes`, if any. `key_bytes` is the size of the existing keys in a snapshot.
+fn next_size(current: Option<u64>, kept_bytes: u64, host: Host, key_bytes: u64) -> Option<u64> {
     let of_memory = (host.memory_bytes / PARTS_OF_MEMORY).min(Limits::BYTES_MAX);
     let size = match host.free_disk_bytes.checked_sub(key_bytes).filter(|spare| *spare > 0) {
-        Some(spare) => of_memory.min(spare / PARTS_OF_SPARE_SPACE),
+        // A dip of the free space must not empty the trash while a snapshot with it still fits easily.
+        Some(spare) => of_memory.min((spare / PARTS_OF_SPARE_SPACE).max(kept_bytes.min(spare / 2))),
         // No snapshot fits even without the trash, so emptying it would not help.
         None => current.unwrap_or(of_memory),
     };
@@ -81,6 +82,12 @@ fn next_size(current: Option<u64>, host: Host, key_bytes: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kept_keys_stay_while_a_snapshot_with_them_fits_twice() {
+        let size = |free_disk_bytes| next_size(Some(1_000), 100, Host { memory_bytes: 8_000, free_disk_bytes }, 0);
+        assert_eq!([800, 300, 200, 150].map(size), [200, 100, 100, 75].map(Some));
+    }
 
     #[test]
     fn the_size_follows_the_memory_and_leaves_room_for_snapshots() {
@@ -97,7 +104,7 @@ mod tests {
             (Some(256), 2_048, 0, 0, None),
         ] {
             let host = Host { memory_bytes: memory << 20, free_disk_bytes: free << 20 };
-            let size = next_size(current.map(|mib: u64| mib << 20), host, keys << 20);
+            let size = next_size(current.map(|mib: u64| mib << 20), 0, host, keys << 20);
             assert_eq!(size.map(|bytes| bytes >> 20), expected, "{current:?} {memory} {free} {keys}");
         }
     }

@@ -323,6 +323,10 @@ impl Store {
         self.kv.history.trash.bytes_max()
     }
 
+    pub fn trash_bytes(&self) -> u64 {
+        self.kv.history.trash.bytes()
+    }
+
     /// Whether an undo log or the trash has something that ages.
     pub fn has_versions(&self) -> bool {
         self.kv.history.bytes() > 0

@@ -69,6 +69,10 @@ impl Deletion {
         self.keys.entries(keys.positions(&self.keys))
     }
 
+    pub(super) fn covers(&self, keys: &Selection) -> bool {
+        keys.name().starts_with(&self.cause.prefix)
+    }
+
     /// Whether a selected key is kept, or may have been among those that were too large.
     fn concerns(&self, keys: &Selection) -> bool {
         if self.cause.is_too_large { keys.overlaps(&self.cause.prefix) } else { self.entries(keys).next().is_some() }

@@ -20,8 +20,10 @@ impl Store {
         deletions: &[&Deletion],
         preview_index: Option<u64>,
     ) -> Result<(Vec<Step>, RestorePlan), HistoryError> {
-        if let Some(oldest) = deletions.first().filter(|oldest| oldest.cause.is_too_large) {
-            return Err(HistoryError::TooLargeForTrash(oldest.cause.at.index));
+        // A deletion of all selected keys leaves none of that moment to the later ones.
+        let decisive = deletions.iter().find(|deletion| deletion.cause.is_too_large || deletion.covers(keys));
+        if let Some(lost) = decisive.filter(|deletion| deletion.cause.is_too_large) {
+            return Err(HistoryError::TooLargeForTrash(lost.cause.at.index));
         }
         let newest_first = deletions.iter().rev().flat_map(|deletion| deletion.entries(keys));
         let mut entries = BTreeMap::new();

@@ -152,6 +152,7 @@ fn a_deletion_that_exceeds_the_trash_says_so_and_spares_the_earlier_ones() {
         Replica::after([limit(5_000), set("a/1", "x"), delete_tree("a/"), set("b/1", &large), delete_tree("")]);
     assert_eq!(replica.preview("b/", None), Err(HistoryError::TooLargeForTrash(5)));
     assert_eq!(replica.preview("a/", Some(2)).map(|plan| plan.created), Ok(1));
+    assert_eq!(replica.preview("", Some(2)), Err(HistoryError::TooLargeForTrash(5)));
     assert!(!replica.has_in_snapshot(&large));
 }
 
