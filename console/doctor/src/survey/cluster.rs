@@ -34,7 +34,7 @@ pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: D
     mark_sessions(here, survey.catalog.as_deref_mut().unwrap_or_default()).await;
 }
 
-/// Marks the nodes without an agent that have a session. The sessions are read only if there is such a node.
+/// Marks the nodes without an agent that have a session, or may have one that the token cannot read. The sessions are read only if there is such a node.
 async fn mark_sessions(Contact { api, .. }: &Contact<'_>, catalog: &mut [CatalogNode]) {
     #[derive(Deserialize)]
     struct Session {
@@ -46,10 +46,15 @@ async fn mark_sessions(Contact { api, .. }: &Contact<'_>, catalog: &mut [Catalog
     if nodes.peek().is_none() {
         return;
     }
-    let sessions = async { api.read("/v1/session/list").send().await?.large_json::<Option<Vec<Session>>>().await };
-    let sessions = api.or_omit("sessions of nodes without an agent", "session:read", sessions.await);
-    let holders: BTreeSet<String> = sessions.into_iter().flatten().flatten().map(|it| it.node.to_lowercase()).collect();
-    nodes.for_each(|node| node.has_session = holders.contains(&node.name.to_lowercase()));
+    let sessions = async {
+        let answer = api.read("/v1/session/list").send().await?;
+        let is_whole = answer.header(shared_api::query::FILTERED_BY_ACLS) != Some("true");
+        answer.large_json::<Option<Vec<Session>>>().await.map(|sessions| is_whole.then_some(sessions))
+    };
+    let sessions = api.or_omit("sessions of nodes without an agent", "session:read", sessions.await).flatten();
+    let holders: Option<BTreeSet<String>> =
+        sessions.map(|all| all.into_iter().flatten().map(|it| it.node.to_lowercase()).collect());
+    nodes.for_each(|node| node.has_session = holders.as_ref().is_none_or(|it| it.contains(&node.name.to_lowercase())));
 }
 
 async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
