@@ -92,6 +92,20 @@ fn a_client_follows_its_recovered_server_at_once_and_the_lost_ones_join_it() {
 }
 
 #[test]
+fn a_server_that_is_recovered_by_mistake_takes_nobody_from_the_running_majority() {
+    simulate!();
+    let (mut cluster, client, _client_dir) = cluster_with_client();
+    cluster.servers[0].stop(Signal::KILL);
+    write(&client, "meanwhile", 3);
+    recover_first_in_place(&mut cluster);
+    for agent in [&client, &cluster.servers[1], &cluster.servers[2]] {
+        let read = || agent.get("/v1/kv/meanwhile/2?raw").body;
+        throughout(Duration::from_secs(30), "the later write", read, |value| value == "meanwhile-2");
+    }
+    assert!(client.get("/v1/operator/conditions").body.contains("two-clusters"));
+}
+
+#[test]
 fn a_client_never_returns_to_the_lost_servers() {
     simulate!();
     let (mut cluster, mut client, _client_dir) = cluster_with_client();

@@ -90,6 +90,8 @@ impl Swim {
         self.choice.join_addresses.newcomers = newcomers.map(|server| server.address).collect();
         let listed = self.own_servers().map(|server| server.address).collect();
         self.choice.remember_addresses(now, listed, runs);
+        let living = self.living_servers().filter(|it| self.choice.is_own(it)).map(|it| it.address).collect();
+        self.choice.remember_companions(now, living, self.standing.has_leader);
     }
 
     /// Notes the cluster of a peer's state `members`, if the peer is at a join address.
@@ -159,9 +161,11 @@ impl Swim {
                 is_answered: self.choice.join_addresses.has_met_data && expects_others && have_others_met_cluster,
             },
             (false, false) => Agent::NewClient,
-            (false, true) => {
-                Agent::Client { servers: self.choice.addresses.len(), is_answered: !self.is_lost(liveness) }
-            }
+            (false, true) => Agent::Client {
+                servers: self.choice.addresses.len(),
+                is_answered: !self.is_lost(liveness),
+                is_leaderless: self.own_servers().all(|server| liveness.shows_no_leader_at(server)),
+            },
         })
     }
 

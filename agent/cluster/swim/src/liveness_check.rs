@@ -73,6 +73,13 @@ pub(super) struct Liveness {
     pub(super) running_claimants: Vec<SocketAddr>,
 }
 
+impl Liveness {
+    /// False for a server that the check has not asked.
+    pub(super) fn shows_no_leader_at(&self, server: &Server) -> bool {
+        self.gone.contains(server) || self.standings.get(&server.address).is_some_and(|it| !it.has_leader)
+    }
+}
+
 /// The end of a ping over TCP.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PingResponse<'a> {

@@ -130,7 +130,7 @@ pub(super) const KEYS: &[Key] = &[
     works("bootstrap_expect", Int, "0",
         "Number of servers to wait for before the first election; the same on all servers."),
     works("bootstrap_snapshot", Text, "",
-        "Snapshot file with the state of a new cluster; the same on all servers. Ignored by a server that has state."),
+        "Snapshot file with the state of a new cluster; the same on all servers. Not for one with other state."),
     unneeded("build_date", Text, INTERNAL),
     works("ca_file", Text, "", "CA certificates to trust, in PEM.").reloadable(),
     works("ca_path", Text, "",

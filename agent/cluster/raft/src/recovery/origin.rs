@@ -36,7 +36,8 @@ pub(super) async fn recovered_id(
     let digest = digest(&addresses);
     // The other listed servers may have been restarted with the file first, and have added this one meanwhile.
     let has_same_servers = addresses == peers.iter().map(|peer| peer.address.as_str()).collect();
-    if has_same_servers && ClusterId(current.as_u128()).digest() == digest {
+    let was_added = has_same_servers && !dir.join(super::SURVIVOR).exists();
+    if was_added && ClusterId(current.as_u128()).digest() == digest {
         return Ok(current);
     }
     let origin = keep(dir, Origin { cluster: current }).await?;

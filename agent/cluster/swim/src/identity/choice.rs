@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use shared_events::cluster_id::{ClusterId, Kinship};
 use shared_time::Moment;
@@ -10,6 +11,9 @@ use super::join_addresses::JoinAddresses;
 use super::rules::{Agent, Decision, Evidence, OtherCluster, PATIENCE, Route, decide};
 use super::{Conflict, Membership, Standing};
 use crate::cluster::{Cluster, Server};
+
+/// A cluster that has had no leader for this long is in an outage, and not just in an election.
+const OUTAGE: Duration = Duration::from_secs(10);
 
 /// A running server, with all that this agent knows about it.
 #[derive(Clone, Debug)]
@@ -26,7 +30,7 @@ pub(crate) struct Sighting {
 #[derive(Debug, Default)]
 pub(crate) struct ClusterChoice {
     pub(crate) own: Option<Cluster>,
-    /// The ID of the cluster that this client has left for a restored one.
+    /// The ID of the cluster that this client has left, if the ID of its own does not show that it has replaced that one.
     former_id: Option<String>,
     is_server: bool,
     /// This agent runs with `-dev`, or is a client of such servers.
@@ -36,6 +40,11 @@ pub(crate) struct ClusterChoice {
     pub(crate) addresses: BTreeSet<SocketAddr>,
     /// The last time at which no address was about to be dropped.
     addresses_valid_at: Moment,
+    /// Those of the addresses at which this server has seen an own server since the last outage. Its cluster has gone on
+    /// without any of them that stopped, so their recovery is a mistake, and would discard the writes since.
+    companions: BTreeSet<SocketAddr>,
+    /// The last time at which this server had a leader.
+    led_at: Moment,
     pub(crate) join_addresses: JoinAddresses,
     /// This client has started or moved, and has listed no server of its cluster since.
     pub(crate) expects_servers: bool,
@@ -105,6 +114,16 @@ impl ClusterChoice {
         }
     }
 
+    /// `living` are the addresses of the own servers that gossip lists as alive or suspect.
+    pub(crate) fn remember_companions(&mut self, now: Moment, living: BTreeSet<SocketAddr>, has_leader: bool) {
+        if has_leader {
+            self.led_at = now;
+            self.companions.extend(living);
+        }
+        let is_outage = now.since(self.led_at) >= OUTAGE;
+        self.companions.retain(|address| !is_outage && self.addresses.contains(address));
+    }
+
     /// Applies the rules to the clusters of these running servers. Returns a server of the cluster to join.
     pub(crate) fn choose(&mut self, now: Moment, agent: Agent, running: &[Sighting]) -> Option<Server> {
         if let Agent::Client { is_answered: true, .. } = agent {
@@ -134,10 +153,10 @@ impl ClusterChoice {
         if self.own.is_some() {
             self.join_addresses.reset();
         }
-        let is_kin = self.kinship_of(&chosen.cluster) != Kinship::Unrelated;
-        let former_id = match self.own.take() {
-            _ if is_kin => self.former_id.take().filter(|id| Cluster::Id(id.clone()) != chosen.cluster),
-            Some(Cluster::Id(id)) if is_restored => Some(id),
+        let former_id = match (self.kinship_of(&chosen.cluster), self.own.take()) {
+            (Kinship::Successor, _) => self.former_id.take(),
+            (Kinship::Sibling, Some(Cluster::Id(id))) => Some(id),
+            (Kinship::Unrelated, Some(Cluster::Id(id))) if is_restored => Some(id),
             _ => None,
         };
         *self = Self {
@@ -173,6 +192,7 @@ impl ClusterChoice {
     fn describe(&self, now: Moment, cluster: &Cluster, running: &[Sighting]) -> OtherCluster {
         let servers = || running.iter().filter(|it| it.server.cluster == *cluster);
         let met_at = servers().map(|it| it.met_at).min().unwrap_or(now);
+        let is_missed = |address| self.addresses.contains(address) && !self.companions.contains(address);
         OtherCluster {
             route: servers().map(|it| self.route_to(now, it)).max().unwrap_or(Route::Unasked),
             kinship: self.kinship_of(cluster),
@@ -181,7 +201,7 @@ impl ClusterChoice {
             has_leader: servers().any(|it| it.standing.has_leader),
             // Consul's servers do not say whether they began empty.
             is_restored: *cluster == Cluster::Consul || servers().any(|it| it.standing.is_restored),
-            has_survivor: servers().any(|it| it.standing.is_survivor && self.addresses.contains(&it.server.address)),
+            has_survivor: servers().any(|it| it.standing.is_survivor && is_missed(&it.server.address)),
             is_copy: servers().any(|it| it.is_copy),
             alone_for: now.since(met_at.max(self.answered_at)),
         }
@@ -206,7 +226,7 @@ mod tests {
 
     use super::*;
 
-    const LOST: Agent = Agent::Client { servers: 1, is_answered: false };
+    const LOST: Agent = Agent::Client { servers: 1, is_answered: false, is_leaderless: true };
 
     fn at(seconds: u64) -> Moment {
         Moment::default() + Duration::from_secs(seconds)

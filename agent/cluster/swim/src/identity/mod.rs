@@ -18,7 +18,7 @@ pub struct Membership {
     pub cluster_id: String,
     /// The gossip addresses of its servers. This agent is not among them.
     pub servers: BTreeSet<SocketAddr>,
-    /// The cluster that a client has left for this one, which was restored from a snapshot.
+    /// The cluster that a client has left for this one, which was restored, or recovered from the same origin.
     pub former_id: Option<String>,
 }
 

@@ -25,8 +25,8 @@ pub(crate) enum Agent {
     EmptyServer { may_found: bool, is_answered: bool },
     /// A client that has no cluster yet.
     NewClient,
-    /// `servers` is the number that its cluster had.
-    Client { servers: usize, is_answered: bool },
+    /// `servers` is the number that its cluster had. It is leaderless if a check has found no leader at any of them.
+    Client { servers: usize, is_answered: bool, is_leaderless: bool },
 }
 
 /// A running cluster that is not the agent's own.
@@ -39,7 +39,8 @@ pub(crate) struct OtherCluster {
     pub(crate) has_leader: bool,
     /// Its state comes from a snapshot archive.
     pub(crate) is_restored: bool,
-    /// One of its servers was recovered with `peers.json`, at the address of one of the agent's own servers.
+    /// One of its servers was recovered with `peers.json`, at the address of one of the agent's own servers. A
+    /// server counts only those that its cluster has not gone on without.
     pub(crate) has_survivor: bool,
     /// One of its servers has run beside the own server that has the same node ID.
     pub(crate) is_copy: bool,
@@ -125,7 +126,7 @@ pub(crate) fn decide(evidence: Evidence) -> Decision {
         // Rule 3
         Agent::NewClient => Decision::Join,
         Agent::Client { is_answered: false, .. } if other.route == Route::Operator => Decision::Join,
-        Agent::Client { .. } if is_recovered && other.has_survivor => once_it_leads,
+        Agent::Client { is_leaderless: true, .. } if is_recovered && other.has_survivor => once_it_leads,
         Agent::Client { is_answered: true, .. } => Decision::Stay,
         Agent::Client { .. } if other.kinship == Kinship::Predecessor => Decision::Refuse(Refusal::Replaced),
         Agent::Client { .. } if is_laptop || !(is_meant || is_namesake) => Decision::Refuse(Refusal::Unasked),
@@ -148,8 +149,9 @@ mod tests {
     const FOUNDER: Agent = Agent::Server { is_lone_founder: true };
     const SEARCHING: Agent = Agent::EmptyServer { may_found: false, is_answered: false };
     const SEARCHED: Agent = Agent::EmptyServer { may_found: true, is_answered: false };
-    const SERVED: Agent = Agent::Client { servers: 3, is_answered: true };
-    const LOST: Agent = Agent::Client { servers: 3, is_answered: false };
+    const SERVED: Agent = Agent::Client { servers: 3, is_answered: true, is_leaderless: false };
+    const LEADERLESS: Agent = Agent::Client { servers: 3, is_answered: true, is_leaderless: true };
+    const LOST: Agent = Agent::Client { servers: 3, is_answered: false, is_leaderless: true };
 
     /// Without further words, the other cluster is a durable one of three servers that began empty, has just come
     /// unasked, and has a leader.
@@ -189,12 +191,13 @@ mod tests {
         (Agent::NewClient, "dev one", Join),
         (SERVED, "at-address late", Stay),
         (SERVED, "operator", Stay),
-        (SERVED, "successor at-address survivor one", Join),
-        (SERVED, "sibling at-address survivor one", Join),
-        (SERVED, "successor at-address survivor leaderless", Wait),
-        (SERVED, "successor at-address late", Stay),
-        (SERVED, "successor namesake late", Stay),
-        (SERVED, "predecessor at-address survivor", Stay),
+        (SERVED, "successor at-address survivor late", Stay),
+        (LEADERLESS, "successor at-address survivor one", Join),
+        (LEADERLESS, "sibling at-address survivor one", Join),
+        (LEADERLESS, "successor at-address survivor leaderless", Wait),
+        (LEADERLESS, "successor at-address late", Stay),
+        (LEADERLESS, "successor namesake late", Stay),
+        (LEADERLESS, "predecessor at-address survivor", Stay),
         (LOST, "nobody", Stay),
         (LOST, "at-address", Join),
         (LOST, "no-addresses", Join),
