@@ -147,7 +147,7 @@ async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, task
         admission: None,
         membership: None,
         has_join_addresses: false,
-        raft: None,
+        standing: None,
         snapshot: None,
         keyring_file: None,
         serf_events,
