@@ -65,7 +65,7 @@ async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let warning = (!restored.warnings.is_empty()).then(|| (query::WARNING, restored.warnings.join("; ")));
     let mut response = response::empty();
     for (name, text) in kept.chain(warning) {
-        if let Ok(value) = HeaderValue::from_str(&text) {
+        if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
             response.headers_mut().insert(HeaderName::from_static(name), value);
         }
     }
