@@ -209,6 +209,11 @@ fn log_data_dir_warnings(data: &DataDir, config: &Config) {
                     -dev by -server, and give the configuration of the server that wrote it";
         tracing::warn!(target: "agent", data_dir = %data.path().display(), "{text}");
     }
+    if config.dev && agent_datadir::has_consul_data(data.path()) {
+        let text = "-dev starts empty, and leaves Consul's Raft data in the data directory alone: to take that data \
+                    over, migrate the cluster with the console's command migrate";
+        tracing::warn!(target: "agent", data_dir = %data.path().display(), "{text}");
+    }
     for warning in data.warnings() {
         tracing::warn!(target: "agent", "{warning}");
     }

@@ -325,6 +325,10 @@ pub fn has_raft_log(path: &Path) -> bool {
     fs::read_dir(path.join("raft/log")).is_ok_and(|mut names| names.next().is_some())
 }
 
+pub fn has_consul_data(path: &Path) -> bool {
+    RaftDir::of(path).has_consul_data()
+}
+
 fn read_small(name: &Path) -> io::Result<Option<String>> {
     read_at_most(name, SMALL_FILE_BYTES_MAX)
 }
