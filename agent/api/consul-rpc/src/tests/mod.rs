@@ -59,7 +59,7 @@ impl Fixture {
             admission: None,
             membership: None,
             has_join_addresses: false,
-            raft: None,
+            standing: None,
             snapshot: None,
             keyring_file: None,
             serf_events: mpsc::channel(1).0,
