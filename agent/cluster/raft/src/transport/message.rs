@@ -32,14 +32,15 @@ pub(crate) struct AdmissionRecord {
     term: u64,
     server: IdBytes,
     committed: bool,
-    /// The index of the last restore in the leader's state; 0 without one.
-    #[serde(default)]
-    pub(crate) restore_index: u64,
+    /// The index of the last restore in the leader's state, if there was one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restore_index: Option<u64>,
 }
 
 impl AdmissionRecord {
     pub(crate) fn new(vote: &Vote, restore_index: u64) -> Self {
         let leader = &vote.leader_id;
+        let restore_index = (restore_index > 0).then_some(restore_index);
         Self { term: leader.term, server: id_bytes(leader.voted_for), committed: vote.committed, restore_index }
     }
 

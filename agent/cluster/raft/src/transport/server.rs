@@ -149,7 +149,7 @@ impl Server {
             Message::Checkpoints => Response::Checkpoints(self.observed.replicas.checkpoints()),
             Message::Affiliation => Response::Affiliation(self.reconfiguration.affiliation()),
             Message::AdmitLearner(admission) => {
-                self.check_seed(admission.restore_index)?;
+                self.check_seed(admission.restore_index.unwrap_or(0))?;
                 self.admission.grant(&admission.vote());
                 Response::Admitted
             }
