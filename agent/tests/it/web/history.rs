@@ -50,6 +50,8 @@ fn a_deleted_folder_is_found_and_restored_as_previewed() {
     let browser = Browser::start("en");
     let dir = scratch();
     let agent = start(&dir);
+    // The page of all keys would restore this deletion from the trash, which only creates keys.
+    check(&send(&agent, "", "DELETE /v1/kv-history/?trash", ""), 200, "");
     let confirm = || {
         browser.click("input[name=confirm]");
         browser.click("main button");
