@@ -12,6 +12,7 @@ use console_ui::subjects::catalog::config_entries::CONFIG_ENTRIES;
 use console_ui::subjects::catalog::nodes::CATALOG_NODES;
 use console_ui::subjects::catalog::queries::QUERIES;
 use serde_json::{Value, json};
+use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::guarded_changes::Operator;
@@ -252,6 +253,10 @@ fn whole_snapshot_is_verified_compared_and_restored() {
     save(&snapshot);
     operator.run(&command);
     operator.sees(&["2 -> 1", "The snapshot has your token, with the grants: global-management", "type  dc1"]);
+    operator.sees(&["There is no undo"]);
+    let mut upgraded = fixture::member(NODE, "172.20.20.10", fixture::IDS[0], MemberStatus::Alive);
+    upgraded.tags.insert("impl".to_owned(), "quorate-0.8.0".to_owned());
+    operator.scenario.event(60_000, NODE, Body::Member(MemberEvent::Updated(upgraded.into())));
     operator.sees(&["week"]);
     save(&later);
     operator.confirm("has changed since it was shown");

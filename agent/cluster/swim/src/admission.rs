@@ -382,6 +382,7 @@ mod tests {
         let allowed = allowed.iter().filter_map(|text| Network::parse(text)).collect();
         let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: true, allowed };
         swim.set_admission_policy(policy);
+        swim.start_identity(START, None, false, &mut Output::default());
         swim
     }
 
