@@ -40,7 +40,7 @@ pub(crate) struct ClusterChoice {
     pub(crate) addresses: BTreeSet<SocketAddr>,
     /// The last time at which no address was about to be dropped.
     addresses_valid_at: Moment,
-    /// Those of the addresses at which this server has seen an own server since the last outage. Its cluster has gone on
+    /// The addresses at which this server has seen an own server since the last outage. Its cluster has gone on
     /// without any of them that stopped, so their recovery is a mistake, and would discard the writes since.
     companions: BTreeSet<SocketAddr>,
     /// The last time at which this server had a leader.
