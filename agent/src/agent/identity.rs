@@ -225,7 +225,10 @@ fn advice_for_waiting(identity: &Identity, is_server: bool, elects_itself: bool)
     let is_empty_server = is_server && membership.is_none();
     Some(match (conflict, decision) {
         (Some(conflict), _) => conflict.to_string(),
-        (_, Decision::Refuse(_)) => identity.refusal()?,
+        (_, Decision::Refuse(_)) => format!(
+            "{}; if a firewall stops that, stop this client, delete {CLUSTER_ID_FILE} in its data directory, and start it",
+            identity.refusal()?
+        ),
         (_, Decision::Wait) if !is_server || (is_empty_server && !other.is_empty()) => format!(
             "this agent waits a minute for its own servers, or until a recovered cluster has a leader, before it \
              follows another cluster; {join_advice}"

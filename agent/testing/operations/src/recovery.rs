@@ -4,9 +4,9 @@
 //! clusters, the operator knows which one is meant.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::thread::sleep;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use rustix::process::Signal;
 use serde_json::Value;
@@ -52,9 +52,10 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 11] = [
+const ADVICE: [Advice; 12] = [
     Advice { name: "start without the snapshot", text: "cannot start from", follow: start_without_snapshot },
     Advice { name: "join", text: "no server of this client answers, and it does not", follow: join_clients },
+    Advice { name: "delete cluster-id", text: "if a firewall stops that", follow: forget_cluster },
     Advice { name: "old node ID", text: "give it -node-id=", follow: restore_node_id },
     Advice { name: "correct peers.json", text: "Correct that file", follow: recover_with_peers },
     Advice { name: "stop the copy", text: "stop the copy", follow: replace_cluster },
@@ -80,6 +81,18 @@ fn start_without_snapshot(run: &mut Run, host: &str, _: &str) {
 
 fn join_clients(run: &mut Run, _: &str, _: &str) {
     run.needs_joins = true;
+}
+
+/// Does so at each client that is not in the cluster that is meant.
+fn forget_cluster(run: &mut Run, _: &str, _: &str) {
+    for client in run.site.with_role(Role::Member).into_iter().filter(|host| !is_server(host)) {
+        if cluster_of(&client) != cluster_of(&servers_with_data(run, datacenter_of(&client))[0]) {
+            run.halt(&client, Signal::KILL);
+            // The client may never have had a cluster.
+            let _ = fs::remove_file(data_dir(&client).join("cluster-id"));
+            run.start(&client);
+        }
+    }
 }
 
 fn restore_node_id(run: &mut Run, host: &str, line: &str) {
@@ -273,6 +286,7 @@ impl Run {
                 // Consul's client, too, is stranded for good once the servers have moved from all its join addresses.
                 "correct retry_join" if !self.may_need_advice => self.site.joins_no_server(host),
                 "correct retry_join" => self.site.has_stale_joins(host),
+                "delete cluster-id" => self.site.form.has("firewall"),
                 _ => self.may_need_advice,
             };
             if !applies {
