@@ -99,6 +99,16 @@ class Judging(unittest.TestCase):
             steps = f"{THREE}; stop s1 s2 s3; reinstall {procedure}; await"
             self.assertEqual(verdicts(record(steps, None, said=said), record(steps)), [verdict])
 
+    def test_empty_servers_on_other_hosts_excuse_the_clients_for_a_minute(self) -> None:
+        said = "this agent waits a minute for its own servers"
+        for servers, seconds, verdict in [
+            ("s4 s5 s6", 65, "a client waits for its former hosts"),
+            ("s4 s5 s6", 80, "slow"),
+            ("s1 s2 s3", 65, "slow"),
+        ]:
+            steps = f"{THREE}; stop s1 s2 s3; reinstall {servers}; await"
+            self.assertEqual(verdicts(record(steps, seconds, said=said), record(steps)), [verdict])
+
     def test_only_the_copy_may_stop_and_it_may_not_crash(self) -> None:
         cloned = f"{THREE}; image s1; copy s1 x1; start x1; await"
         for host, code, expected in ("x1", 1, "a copy stops"), ("s1", 1, "exit"), ("x1", -6, "crash"):

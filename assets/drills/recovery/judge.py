@@ -116,9 +116,18 @@ def has_fewer_servers(steps: Steps, finding: Finding) -> bool:
     return finding.subject == "clients" and len(after(steps).servers()) < len(after(steps[:1]).servers())
 
 
+def is_a_minute_late(finding: Finding) -> bool:
+    return finding.later_s is not None and finding.later_s <= PATIENCE_S + TOLERANCE_S
+
+
 def has_waited_for_more_servers(steps: Steps, finding: Finding) -> bool:
-    is_in_time = finding.later_s is not None and finding.later_s <= PATIENCE_S + TOLERANCE_S
-    return has_fewer_servers(steps, finding) and is_in_time
+    return has_fewer_servers(steps, finding) and is_a_minute_late(finding)
+
+
+def has_waited_for_former_hosts(steps: Steps, finding: Finding) -> bool:
+    is_reinstalled = any(step.verb == "reinstall" for step in last_procedure(steps))
+    former_hosts = set(hosts_of(after(steps[:1]).servers())) - set(hosts_of(after(steps).servers()))
+    return finding.subject == "clients" and is_reinstalled and bool(former_hosts) and is_a_minute_late(finding)
 
 
 def was_reinstalled_smaller(steps: Steps, finding: Finding) -> bool:
@@ -161,6 +170,13 @@ REASONS = [
         "slow",
         has_waited_for_more_servers,
         "It follows a smaller one that was restored from a snapshot after a minute",
+        r"waits a minute for its own servers",
+    ),
+    Reason(
+        "a client waits for its former hosts",
+        "slow",
+        has_waited_for_former_hosts,
+        "It waits as long for empty servers on other hosts",
         r"waits a minute for its own servers",
     ),
     Reason(

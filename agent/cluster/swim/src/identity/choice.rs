@@ -171,7 +171,8 @@ impl ClusterChoice {
     }
 
     pub(crate) fn kinship_of(&self, other: &Cluster) -> Kinship {
-        let (Some(Cluster::Id(own)), Cluster::Id(other)) = (&self.own, other) else { return Kinship::Unrelated };
+        let Some(Cluster::Id(own)) = &self.own else { return Kinship::Unrelated };
+        let Cluster::Id(other) = other else { return Kinship::Unrelated };
         if self.former_id.as_ref() == Some(other) {
             return Kinship::Predecessor;
         }
@@ -201,6 +202,7 @@ impl ClusterChoice {
             has_leader: servers().any(|it| it.standing.has_leader),
             // Consul's servers do not say whether they began empty.
             is_restored: *cluster == Cluster::Consul || servers().any(|it| it.standing.is_restored),
+            has_taken_over: self.addresses.iter().all(|own| servers().any(|it| it.server.address == *own)),
             has_survivor: servers().any(|it| it.standing.is_survivor && is_missed(&it.server.address)),
             is_copy: servers().any(|it| it.is_copy),
             alone_for: now.since(met_at.max(self.answered_at)),

@@ -39,6 +39,8 @@ pub(crate) struct OtherCluster {
     pub(crate) has_leader: bool,
     /// Its state comes from a snapshot archive.
     pub(crate) is_restored: bool,
+    /// It has a server at the address of each of the agent's own servers, which therefore cannot return.
+    pub(crate) has_taken_over: bool,
     /// One of its servers was recovered with `peers.json`, at the address of one of the agent's own servers. A
     /// server counts only those that its cluster has not gone on without.
     pub(crate) has_survivor: bool,
@@ -108,6 +110,8 @@ pub(crate) fn decide(evidence: Evidence) -> Decision {
     let is_meant = other.route >= Route::JoinAddress || (!evidence.has_join_addresses && !is_laptop && !is_staging);
     let is_namesake = other.route == Route::Namesake && !is_staging;
     let has_waited = other.alone_for >= PATIENCE;
+    // Empty servers on other hosts may have been added while the own ones are only down. `-dev` keeps no data.
+    let is_replacement = other.is_restored || other.has_taken_over || evidence.is_dev;
     // There is no way back from a recovered cluster, and its `peers.json` may be a mistake until it has elected.
     let once_it_leads = if other.has_leader { Decision::Join } else { Decision::Wait };
     match evidence.agent {
@@ -134,7 +138,8 @@ pub(crate) fn decide(evidence: Evidence) -> Decision {
         Agent::Client { servers, .. } if other.servers < servers && !other.is_restored => {
             Decision::Refuse(Refusal::Smaller)
         }
-        Agent::Client { servers, .. } if (is_meant && other.servers >= servers) || has_waited => Decision::Join,
+        Agent::Client { servers, .. } if is_meant && is_replacement && other.servers >= servers => Decision::Join,
+        Agent::Client { .. } if has_waited => Decision::Join,
         Agent::Client { .. } => Decision::Wait,
     }
 }
@@ -199,8 +204,12 @@ mod tests {
         (LEADERLESS, "successor namesake late", Stay),
         (LEADERLESS, "predecessor at-address survivor", Stay),
         (LOST, "nobody", Stay),
-        (LOST, "at-address", Join),
-        (LOST, "no-addresses", Join),
+        (LOST, "at-address same-hosts", Join),
+        (LOST, "at-address restored", Join),
+        (LOST, "at-address", Wait),
+        (LOST, "at-address late", Join),
+        (LOST, "no-addresses", Wait),
+        (LOST, "no-addresses late", Join),
         (LOST, "late", Refuse(Unasked)),
         (LOST, "namesake restored", Wait),
         (LOST, "namesake restored one late", Join),
@@ -240,6 +249,7 @@ mod tests {
             let other = OtherCluster {
                 kinship: kinships.into_iter().find(|(word, _)| has(word)).map_or(Kinship::Unrelated, |(_, it)| it),
                 is_restored: has("restored"),
+                has_taken_over: has("same-hosts"),
                 has_survivor: has("survivor"),
                 is_copy: has("copy"),
                 route: routes.into_iter().find(|(word, _)| has(word)).map_or(Route::Unasked, |(_, route)| route),
