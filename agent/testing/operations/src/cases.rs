@@ -75,8 +75,8 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ("passed", "form s1 s2 s3 c1 c2 join-clients secured no-recovery; stop s1 s2 s3; rebuild s1"),
     // No join gets through: the firewall stops the server's, and the client cannot resolve a token.
     (
-        "passed after advice: delete cluster-id",
-        "form s1 s2 s3 c1 c2 secured no-recovery firewall; power-cut s1 s2 s3; rebuild s4",
+        "passed after advice: delete cluster-id, join",
+        "form s1 s2 s3 c1 c2 join-name secured no-recovery firewall; power-cut s1 s2 s3; rebuild s4",
     ),
     // Empty servers found a cluster as large as the client's own, whose servers are only down.
     ("passed", "form s1 c1 join-clients; stop s1; wait 10; add s2; wait 30; start s1"),
