@@ -22,6 +22,15 @@ fail() {
     exit 1
 }
 
+# is_on VARIABLE VALUE: reads a switch that is set. Consul: an empty one is on, but so is `false`.
+is_on() {
+    case $(printf %s "$2" | tr -d ' \t\r' | tr '[:upper:]' '[:lower:]') in
+        '' | 1 | t | true | y | yes | on) return 0 ;;
+        0 | f | false | n | no | off) return 1 ;;
+        *) fail "$1 is \"$2\": set it to true or false" ;;
+    esac
+}
+
 # address_of INTERFACE VARIABLE: prints the first IPv4 address, or exits with an error.
 address_of() {
     ip -o -4 addr show dev "$1" 2>/dev/null | awk '{ sub("/.*", "", $4); print $4; exit }' | grep . ||
@@ -48,13 +57,24 @@ reads_local_file() {
         grep -qFx -e "$(readlink -f "$config")" -e "$(readlink -f "$local_file")"
 }
 
-write_local_config() { printf '%s\n%s\n' "$CONSUL_LOCAL_CONFIG" "$mark" >"$1"; }
+# write_local_config FILE: replaces it by a file that only the agent's user and group may read.
+write_local_config() {
+    new=$(mktemp "$1.XXXXXX") || return 1
+    if printf '%s\n%s\n' "$CONSUL_LOCAL_CONFIG" "$mark" >"$new" && chmod 640 "$new"; then
+        if [ "$(id -u)" = 0 ] && [ -z "$keeps_owners" ]; then
+            chown -h "${CONSUL_UID:-$(id -u consul)}:${CONSUL_GID:-$(id -g consul)}" "$new" || true
+        fi
+        mv -f "$new" "$1" && return
+    fi
+    rm -f "$new"
+    return 1
+}
 
 is_local_file_current() { [ "$(grep -svFx "$mark" "$local_file")" = "$(printf %s "$CONSUL_LOCAL_CONFIG")" ]; }
 
 # Writes local.json unless it is the user's own, or read-only. Fails unless it then has CONSUL_LOCAL_CONFIG.
 update_local_file() {
-    if [ ! -e "$local_file" ] || grep -sqFx "$mark" "$local_file"; then
+    if [ ! -L "$local_file" ] && { [ ! -e "$local_file" ] || grep -sqFx "$mark" "$local_file"; }; then
         write_local_config "$local_file" 2>/dev/null || true
     fi
     is_local_file_current
@@ -91,6 +111,10 @@ open_config() {
         chown "$user:$group" "$config/." 2>/dev/null || true
     fi
 }
+
+keeps_owners='' binds_privileged_ports=''
+if is_on CONSUL_DISABLE_PERM_MGMT "${CONSUL_DISABLE_PERM_MGMT-false}"; then keeps_owners=1; fi
+if is_on CONSUL_ALLOW_PRIVILEGED_PORTS "${CONSUL_ALLOW_PRIVILEGED_PORTS-false}"; then binds_privileged_ports=1; fi
 
 case ${1:-} in
     '') set -- consul --help ;;
@@ -138,8 +162,7 @@ elif [ "$1" != consul ]; then
         "remove the variable or that file, or make the directory writable"
 fi
 
-# Consul: CONSUL_DISABLE_PERM_MGMT and CONSUL_ALLOW_PRIVILEGED_PORTS count when they are set, even to nothing.
-if [ "$1" != consul ] || [ -n "${CONSUL_DISABLE_PERM_MGMT+set}" ]; then
+if [ "$1" != consul ] || [ -n "$keeps_owners" ]; then
     exec "$@"
 fi
 
@@ -147,7 +170,7 @@ if [ "$(id -u)" != 0 ]; then
     if [ "${CONSUL_UID:-$(id -u)}:${CONSUL_GID:-$(id -g)}" != "$(id -u):$(id -g)" ]; then
         fail "CONSUL_UID and CONSUL_GID need a container that starts as root: remove them, or --user"
     fi
-    if [ -n "${CONSUL_ALLOW_PRIVILEGED_PORTS+set}" ]; then
+    if [ -n "$binds_privileged_ports" ]; then
         echo "CONSUL_ALLOW_PRIVILEGED_PORTS has no effect unless the container starts as root" >&2
     fi
     exec "$@"
@@ -168,7 +191,7 @@ case "$PWD $*" in *"${config%/}"*) open_config ;; esac
 case "$PWD $*" in *"${data%/}"*) own_data ;; *) if starts_agent "$@"; then own_data; fi ;; esac
 [ -z "$private" ] || chown -R "$user" "$private"
 
-if [ -n "${CONSUL_ALLOW_PRIVILEGED_PORTS+set}" ]; then
+if [ -n "$binds_privileged_ports" ]; then
     set -- --inh-caps +net_bind_service --ambient-caps +net_bind_service "$@"
 fi
 exec "$setpriv" --reuid "$user" --regid "$group" --groups "$groups" "$@"

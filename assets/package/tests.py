@@ -1,4 +1,4 @@
-"""Tests the parts of the packages that need no build: the container's entrypoint and the copy of the manual.
+"""Tests the parts of the packages that need no build: the container's entrypoint, postinst, the copy of the manual.
 
 The entrypoint runs with a `consul` that prints how it was started. Needs root and BusyBox.
 """
@@ -23,6 +23,12 @@ mount -B passwd /etc/passwd
 mount -B group /etc/group
 mount -B shm /dev/shm
 PATH=$PWD/bin:$PATH exec /usr/bin/setpriv --clear-groups "$@"
+"""
+# Gives postinst an /etc and a /run of its own.
+PREPARE_HOST = """
+mount -B etc /etc
+mount -B run /run
+PATH=$PWD/bin:$PATH exec sh "$@"
 """
 AGENT = "agent -data-dir=my data -config-dir=my config"
 OWN, VARIABLE = '{"datacenter": "fra"}', '{"a": "\\n"}'
@@ -111,6 +117,12 @@ class Entrypoint(unittest.TestCase):
     def test_privileged_ports_take_one_capability(self) -> None:
         self.assertEqual(self.start(ALLOW_PRIVILEGED_PORTS=""), f"100:1000 400 {AGENT}")
 
+    def test_a_switch_is_obeyed_or_refused(self) -> None:
+        for name in "DISABLE_PERM_MGMT", "ALLOW_PRIVILEGED_PORTS":
+            for value in "false", "0", "No", "false\r":
+                self.assertEqual(self.start(**{name: value}), f"100:1000 0 {AGENT}")
+            self.assertRegex(self.start(**{name: "never"}), f"^failed: CONSUL_{name} .* true or false")
+
     def test_only_root_changes_the_user(self) -> None:
         user = "--reuid 7 --regid 8 --clear-groups"
         self.assertEqual(self.start(user=user), f"7:8 0 {AGENT}")
@@ -140,6 +152,23 @@ class Entrypoint(unittest.TestCase):
             self.assertEqual(self.start("id -u", LOCAL_CONFIG=text), "0")
             self.assertEqual(self.local.read_text().strip(), text)
 
+    def test_only_the_agents_user_and_group_may_read_the_local_configuration(self) -> None:
+        self.local.write_text("{}\n \t \t\n")
+        self.local.chmod(0o644)
+        for arguments, variables, owner in [
+            ("agent", {}, (100, 1000)),
+            ("id", {"UID": "7", "GID": "8"}, (7, 8)),
+            ("agent", {"DISABLE_PERM_MGMT": "1"}, (0, 0)),
+        ]:
+            self.start(arguments, LOCAL_CONFIG=VARIABLE, **variables)
+            self.assertEqual((self.owner("my config/local.json"), self.local.stat().st_mode & 0o777), (owner, 0o640))
+        self.assertEqual(list(self.local.parent.iterdir()), [self.local])
+
+    def test_the_local_configuration_is_not_written_through_a_link(self) -> None:
+        self.local.symlink_to("../elsewhere")
+        self.assertEqual(self.added_file(self.start(LOCAL_CONFIG=VARIABLE)), VARIABLE)
+        self.assertFalse((self.root / "elsewhere").exists())
+
     def test_a_local_json_of_the_user_is_kept(self) -> None:
         self.local.write_text(OWN)
         self.assertEqual(self.start(LOCAL_CONFIG=OWN), f"100:1000 0 {AGENT}")
@@ -161,6 +190,36 @@ class EntrypointWithBusyBox(Entrypoint):
         busybox = shutil.which("busybox") or self.fail("needs busybox")
         for tool in subprocess.check_output([busybox, "--list"], text=True).split():
             (self.root / "bin" / tool).symlink_to(busybox)
+
+
+class Postinst(unittest.TestCase):
+    def configure(self, earlier: str, service_user: str = "", directory: str = "quorate") -> tuple[int, int]:
+        """Returns the group and the mode of an open /etc/quorate, after an upgrade from the version `earlier`."""
+        root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name in f"etc/{directory}", "bin", "run/systemd/system" if service_user else "run":
+            (root / name).mkdir(parents=True)
+        configuration = root / "etc/quorate"
+        if directory != "quorate":
+            configuration.symlink_to(directory)
+        configuration.chmod(0o755)
+        (configuration / "agent.hcl").touch()
+        (root / "etc/passwd").write_text("root:x:0:0::/:\nquorate:x:7:7::/:\nconsul:x:8:8::/:\n")
+        (root / "etc/group").write_text("root:x:0:\nquorate:x:7:\nconsul:x:8:\n")
+        for name in "systemd-sysusers", "systemctl":
+            (root / "bin" / name).write_text(f"#!/bin/sh\necho {service_user}\n")
+            (root / "bin" / name).chmod(0o755)
+        argv = ["unshare", "--mount", "sh", "-ec", PREPARE_HOST, "-", str(HERE / "postinst"), "configure", earlier]
+        subprocess.run(argv, cwd=root, stdout=subprocess.DEVNULL, timeout=60, check=True)
+        return configuration.stat().st_gid, configuration.stat().st_mode & 0o777
+
+    def test_an_installation_and_an_upgrade_close_the_configuration(self) -> None:
+        self.assertEqual([self.configure(earlier) for earlier in ("", "0.7.0")], [(7, 0o750)] * 2)
+
+    def test_the_user_of_a_drop_in_keeps_its_access(self) -> None:
+        self.assertEqual(self.configure("0.7.0", service_user="consul"), (8, 0o750))
+
+    def test_consuls_directory_and_a_later_choice_stay(self) -> None:
+        self.assertEqual([self.configure("0.7.0", directory="consul.d"), self.configure("0.8.0")], [(0, 0o755)] * 2)
 
 
 class Manual(unittest.TestCase):
