@@ -11,6 +11,7 @@ use agent_backend::views::{SUBSCRIBE_VIEW, ViewRequest};
 use agent_backend::{Backend, Error, PermissionWatch, Throttled};
 use agent_rpc::ConsulConnection;
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::http2::{Connection, DEFAULT_WINDOW_BYTES, HandshakeError, Settings};
 use agent_runtime::limits::RPC_STREAMS;
 use agent_runtime::tasks::Tasks;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -125,15 +126,17 @@ pub(super) async fn serve(
     tasks: &Tasks,
 ) {
     let ConsulConnection { stream, peer, .. } = connection;
-    let mut builder = h2::server::Builder::new();
-    builder
-        .max_header_list_size(REQUEST_BYTES_MAX)
-        .max_pending_accept_reset_streams(RPC_STREAMS.max())
-        .max_concurrent_streams(u32::try_from(RPC_STREAMS.max()).unwrap_or(u32::MAX));
-    let mut connection = match timeout(REQUEST_TIMEOUT, builder.handshake::<_, Bytes>(stream)).await {
-        Ok(Ok(connection)) => connection,
-        Ok(Err(_)) => return ReadError::Garbage.count(),
-        Err(_) => return ReadError::Stalled.count(),
+    let settings = Settings {
+        preface_timeout: REQUEST_TIMEOUT,
+        streams_max: RPC_STREAMS.max(),
+        head_bytes_max: REQUEST_BYTES_MAX as usize,
+        stream_window_bytes: DEFAULT_WINDOW_BYTES,
+        connection_window_bytes: DEFAULT_WINDOW_BYTES,
+    };
+    let mut connection = match Connection::handshake(stream, settings).await {
+        Ok(connection) => connection,
+        Err(HandshakeError::Failed(_)) => return ReadError::Garbage.count(),
+        Err(HandshakeError::Timeout) => return ReadError::Stalled.count(),
     };
     let _open = count_connection(api);
     let ended = CancellationToken::new();

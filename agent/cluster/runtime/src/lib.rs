@@ -9,6 +9,7 @@ pub mod clock;
 pub mod conditions;
 pub mod connection_limit;
 pub mod exhaustion;
+pub mod http2;
 pub mod limits;
 pub mod output_tail;
 pub mod presence;

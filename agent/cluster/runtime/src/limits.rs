@@ -93,6 +93,11 @@ limits! {
     RPC_CALLS = "rpc-calls", Count(4_096), "calls in progress on one connection between agents",
         "are refused, and repeated";
     RPC_STREAMS = "rpc-streams", Count(65_536), "streams from one address of Consul's agents", "are reset";
+    // Go's server allows as many control frames that its client has not read.
+    HTTP2_RESETS = "http2-resets", Count(10_000),
+        "requests on one HTTP/2 connection that are invalid, cancelled before the agent sees them, or sent while the \
+         client reads nothing",
+        "close the connection";
     SNAPSHOT_DOWNLOADS = "snapshot-downloads", Count(64), "snapshot downloads from a server", "get 500";
     // Half of `RPC_CALLS`, so that other requests pass while a provider hangs.
     LOGINS = "logins", Count(2_048), "logins that wait for the provider of one auth method", "get 500";

@@ -1,16 +1,16 @@
 //! DNS over HTTPS (RFC 8484) by HTTP/2, with hickory's reader of requests and hickory-server's request handler.
 
-use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agent_runtime::http2::{Connection, DEFAULT_WINDOW_BYTES, Settings};
 use async_trait::async_trait;
 use axum::http::{HeaderValue, Request as HttpRequest, StatusCode};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use h2::RecvStream;
 use h2::server::SendResponse;
-use h2::{Reason, RecvStream};
 use hickory_net::NetError;
 use hickory_net::h2::message_from;
 use hickory_net::http::{DEFAULT_DNS_QUERY_PATH, Version, response};
@@ -28,17 +28,17 @@ use tokio_rustls::server::TlsStream;
 use crate::connections::{IDLE_TIMEOUT, WRITE_TIMEOUT};
 use crate::handle::Handle;
 
-/// The most concurrent requests on one connection. HTTP/2 announces the limit, so the client queues further ones.
-const REQUESTS_MAX: u32 = 64;
-const HEAD_BYTES_MAX: u32 = 16 << 10;
+const SETTINGS: Settings = Settings {
+    preface_timeout: IDLE_TIMEOUT,
+    streams_max: 64,
+    head_bytes_max: 16 << 10,
+    stream_window_bytes: DEFAULT_WINDOW_BYTES,
+    connection_window_bytes: DEFAULT_WINDOW_BYTES,
+};
 
 /// Answers requests until the client closes the connection or is silent for too long.
 pub(super) async fn serve_connection(handle: &Handle, stream: TlsStream<TcpStream>, client: SocketAddr) {
-    let mut http = h2::server::Builder::new();
-    http.max_concurrent_streams(REQUESTS_MAX)
-        .max_pending_accept_reset_streams(16 * REQUESTS_MAX as usize)
-        .max_header_list_size(HEAD_BYTES_MAX);
-    let Ok(Ok(mut connection)) = timeout(IDLE_TIMEOUT, http.handshake::<_, Bytes>(stream)).await else {
+    let Ok(mut connection) = Connection::handshake(stream, SETTINGS).await else {
         let counters = &handle.responder.counters;
         return counters.count(&counters.tcp_incomplete, "quorate.dns.tcp_cut");
     };
@@ -55,8 +55,7 @@ pub(super) async fn serve_connection(handle: &Handle, stream: TlsStream<TcpStrea
             Some(()) = in_progress.next() => {}
         }
     }
-    connection.abrupt_shutdown(Reason::NO_ERROR);
-    let _ = timeout(WRITE_TIMEOUT, poll_fn(|cx| connection.poll_closed(cx))).await;
+    let _ = timeout(WRITE_TIMEOUT, connection.close()).await;
 }
 
 async fn respond(handle: &Handle, request: HttpRequest<RecvStream>, reply: SendResponse<Bytes>, client: SocketAddr) {

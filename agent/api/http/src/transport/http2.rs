@@ -6,12 +6,12 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::http2::{Connection, Settings};
 use agent_runtime::tasks::Tasks;
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use futures_util::{FutureExt, StreamExt};
-use h2::server::{Builder, Connection};
 use h2::{Ping, PingPong};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -23,15 +23,12 @@ use tokio_util::io::StreamReader;
 
 use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_stream::Stream;
-use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
+use super::http2_target::PathEscaper;
 use super::service::Service;
 use super::shared_stream::SharedStream;
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
-const STREAMS_MAX: u32 = 250;
-/// Requests that a client may have cancelled before the agent has seen them, as when they time out in a pause of the
-/// agent. More end the connection, with all its other requests.
-const CANCELLED_MAX: usize = 16 * STREAMS_MAX as usize;
+const STREAMS_MAX: usize = 250;
 /// Bytes of a request's body that a client may send before the handler reads them.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// The same for all requests of a connection, so that a few unread bodies do not hold up the others. h2 also allows half
@@ -53,11 +50,10 @@ pub(super) async fn serve(
     let (read, write) = tokio::io::split(stream);
     let frames = FramedRead::new(read, PathEscaper::default()).inspect(|_| *heard_at.lock() = Instant::now());
     let io = tokio::io::join(StreamReader::new(frames), write);
-    let handshake = builder(limits.head_bytes_max()).handshake(io);
-    let handshake = client.stop.run_until_cancelled(timeout(limits.http.idle_timeout, handshake));
-    let Some(Ok(Ok(mut connection))) = handshake.await else { return };
+    let handshake = Connection::handshake(io, settings(limits.head_bytes_max(), limits.http.read_header_timeout));
+    let Some(Ok(mut connection)) = client.stop.run_until_cancelled(handshake).await else { return };
     let pings = connection.ping_pong();
-    let writes = Arc::new(Semaphore::new(STREAMS_MAX as usize));
+    let writes = Arc::new(Semaphore::new(STREAMS_MAX));
     let start = |stream: Stream| {
         let request = stream.serve(Arc::clone(&listener.service), client.origin(), Arc::clone(&writes));
         tasks.spawn("http/2 request", request);
@@ -77,7 +73,7 @@ pub(super) async fn serve(
 
 /// Drives a connection until it ends.
 async fn accept_all<T: AsyncRead + AsyncWrite + Unpin>(
-    connection: &mut Connection<T, Bytes>,
+    connection: &mut Connection<T>,
     start: impl Fn(Stream),
 ) -> Result<(), h2::Error> {
     while let Some(accepted) = connection.accept().await {
@@ -102,8 +98,8 @@ async fn client_gone(pings: Option<PingPong>, heard_at: &Mutex<Instant>, idle_ti
 /// Answers the first requests of a connection with status 429, and then closes it. The client may pause for `pause_max`.
 /// The caller must put a time limit on this future.
 pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, pause_max: Duration, tasks: Tasks) {
-    let handshake = builder(REFUSED_HEAD_BYTES_MAX).handshake::<_, Bytes>(stream);
-    let Ok(Ok(mut connection)) = timeout(pause_max, handshake).await else { return };
+    let handshake = Connection::handshake(stream, settings(REFUSED_HEAD_BYTES_MAX, pause_max));
+    let Ok(mut connection) = handshake.await else { return };
     loop {
         match timeout(pause_max, connection.accept()).await {
             Ok(Some(Ok(accepted))) => {
@@ -117,17 +113,14 @@ pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, 
     }
 }
 
-fn builder(head_bytes_max: usize) -> Builder {
-    let mut http = Builder::new();
-    http.max_concurrent_streams(STREAMS_MAX)
-        .max_pending_accept_reset_streams(CANCELLED_MAX)
-        // These count for the whole life of a connection, such as the rest of each body that was refused.
-        .max_local_error_reset_streams(None)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_header_list_size(u32::try_from(head_bytes_max).unwrap_or(u32::MAX))
-        .initial_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-    http
+fn settings(head_bytes_max: usize, preface_timeout: Duration) -> Settings {
+    Settings {
+        preface_timeout,
+        streams_max: STREAMS_MAX,
+        head_bytes_max,
+        stream_window_bytes: STREAM_WINDOW_BYTES,
+        connection_window_bytes: CONNECTION_WINDOW_BYTES,
+    }
 }
 
 #[cfg(test)]
@@ -162,7 +155,7 @@ mod tests {
         let requests = tasks.clone();
         let respond =
             move |stream: Stream| requests.spawn("request", stream.refuse(().into_response(), Duration::ZERO));
-        let handshake = builder(REFUSED_HEAD_BYTES_MAX).handshake(server);
+        let handshake = Connection::handshake(server, settings(REFUSED_HEAD_BYTES_MAX, Duration::from_secs(60)));
         tasks.spawn("connection", async move {
             let _ = accept_all(&mut handshake.await.expect("a connection"), respond).await;
         });
@@ -179,9 +172,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_outlasts_the_cancellation_of_all_its_requests_in_a_pause() {
+    async fn a_connection_outlasts_the_cancellation_of_thousands_of_requests_in_a_pause() {
         let cancelled = |stream| [request(stream, false), frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat();
-        check_connection_outlasts((0..2 * STREAMS_MAX).flat_map(|number| cancelled(2 * number + 1)).collect()).await;
+        check_connection_outlasts((0..9_000).flat_map(|number| cancelled(2 * number + 1)).collect()).await;
     }
 
     #[tokio::test]
@@ -196,7 +189,8 @@ mod tests {
         const IDLE_TIME: Duration = Duration::from_secs(60);
         let (client, server) = tokio::io::duplex(1 << 10);
         let (_requests, mut client) = h2::client::handshake(client).await.expect("a connection");
-        let mut server = builder(REFUSED_HEAD_BYTES_MAX).handshake(server).await.expect("a connection");
+        let mut server =
+            Connection::handshake(server, settings(REFUSED_HEAD_BYTES_MAX, IDLE_TIME)).await.expect("a connection");
         let heard_at = Mutex::new(Instant::now());
         let mut gone = client_gone(server.ping_pong(), &heard_at, IDLE_TIME).boxed();
         let mut serving = accept_all(&mut server, drop).boxed();

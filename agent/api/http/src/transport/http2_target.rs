@@ -14,7 +14,7 @@ use tokio_util::codec::Decoder;
 use super::request_target::escape;
 
 /// The size of a frame's payload that HTTP/2 starts with, and that this server keeps.
-pub(super) const FRAME_BYTES_MAX: u32 = 16 << 10;
+const FRAME_BYTES_MAX: u32 = 16 << 10;
 const PREFACE_BYTES: usize = 24;
 const HEADER_BYTES: usize = 9;
 const TYPE_HEADERS: u8 = 1;
