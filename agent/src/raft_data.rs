@@ -2,15 +2,19 @@
 
 use std::path::Path;
 
-use agent_commands::{Output, RaftWork};
-use agent_datadir::Unpacked;
+use agent_commands::{DataOwner, Output, RaftWork};
+use agent_datadir::{Archive, Unpacked};
 use shared_text::error::chain;
 
-pub(crate) fn run(data_dir: &Path, work: RaftWork<'_>) -> Output {
+pub(crate) fn run(data_dir: &Path, owner: &DataOwner, work: RaftWork<'_>) -> Output {
     match work {
-        RaftWork::Unpack { archive } => unpack(data_dir, archive),
-        RaftWork::UndoUnpack => undo(data_dir),
-        RaftWork::SetAside => set_aside(data_dir),
+        // The caller opens the archive, which the directory's owner may not be allowed to read.
+        RaftWork::Unpack { archive } => match Archive::open(archive) {
+            Ok(archive) => owner.run(|| unpack(data_dir, archive)),
+            Err(error) => unpack_failure(&error),
+        },
+        RaftWork::UndoUnpack => owner.run(|| undo(data_dir)),
+        RaftWork::SetAside => owner.run(|| set_aside(data_dir)),
     }
 }
 
@@ -25,7 +29,7 @@ fn set_aside(data_dir: &Path) -> Output {
     }
 }
 
-fn unpack(data_dir: &Path, archive: &Path) -> Output {
+fn unpack(data_dir: &Path, archive: Archive) -> Output {
     match agent_datadir::unpack(data_dir, archive) {
         Ok(Some(Unpacked { index, folder, warnings })) => {
             let kept = folder.map(|it| format!("The Raft data is kept in {}\n", it.display())).unwrap_or_default();
@@ -34,8 +38,12 @@ fn unpack(data_dir: &Path, archive: &Path) -> Output {
             Output { stderr: warnings.join("\n"), ..Output::success(text) }
         }
         Ok(None) => Output::success("This snapshot is unpacked already, nothing changed\n"),
-        Err(error) => Output::failure(format!("Error unpacking snapshot: {}", chain(&error))),
+        Err(error) => unpack_failure(&error),
     }
+}
+
+fn unpack_failure(error: &agent_datadir::Error) -> Output {
+    Output::failure(format!("Error unpacking snapshot: {}", chain(error)))
 }
 
 fn undo(data_dir: &Path) -> Output {

@@ -74,8 +74,19 @@ const NAMES: [&str; 5] =
 /// configuration, and so could name any place.
 const SERVICE_DIRECTORIES: [&str; 4] = ["/var/lib/quorate", "/opt/consul", "/var/lib/consul", "/var/consul"];
 
+/// The user as whom a command works in a data directory.
+pub struct DataOwner(Option<User>);
+
+impl DataOwner {
+    /// Runs `work` with no more permissions than that user has.
+    pub fn run(&self, work: impl FnOnce() -> Output + Send) -> Output {
+        service_user::run_as(self.0.as_ref(), work)
+            .unwrap_or_else(|error| Output::failure(format!("Error working in the data directory: {error}")))
+    }
+}
+
 /// Returns the directory of `-data-dir`, or else that of the configuration.
-pub(super) fn directory(call: &Call) -> Result<PathBuf, Output> {
+fn directory(call: &Call) -> Result<PathBuf, Output> {
     match call.flags.text("data-dir") {
         "" => configured(call, "give -config-dir or -data-dir"),
         given => Ok(given.into()),
@@ -104,10 +115,12 @@ fn path(call: &Call) -> Result<Output, Output> {
 
 fn set_aside(call: &Call) -> Result<Output, Output> {
     call.no_arguments()?;
+    work_on_raft(call, RaftWork::SetAside)
+}
+
+pub(super) fn work_on_raft(call: &Call, work: RaftWork<'_>) -> Result<Output, Output> {
     let directory = directory(call)?;
-    let work = call.raft_work;
-    service_user::run_as(worker(call, &directory).as_ref(), || work(&directory, RaftWork::SetAside))
-        .map_err(|error| Output::failure(format!("Error setting the Raft data aside: {error}")))
+    Ok((call.raft_work)(&directory, &DataOwner(worker(call, &directory)), work))
 }
 
 fn write(call: &Call) -> Result<Output, Output> {

@@ -47,6 +47,7 @@ use std::path::Path;
 use std::pin::Pin;
 
 pub use connection::is_connection_flag;
+pub use data::DataOwner;
 pub use lock::SUPERVISE;
 pub use offline::{CONSUL_PROGRAM, version_text};
 use shared_client::{Client, Request};
@@ -108,7 +109,7 @@ pub enum RaftWork<'a> {
 }
 
 /// The caller provides this, so that the commands are not rebuilt with Raft and the backend.
-pub type DoRaftWork = fn(data_dir: &Path, work: RaftWork<'_>) -> Output;
+pub type DoRaftWork = fn(data_dir: &Path, owner: &DataOwner, work: RaftWork<'_>) -> Output;
 
 /// All commands, sorted by name.
 // This is a static because a constant would be compiled, with all commands, in each package that uses it.

@@ -1,6 +1,7 @@
 //! The user that runs the agent of this host. Root prepares the agent's files, and would not notice that this user
 //! cannot read them.
 
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -30,14 +31,20 @@ impl From<unistd::User> for User {
 
 /// Returns the owner of a file, unless that is root or this process is not root's.
 pub(super) fn owner(path: &Path) -> Option<User> {
-    let file = path.metadata().ok().filter(|file| file.uid() != 0 && geteuid().is_root())?;
+    owner_of(path.metadata())
+}
+
+fn owner_of(file: io::Result<Metadata>) -> Option<User> {
+    let file = file.ok().filter(|file| file.uid() != 0 && geteuid().is_root())?;
     let named = unistd::User::from_uid(file.uid().into()).ok().flatten().map(User::from);
     Some(named.unwrap_or_else(|| User { name: file.uid().to_string(), uid: file.uid(), gid: file.gid() }))
 }
 
 /// Returns the owner of a data directory. A volume may belong to root while the files in it belong to the agent.
 pub(super) fn of_data(data_dir: &Path) -> Option<User> {
-    owner(data_dir).or_else(|| owner(&data_dir.join("node-id")))
+    // A link counts as its maker's, or one to root's files would make root work there.
+    let entries = [data_dir.components().collect(), data_dir.join("node-id"), data_dir.join("raft")];
+    owner(data_dir).or_else(|| entries.iter().find_map(|entry: &PathBuf| owner_of(entry.symlink_metadata())))
 }
 
 /// Returns the user of the agent with this configuration: the owner of its data, or else the owner of the

@@ -148,14 +148,13 @@ fn refuse_large_other_file(file: &File) -> Result<(), Output> {
 }
 
 fn unpack(call: &Call) -> Result<Output, Output> {
-    let data_dir = data::directory(call)?;
     if !call.flags.is_on("undo") {
-        return Ok((call.raft_work)(&data_dir, RaftWork::Unpack { archive: file_argument(call)? }));
+        return data::work_on_raft(call, RaftWork::Unpack { archive: file_argument(call)? });
     }
     if !call.flags.rest().is_empty() {
         return Err(Output::failure("-undo takes no FILE argument"));
     }
-    Ok((call.raft_work)(&data_dir, RaftWork::UndoUnpack))
+    data::work_on_raft(call, RaftWork::UndoUnpack)
 }
 
 async fn save(call: &Call) -> Result<Output, Output> {

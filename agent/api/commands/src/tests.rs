@@ -40,7 +40,7 @@ fn no_flag_is_defined_twice() {
 pub(crate) fn run(command: &'static Command, line: &str) -> Output {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(command.run("agent", &words, |_, _| unreachable!("no test unpacks")))
+    runtime.block_on(command.run("agent", &words, |_, _, _| unreachable!("no test unpacks")))
 }
 
 #[track_caller]

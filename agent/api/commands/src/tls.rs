@@ -1,5 +1,6 @@
 //! The commands `tls ca create` and `tls cert create`, which write certificates to the working directory.
 
+use std::fs::File;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -192,13 +193,14 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     let pair = pki::sign(&ca_pem, &ca_key_pem, &request, validity(call)?)
         .map_err(|error| Output::failure(format!("Error signing with {ca} and {ca_key}: {error}")))?;
     let (certificate, key) = free_names(&format!("{dc}-{kind}-{domain}"))?;
-    save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
+    let key_file = save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
     *shown += &format!("==> Saved {certificate}\n==> Saved {key}\n");
     if role != Role::Cli
         && let Some(user) = service_user::reading(Path::new(&key))
     {
         let name = user.name;
-        std::os::unix::fs::lchown(&key, Some(user.uid), Some(user.gid))
+        // The directory may be that user's, who could have put another file under the key's name by now.
+        std::os::unix::fs::fchown(&key_file, Some(user.uid), Some(user.gid))
             .map_err(|error| Output::failure(format!("Error giving {key} to the service's user {name}: {error}")))?;
         *shown += &format!("==> Gave {key} to the service's user {name}\n");
     }
@@ -228,17 +230,18 @@ fn free_names(prefix: &str) -> Result<(String, String), Output> {
 }
 
 /// Writes the certificate and its key, or neither. Fails if either file exists.
-fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
-    write_new(key, &pair.key, Access::Owner)?;
-    write_new(certificate, &pair.certificate, Access::Everyone).inspect_err(|_| drop(std::fs::remove_file(key)))
+fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<File, OpenError> {
+    let key_file = write_new(key, &pair.key, Access::Owner)?;
+    write_new(certificate, &pair.certificate, Access::Everyone).inspect_err(|_| drop(std::fs::remove_file(key)))?;
+    Ok(key_file)
 }
 
 /// Writes a file that does not exist yet, whole or not at all.
-fn write_new(path: &Path, text: &str, access: Access) -> Result<(), OpenError> {
+fn write_new(path: &Path, text: &str, access: Access) -> Result<File, OpenError> {
     let failed = |cause| OpenError::new(path, cause);
     let mut file = shared_files::create(path, access, IfExists::Fail).map_err(failed)?;
     let written = std::io::Write::write_all(&mut file, text.as_bytes()).and_then(|()| file.sync_all());
-    written.inspect_err(|_| drop(std::fs::remove_file(path))).map_err(failed)
+    written.map(|()| file).inspect_err(|_| drop(std::fs::remove_file(path))).map_err(failed)
 }
 
 #[cfg(test)]
@@ -267,7 +270,7 @@ mod tests {
     fn check_refused(command: &'static Command, line: &str, expected: &str) {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let output = runtime.block_on(command.run("agent", &words, |_, _| unreachable!("no test unpacks")));
+        let output = runtime.block_on(command.run("agent", &words, |_, _, _| unreachable!("no test unpacks")));
         assert_eq!((output.stderr.as_str(), output.code), (expected, 1), "{line}");
     }
 

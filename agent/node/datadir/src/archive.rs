@@ -22,7 +22,7 @@ const FINGERPRINT_DIGITS: usize = 16;
 /// The highest index that an archive may have, which leaves room for all later log entries.
 const INDEX_MAX: u64 = 1 << 62;
 
-pub(crate) struct Archive {
+pub struct Archive {
     pub(crate) path: PathBuf,
     file: File,
     /// The first digits of the snapshot file's SHA-256.
@@ -32,7 +32,7 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+    pub fn open(path: &Path) -> Result<Self, Error> {
         let invalid = |source| Error::InvalidArchive { file: path.to_owned(), source };
         let (file, fingerprint) = open_with_fingerprint(path)?;
         let verify = |state: &mut dyn Read| convert(state, &Contents::default(), |_| Ok(()));

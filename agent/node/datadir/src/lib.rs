@@ -30,6 +30,7 @@ use shared_files::{Access, IfExists};
 use shared_text::error::chain;
 use uuid::Uuid;
 
+pub use self::archive::Archive;
 pub use self::consul_client::was_consuls;
 pub use self::error::Error;
 use self::error::unusable;

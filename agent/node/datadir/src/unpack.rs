@@ -2,9 +2,8 @@
 //! back.
 //!
 //! Both operations mark the [`Handback`] as incomplete before they move a file. No Quorate agent starts then, and
-//! either operation can finish what the other began.
+//! either operation can finish what the other began. Both follow links, so root runs them as the directory's owner.
 
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -16,10 +15,7 @@ use uuid::Uuid;
 use crate::archive::Archive;
 use crate::error::{Error, unusable};
 use crate::raft_dir::{Handback, RaftDir, rename};
-use crate::{NODE_ID, consul_snapshot, has_raft_log, lock, read_format, stored_id};
-
-/// The entries of a data directory that the next server must be able to write.
-const OWNED: [&str; 7] = ["acl-tokens.json", "checks", "lock", NODE_ID, "raft", "serf", "services"];
+use crate::{consul_snapshot, has_raft_log, lock, read_format, stored_id};
 
 /// The result of [`unpack`].
 pub struct Unpacked {
@@ -29,10 +25,9 @@ pub struct Unpacked {
     pub warnings: Vec<String>,
 }
 
-/// Prepares the directory for Consul with the state of the archive `file`. Returns `None`, and changes nothing, if that
-/// file was already unpacked here.
-pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
-    let archive = Archive::open(file)?;
+/// Prepares the directory for Consul with the state of the archive. Returns `None`, and changes nothing, if that archive
+/// was already unpacked here.
+pub fn unpack(data_dir: &Path, archive: Archive) -> Result<Option<Unpacked>, Error> {
     let raft = RaftDir::of(data_dir);
     let no_server = || Error::NoServer { path: data_dir.to_owned() };
     let id = stored_id(data_dir)?.ok_or_else(no_server)?;
@@ -69,15 +64,13 @@ pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
         Handback { fingerprint: archive.fingerprint.clone(), index, folder, is_complete: false, histories };
     warnings.extend(handback.histories.keys().map(|prefix| format!("Consul drops the history of {prefix:?}")));
     let node = store.node_name_by_id(&id.to_string()).unwrap_or_default();
-    let handed_back = for_owner(data_dir, || {
+    let mut hand_back = || {
         warnings.extend(replace_data(&raft, &archive, &handback, node, is_interrupted)?);
         rejoin_through_clients(data_dir, id, &archive, &store)?;
-        // Fix the ownership before marking the record complete, because a second run does nothing after that.
-        give_to_owner(data_dir)?;
         handback.is_complete = true;
         raft.record_handback(&handback)
-    });
-    handed_back.map_err(|source| unusable(data_dir, "unpack the snapshot", source))?;
+    };
+    hand_back().map_err(|source| unusable(data_dir, "unpack the snapshot", source))?;
     Ok(Some(Unpacked { index, folder: handback.folder.map(|folder| raft.path.join(folder)), warnings }))
 }
 
@@ -101,7 +94,7 @@ pub fn undo_unpack(data_dir: &Path) -> Result<bool, Error> {
     if !is_set_aside && !raft.has_own_state() {
         return Err(no_server());
     }
-    let undone = for_owner(data_dir, || {
+    let undo = || {
         if let Some(handback) = handback.filter(|handback| handback.is_complete) {
             raft.discard_attempt()?;
             raft.record_handback(&Handback { is_complete: false, ..handback })?;
@@ -109,8 +102,8 @@ pub fn undo_unpack(data_dir: &Path) -> Result<bool, Error> {
         raft.set_consul_aside()?;
         folder.map_or(Ok(()), |folder| raft.put_own_back(&folder))?;
         raft.remove_handback()
-    });
-    undone.map(|()| true).map_err(|source| unusable(data_dir, "put its Raft data back", source))
+    };
+    undo().map(|()| true).map_err(|source| unusable(data_dir, "put its Raft data back", source))
 }
 
 /// Replaces Quorate's Raft data and registrations by their forms for Consul. Returns warnings about damaged
@@ -145,37 +138,4 @@ fn rejoin_through_clients(data_dir: &Path, own: Uuid, archive: &Archive, store: 
     let servers = archive.metadata.configuration.servers.iter();
     let servers: Vec<&str> = servers.filter_map(|server| store.node_name_by_id(&server.id)).collect();
     prefer_clients(&fs::read(&path)?, own, &servers).map_or(Ok(()), |edited| atomic_file::replace(&path, &edited))
-}
-
-/// Runs `work`, and then gives the files that root created to the directory's owner, even if `work` fails.
-fn for_owner(data_dir: &Path, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    let result = work();
-    result.and(give_to_owner(data_dir))
-}
-
-fn give_to_owner(data_dir: &Path) -> io::Result<()> {
-    // Consider the owner of `node-id` too, because a volume may belong to root while the agent runs as another user.
-    let candidates = [data_dir.metadata()?, data_dir.join(NODE_ID).metadata()?];
-    if !rustix::process::geteuid().is_root() {
-        return Ok(());
-    }
-    let Some(owner) = candidates.iter().find(|candidate| candidate.uid() != 0) else { return Ok(()) };
-    let mut pending: Vec<PathBuf> = OWNED.iter().map(|name| data_dir.join(name)).filter(|path| path.exists()).collect();
-    while let Some(path) = pending.pop() {
-        let found = path.symlink_metadata()?;
-        // Do not change the owner of a file with several hard links: a planted link could otherwise give the
-        // directory's owner a file from elsewhere. If `raft/` is a symbolic link, it is followed only to a folder that
-        // already belongs to that owner.
-        let is_unshared = found.is_dir() || found.nlink() == 1;
-        if found.uid() == 0 && is_unshared {
-            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-        let is_linked_raft = path == data_dir.join("raft") && path.metadata()?.uid() == owner.uid();
-        if found.is_dir() || is_linked_raft {
-            for entry in fs::read_dir(&path)? {
-                pending.push(entry?.path());
-            }
-        }
-    }
-    Ok(())
 }
