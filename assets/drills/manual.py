@@ -18,6 +18,8 @@ from .testbed import OPERATOR
 
 # `package.image` runs this section under a container engine.
 CONTAINERS = "migrate#containers"
+# An outsider tries the agents after each step of the procedures of this page.
+SECURITY = "security#"
 COUNTS = ("writes", "lost", "lost as announced", "locks with two holders", "longest pause")
 COLUMNS = ("procedure", "hosts", "run", *COUNTS, "took")
 
@@ -46,9 +48,13 @@ def judge(procedure: Procedure, reader: Reader) -> list[str]:
     """Runs a procedure, and returns the cells of its row in the report, from "run" to "longest pause"."""
     if procedure.restarts_client:
         reader.workload.session |= {"Checks": [], "NodeChecks": []}
+    if any(it.startswith(SECURITY) for it in procedure.sections):
+        sections = [it for name, it in reader.sections.items() if name.startswith(SECURITY)]
+        reader.guarded_steps = {step for it in sections for step in it.steps}
     try:
         reader.cluster.provide(OPERATOR)
         procedure.run(reader)
+        reader.expect_no_opening("the procedure")
         for section in procedure.sections:
             for step in filter(reader.applies, reader.sections[section].steps):
                 expect(step in reader.done, f"{section} has a step that was not run: {step.text.splitlines()[0]}")

@@ -13,6 +13,7 @@ from lab.hosts import address
 from lab.launcher import Settings
 
 from .installation import Installation
+from .outsider import Outsider
 from .pages import Section, Step
 from .testbed import CLIENT, FAR_SERVERS, OPERATOR, SERVERS
 from .workload import Workload
@@ -50,6 +51,9 @@ class Reader:
         # Whether the cluster has been secured with the folder `secured/`.
         self.is_secured = False
         self.gossip_key = ""
+        self.outsider = Outsider(cluster)
+        # From the first of these steps on, no step may let the outsider do more than before.
+        self.guarded_steps: set[Step] = set()
         # The steps that have been taken on at least one host.
         self.done: set[Step] = set()
         self.transcript: list[str] = []
@@ -127,13 +131,25 @@ class Reader:
             return
         if self.done:
             time.sleep(self.pause_s)
+        if step in self.guarded_steps and not self.is_guarded():
+            self.outsider.gains(self.places["each agent"])
         hosts = [it for it in self.hosts_of(step.place.split(", for ")[-1]) if it in only or not only]
         if "in turn" in step.place or ", for " in step.place:
             for host in hosts:
                 self.take_on(host, step)
+                self.expect_no_opening(step.text)
         else:
             with ThreadPoolExecutor() as pool:
                 list(pool.map(lambda host: self.take_on(host, step), hosts))
+            self.expect_no_opening(step.text)
+
+    def is_guarded(self) -> bool:
+        return not self.done.isdisjoint(self.guarded_steps)
+
+    def expect_no_opening(self, after: str) -> None:
+        if self.is_guarded():
+            gains = self.outsider.gains(self.places["each agent"])
+            expect(not gains, f"an outsider can newly {', '.join(gains)}, after {after.strip()!r}")
 
     def take_on(self, host: str, step: Step) -> None:
         self.done.add(step)
@@ -167,7 +183,9 @@ class Reader:
         """Runs the commands in a section's prose that start with `beginning`, and returns their output."""
         commands = re.findall(f"`({re.escape(beginning)}[^`]*)`", self.sections[section].prose)
         expect(commands, f"{section} does not print {beginning!r}")
-        return "".join(self.shell(host, self.filled(it, host), code) for it in dict.fromkeys(commands))
+        output = "".join(self.shell(host, self.filled(it, host), code) for it in dict.fromkeys(commands))
+        self.expect_no_opening(beginning)
+        return output
 
     def filled(self, text: str, host: str) -> str:
         words = {"HOST": host, "NODE": host}

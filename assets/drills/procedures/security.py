@@ -1,12 +1,13 @@
 """The procedures of security.md."""
 
 import json
+from functools import partial
 
 from lab.cluster import until
 from lab.hosts import address
 from lab.issuer import Issuer
 
-from .. import kinds
+from .. import kinds, outsider, resolver
 from ..kinds import SECURE
 from ..reader import Reader, expect
 from ..testbed import CLIENT, OPERATOR, SERVERS
@@ -50,11 +51,20 @@ def expect_operator_access(reader: Reader) -> None:
     reader.shell(OPERATOR, f"cd secured/operator; . ./environment; {https} agent members")
 
 
+def expect_outsider(reader: Reader, abilities: set[str]) -> None:
+    def is_as_expected() -> bool:
+        reader.expect_no_opening("the last step")
+        return reader.outsider.abilities() == abilities
+
+    until(f"an outsider can do exactly this: {', '.join(sorted(abilities)) or 'nothing'}", is_as_expected)
+
+
 def expect_secured(reader: Reader) -> None:
     for host in AGENTS:
         expect_registration(reader, host)
         expect_refusal(reader, host)
     expect_operator_access(reader)
+    expect_outsider(reader, set())
     unprotected = findings(reader, "unprotected")
     expect(not unprotected, unprotected)
 
@@ -63,6 +73,8 @@ def expect_secured(reader: Reader) -> None:
 def secure_running(reader: Reader) -> None:
     form(reader)
     reader.follow(SECURE, before="secure issue")
+    gossip = set() if reader.gossip_key else {f"read the members at port {it}" for it in (8301, 8302)}
+    expect_outsider(reader, gossip | {f"{it} at port 8300" for it in outsider.RPC_ATTEMPTS})
     reader.follow(RUNNING, before="round 2")
     for host in AGENTS:
         printed = reader.shell(host, "agent validate /etc/quorate")
@@ -157,13 +169,22 @@ def rotate_gossip_key(reader: Reader) -> None:
     expect(keys(reader) == {reader.gossip_key}, "a keyring has another key")
 
 
+def resolves_servers(reader: Reader, host: str) -> bool:
+    query = resolver.query("consul.service.consul")
+    with reader.cluster.lab.connect(host, 8600, 30) as connection, connection.makefile("rb") as response:
+        connection.sendall(len(query).to_bytes(2) + query)
+        # The length and the header of the response, up to its number of answers.
+        return any(response.read(10)[8:])
+
+
 @procedure(ACLS, on=UNSECURED_KINDS, restarts_client=True, may_lose_lock=True)
 def enable_acls(reader: Reader) -> None:
     form(reader)
-    reader.follow(ACLS, before="policy create")
-    reader.follow(SECURE, "systemctl restart")
-    reader.follow(ACLS, "policy create")
+    reader.follow(ACLS, before="set-agent-token dns")
+    reader.follow(SECURE, "systemctl restart", before="-name names")
+    reader.follow(ACLS, "set-agent-token dns")
     for host in AGENTS:
+        until(f"the DNS of {host} has an answer", partial(resolves_servers, reader, host))
         expect_registration(reader, host)
         expect_refusal(reader, host)
 

@@ -62,11 +62,13 @@ acl {{
 /// Returns the settings that turn off each protection that a host does not have yet. The manual removes them by their
 /// comments.
 pub(super) fn transition(existing: &Settings) -> String {
-    let mut text = "verify_incoming         = false   # until round 2
-verify_outgoing         = false   # until round 2
-verify_server_hostname  = false   # until round 2
-"
-    .to_owned();
+    // `secure.hcl` opens the HTTPS port to other hosts, and until the last round only certificates protect it.
+    let mut text = "tls { https { verify_incoming = true } }   # until round 2\n".to_owned();
+    for key in ["verify_incoming", "verify_outgoing", "verify_server_hostname"] {
+        if existing.value(key) != Some(&true.into()) {
+            text += &format!("{key:23} = false   # until round 2\n");
+        }
+    }
     if gossip_key(existing).is_none() {
         text += "encrypt_verify_outgoing = false   # until round 2\n";
         text += "encrypt_verify_incoming = false   # until round 3\n";
@@ -92,8 +94,11 @@ pub(super) fn gossip_key(existing: &Settings) -> Option<String> {
         if existing.value("disable_keyring_file") == Some(&true.into()) {
             return None;
         }
-        let path = service_user::data_dir(existing)?.join("serf/local.keyring");
-        let keys: Vec<String> = serde_json::from_slice(&read_file(&path, SETTINGS_BYTES_MAX).ok()?).ok()?;
+        let data_dir = service_user::data_dir(existing)?;
+        // The directory's owner reads the file, since it could have put a link there.
+        let read = || read_file(&data_dir.join("serf/local.keyring"), SETTINGS_BYTES_MAX).ok();
+        let keyring = service_user::run_as(service_user::of_data(&data_dir).as_ref(), read).ok()??;
+        let keys: Vec<String> = serde_json::from_slice(&keyring).ok()?;
         keys.into_iter().next()
     };
     of_keyring().or_else(|| text_of(existing, "encrypt").map(str::to_owned))

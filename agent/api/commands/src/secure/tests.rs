@@ -26,7 +26,7 @@ fn run(directory: &str) -> Output {
 fn run_with(words: &[&str]) -> Output {
     let words: Vec<_> = words.iter().map(ToString::to_string).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-    runtime.block_on(INIT.run("agent", &words, |_, _| unreachable!("no test unpacks")))
+    runtime.block_on(INIT.run("agent", &words, |_, _, _| unreachable!("no test unpacks")))
 }
 
 /// Runs `secure init` with `flag` on a host whose configuration is the one file `name`. Returns the command's
@@ -223,15 +223,31 @@ fn what_would_not_secure_the_host_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_transition_keeps_the_protections_that_the_host_has() {
-    let protected = format!(r#"encrypt = {KEY:?} acl {{ enabled = true default_policy = "deny" }}"#);
+    let tls = "verify_incoming = true verify_outgoing = true verify_server_hostname = true";
+    let protected = format!(r#"{tls} encrypt = {KEY:?} acl {{ enabled = true default_policy = "deny" }}"#);
     for (own, is_protected) in [("", false), (protected.as_str(), true)] {
         let host = Host::new(&[("etc/consul.hcl", own)], "");
         assert_eq!(host.install("-client", true).code, 0);
         let config = host.config();
-        assert!(!config.tls.rpc.verify_outgoing && !config.tls.rpc.verify_incoming);
+        let rpc = &config.tls.rpc;
+        assert_eq!([rpc.verify_incoming, rpc.verify_outgoing, rpc.verify_server_hostname], [is_protected; 3]);
         let denies = config.acl.default_policy == "deny";
         let protections = [config.encrypt_verify_incoming, config.encrypt_verify_outgoing, config.acl.enabled, denies];
         assert_eq!(protections, [is_protected; 4]);
+    }
+}
+
+#[test]
+fn https_requires_a_certificate_in_each_round_of_a_transition() {
+    for own in ["", "verify_incoming_https = false", "ports { https = 8501 }"] {
+        let host = Host::new(&[("etc/z.hcl", &format!("server = true {own}"))], "");
+        assert_eq!(host.install("-server", true).code, 0);
+        for round in ["round 1", "round 2", "round 3"] {
+            let text = host.read("etc/transition.hcl");
+            let kept: String = text.split_inclusive('\n').filter(|line| !line.contains(round)).collect();
+            host.write("etc/transition.hcl", &kept);
+            assert!(host.config().tls.https.verify_incoming, "{own}, {round}");
+        }
     }
 }
 
