@@ -52,12 +52,18 @@ pub(crate) fn save(store: &Store, datacenter: String, answer: Answer) -> io::Res
     entries.retain(|entry| !(entry.is_in(store) && entry.datacenter == datacenter));
     entries.push(Entry { context: store.context.clone(), addresses: store.addresses.clone(), datacenter, answer });
     entries.drain(..entries.len().saturating_sub(ENTRIES_MAX));
+    let mut text = serde_json::to_vec_pretty(&entries)?;
+    // An answer lists the members, so a few large clusters can fill the file.
+    while text.len() as u64 > SETTINGS_BYTES_MAX {
+        entries.remove(0);
+        text = serde_json::to_vec_pretty(&entries)?;
+    }
     if let Some(directory) = store.file.parent() {
         shared_files::create_directories(directory, Access::Owner)?;
     }
     // Other consoles may read the file meanwhile.
     let unfinished = store.file.with_extension(std::process::id().to_string());
-    shared_files::write(&unfinished, Access::Owner, IfExists::Replace, serde_json::to_vec_pretty(&entries)?)?;
+    shared_files::write(&unfinished, Access::Owner, IfExists::Replace, text)?;
     std::fs::rename(unfinished, &store.file)
 }
 

@@ -108,7 +108,13 @@ impl RequestTasks {
 
     /// Trusts the accepted ways to a node's agent, and returns the settings with which the ways are tried.
     pub(crate) fn settings_for(&mut self, target: &NodeAgent) -> Option<Settings> {
-        target.ways.iter().filter(|way| way.is_accepted).for_each(|way| self.accept(&way.address));
+        for way in &target.ways {
+            if way.is_accepted {
+                self.accept(&way.address);
+            } else if target.accepts_proof {
+                self.agents.iter_mut().for_each(|agent| agent.accept_if_proven(&way.address));
+            }
+        }
         self.settings(target.like, None)
     }
 

@@ -96,7 +96,7 @@ pub struct Context {
     pub client_key: Option<PathBuf>,
     pub tls_server_name: Option<String>,
     pub read_only: bool,
-    /// Whether members may get the token and a login by ssh. If it is unset, the console asks.
+    /// `true` allows the token and ssh for members that TLS or ssh proves, and `false` refuses them for all.
     pub trust_members: Option<bool>,
 }
 

@@ -94,7 +94,14 @@ async fn a_search_ends_at_the_first_way_that_leads_to_its_node() {
     let mut client = TestClient::new(&[&other.address]);
     let mut search = async |purpose, datacenter: &str| {
         let datacenter = Some(datacenter.to_owned());
-        let target = NodeAgent { like: AgentId(0), node: "srv-2".into(), datacenter, purpose, ways: ways.to_vec() };
+        let target = NodeAgent {
+            like: AgentId(0),
+            node: "srv-2".into(),
+            datacenter,
+            purpose,
+            ways: ways.to_vec(),
+            accepts_proof: false,
+        };
         client.client.perform(Effect::Reach(vec![target]));
         let reached = |msg: &Msg| if let Msg::Reached { result, .. } = msg { Some(result.clone()) } else { None };
         client.wait_for("the result", reached).await

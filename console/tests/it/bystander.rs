@@ -312,7 +312,7 @@ fn a_typed_address_gets_the_token_only_when_it_is_accepted() {
 
 #[test]
 fn members_get_the_token_only_after_the_consent_which_is_remembered() {
-    let cluster = Bystanders::start();
+    let mut cluster = Bystanders::start();
     let has_arrived = || cluster.leaks("").iter().any(|arrival| arrival.contains("GET /v1/agent/self"));
     let open = |place, key| {
         let console = cluster.screen(&[]);
@@ -329,8 +329,20 @@ fn members_get_the_token_only_after_the_consent_which_is_remembered() {
     consoles[0].wait_for_text("the token lacks");
     drop(consoles);
     cluster.leaks("the first consoles");
-    let _later = open(CLIENT, "f");
+    let later = open(CLIENT, "f");
     eventually("the log sends the token", has_arrived);
+    drop(later);
+
+    cluster.join("newcomer", "12");
+    let console = cluster.screen(&[]);
+    cluster.leaks("the console before");
+    select(&console, "newcomer");
+    console.press("M");
+    console.wait_for_text("is new since your consent");
+    assert_none(&cluster.leaks("a later member"));
+    console.wait_until_readable();
+    console.press(CTRL_T);
+    eventually("one key sends the token", || !cluster.leaks("").is_empty());
 }
 
 #[test]

@@ -115,8 +115,14 @@ async fn check_policies_are_read_from_the_nodes_own_agent() {
     let mut client = TestClient::new(&[&active.address]);
     let watch_of = |node: &str| {
         let ways = vec![Way { address: own_agent.address.clone(), is_accepted: false }];
-        let agent =
-            NodeAgent { like: AgentId(0), node: node.to_owned(), datacenter: None, purpose: Purpose::Read, ways };
+        let agent = NodeAgent {
+            like: AgentId(0),
+            node: node.to_owned(),
+            datacenter: None,
+            purpose: Purpose::Read,
+            ways,
+            accepts_proof: false,
+        };
         CatalogWatch { agent: Some(Box::new(agent)), ..CatalogWatch::default() }
     };
     client.client.perform(Effect::Watch(watch_of("one")));

@@ -25,6 +25,9 @@ pub struct NodeAgent {
     pub purpose: Purpose,
     /// The best way comes first.
     pub ways: Vec<Way>,
+    /// Whether a way that is not accepted gets the token and a login if TLS or ssh proves its host.
+    #[serde(default)]
+    pub accepts_proof: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,30 +95,32 @@ impl Attempt {
 impl NodeAgent {
     pub(crate) fn of(model: &Model, node: &str, purpose: Purpose) -> Self {
         let datacenter = model.cluster.datacenter.clone();
-        let mut target =
-            Self { like: model.cluster.active, node: node.to_owned(), datacenter, purpose, ways: Vec::new() };
+        let accepts_proof = model.consent() == Some(true);
+        let like = model.cluster.active;
+        let mut target = Self { like, node: node.to_owned(), datacenter, purpose, ways: Vec::new(), accepts_proof };
         let Some(in_use) = model.cluster.agent() else { return target };
-        let has_consent = model.consent() == Some(true);
         if let Some(own) = connected(model, node) {
-            target.add(own.address.clone(), has_consent);
+            target.add(model, own.address.clone(), false);
         }
         if let Some(address) = through_agent_in_use(model, in_use, node, purpose) {
-            target.add(address, has_consent);
+            target.add(model, address, false);
         }
         let Some(host) = host(model, node) else { return target };
         if !address::is_ssh(&in_use.address) {
             // `--send-token` is consent only for servers, and not to ssh.
             let is_allowed_by_flag = model.setup.discover == Discover::WithToken && is_server(model, node);
-            target.add(address::at_host(&in_use.address, host), has_consent || is_allowed_by_flag);
+            target.add(model, address::at_host(&in_use.address, host), is_allowed_by_flag);
         }
         for like in ssh_forms(model, in_use) {
-            target.add(address::at_host(&like, host), has_consent);
+            target.add(model, address::at_host(&like, host), false);
         }
         target
     }
 
-    fn add(&mut self, address: String, is_accepted: bool) {
+    /// The consent must cover the way's host, whatever the node, because an agent may claim any name.
+    fn add(&mut self, model: &Model, address: String, is_allowed_by_flag: bool) {
         if self.ways.iter().all(|way| way.address != address) {
+            let is_accepted = is_allowed_by_flag || model.covers(address::host(&address));
             self.ways.push(Way { address, is_accepted });
         }
     }

@@ -28,6 +28,8 @@ pub enum Error {
     Settings(String),
     #[error("{name} is {value:?}, but only the default namespace and partition are supported: unset it to use those")]
     EnterpriseVariable { name: &'static str, value: String },
+    #[error("{name} is {value:?}: set it to true or false")]
+    InvalidSwitch { name: &'static str, value: String },
     /// The operator has neither given nor accepted this `ssh://` address.
     #[error("ssh is used for other hosts only with --ssh-servers")]
     LoginWithheld,

@@ -91,7 +91,8 @@ impl Client {
         let token = settings.effective_token()?;
         let (scheme, authority) = settings.endpoint()?;
         let base = format!("{scheme}://{authority}");
-        let url = reqwest::Url::parse(&base).map_err(|e| Error::Settings(format!("parse \"{base}\": {e}")))?;
+        let url = reqwest::Url::parse(&base)
+            .map_err(|e| Error::Settings(format!("parse \"{}\": {e}", url::masked(&base))))?;
         let scope = Scope::of(&settings.address)?;
         let transport = Arc::new(Transport::new(settings, &url, token.as_deref(), peer)?);
         let prefix = url.path().trim_end_matches('/').to_owned();
@@ -101,7 +102,11 @@ impl Client {
         };
         let is_tcp = settings.unix_socket().is_none() && transport.tunnel.is_none();
         let base = if is_tcp { base } else { address::gateway(&settings.address).to_owned() };
-        let shown = settings.unix_socket().map_or_else(|| base.clone(), |path| format!("http://{}", url::query(path)));
+        let shown = match settings.unix_socket() {
+            Some(path) => format!("http://{}", url::query(path)),
+            None if is_tcp => url::masked(&base),
+            None => base.clone(),
+        };
         let address = settings.address.clone();
         Ok(Self {
             transport,

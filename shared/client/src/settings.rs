@@ -73,7 +73,7 @@ impl Settings {
         Self::from_lookup(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()))
     }
 
-    /// Reads the variables from `lookup`. Empty ones are unset. Consul: an invalid boolean leaves the default.
+    /// Reads the variables from `lookup`. Empty ones are unset.
     fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let text = |name: &str| lookup(name).filter(|value| !value.is_empty());
         for name in ["CONSUL_NAMESPACE", "CONSUL_PARTITION"] {
@@ -81,13 +81,16 @@ impl Settings {
                 return Err(Error::EnterpriseVariable { name, value });
             }
         }
-        let switch = |name: &str| text(name).and_then(|value| to_bool(&value));
+        // Consul ignores an invalid boolean, and so sends the token in the clear. A file from Windows leaves a `\r`.
+        let switch = |name: &'static str| {
+            text(name).map(|value| to_bool(value.trim()).ok_or(Error::InvalidSwitch { name, value })).transpose()
+        };
         let path = |name: &str| text(name).map(PathBuf::from);
         let default = Self::default();
         Ok(Self {
             address: text("CONSUL_HTTP_ADDR").unwrap_or(default.address),
-            is_tls: switch("CONSUL_HTTP_SSL").unwrap_or(default.is_tls),
-            is_verified: switch("CONSUL_HTTP_SSL_VERIFY").unwrap_or(default.is_verified),
+            is_tls: switch("CONSUL_HTTP_SSL")?.unwrap_or(default.is_tls),
+            is_verified: switch("CONSUL_HTTP_SSL_VERIFY")?.unwrap_or(default.is_verified),
             token: text("CONSUL_HTTP_TOKEN"),
             token_file: path("CONSUL_HTTP_TOKEN_FILE"),
             basic_auth: text("CONSUL_HTTP_AUTH").map(|pair| match pair.split_once(':') {
@@ -104,7 +107,12 @@ impl Settings {
     }
 
     pub(super) fn ssh(&self) -> Result<Option<ssh::Destination>, Error> {
-        address::is_ssh(&self.address).then(|| ssh::Destination::parse(&self.address, self.is_tls)).transpose()
+        if !address::is_ssh(&self.address) {
+            return Ok(None);
+        }
+        let mut destination = ssh::Destination::parse(&self.address, self.is_tls)?;
+        destination.needs_known_key = self.needs_proof_of_host();
+        Ok(Some(destination))
     }
 
     /// The path of the agent's Unix socket, if the address is one.
@@ -219,6 +227,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_switch_is_obeyed_or_refused() {
+        for value in ["true\r", " 1", "TRUE\r\n"] {
+            assert!(with(&[("CONSUL_HTTP_SSL", value)]).is_tls, "{value:?}");
+        }
+        assert!(!with(&[("CONSUL_HTTP_SSL_VERIFY", "false\r")]).is_verified);
+        for name in ["CONSUL_HTTP_SSL", "CONSUL_HTTP_SSL_VERIFY"] {
+            for value in ["yes", "on", "tRUE", "\"true\"", "true # TLS", "\r"] {
+                let refusal = Settings::from_lookup(|asked| (asked == name).then(|| value.to_owned())).unwrap_err();
+                assert_eq!(refusal.to_string(), format!("{name} is {value:?}: set it to true or false"));
+            }
+        }
+    }
+
     #[track_caller]
     fn check_endpoint(address: &str, is_tls: bool, expected: Result<(&'static str, &str), &str>) {
         let settings = Settings { address: address.to_owned(), is_tls, ..Settings::default() };
@@ -230,7 +252,7 @@ mod tests {
     #[test]
     fn variables_override_the_defaults() {
         assert_eq!(with(&[]), Settings::default());
-        assert_eq!(with(&[("CONSUL_HTTP_ADDR", ""), ("CONSUL_HTTP_SSL", "maybe")]), Settings::default());
+        assert_eq!(with(&[("CONSUL_HTTP_ADDR", ""), ("CONSUL_HTTP_SSL", "")]), Settings::default());
         let settings = with(&[
             ("CONSUL_HTTP_ADDR", "a:1"),
             ("CONSUL_HTTP_TOKEN", "t"),

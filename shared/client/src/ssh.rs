@@ -47,6 +47,8 @@ pub(super) struct Destination {
     pub(super) is_tls: bool,
     /// The agent's port on 127.0.0.1 of the host.
     pub(super) port: u16,
+    /// Whether `ssh` must know the host's key already, even if its configuration accepts new ones.
+    pub(super) needs_known_key: bool,
 }
 
 impl Destination {
@@ -69,7 +71,14 @@ impl Destination {
             "" => 8500,
             rest => rest.strip_prefix('/').and_then(|port| port.parse().ok()).ok_or_else(|| invalid("path"))?,
         };
-        Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), ssh_port, is_tls, port })
+        Ok(Self {
+            user: user.map(str::to_owned),
+            host: host.to_owned(),
+            ssh_port,
+            is_tls,
+            port,
+            needs_known_key: false,
+        })
     }
 }
 
@@ -224,12 +233,15 @@ impl Tunnel {
     }
 
     fn command(&self, prompts: Prompts) -> io::Result<Command> {
-        let Destination { user, host, ssh_port, port, .. } = &self.destination;
+        let Destination { user, host, ssh_port, port, needs_known_key, .. } = &self.destination;
         let mut command = Command::new("ssh");
         command.args(["-N", "-L", &format!("{}:127.0.0.1:{port}", self.socket().display())]);
         // Connection sharing is turned off, because a master connection would keep the forwarding open after this
         // process has ended.
         command.args(["-oControlPath=none", "-oLogLevel=INFO", "-oConnectTimeout=10", "-oServerAliveInterval=5"]);
+        if *needs_known_key {
+            command.arg("-oStrictHostKeyChecking=yes");
+        }
         if prompts == Prompts::Refused {
             command.arg("-oBatchMode=yes");
             #[cfg(unix)]

@@ -1,8 +1,8 @@
 //! Decides which addresses get the secrets of [`Settings`]: the token, the password of a proxy, and a login by ssh.
 //!
-//! An address gets them if the operator gave or accepted it, or over connections that each prove a name by TLS.
-//! Settings carry that list into their copies, and [`super::Client`] applies it, so a copy for any other address is
-//! anonymous.
+//! An address gets them if the operator gave or accepted it, or over connections that each prove a name by TLS or
+//! ssh. Settings carry that list into their copies, and [`super::Client`] applies it, so a copy for any other address
+//! is anonymous.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,8 @@ enum Trust {
     Operator,
     /// Every handshake demands a certificate with this name.
     Proof(String),
+    /// Every connection proves the host: by a certificate of the operator's CA, or by a key that `ssh` knows.
+    ProvenHost,
 }
 
 impl Settings {
@@ -50,12 +52,17 @@ impl Settings {
 
     /// Trusts an address that the operator has accepted, by a flag or by pressing a key while the address was shown.
     pub fn accept(&mut self, address: &str) {
-        self.trusted().entry(address::gateway(address).to_owned()).or_insert(Trust::Operator);
+        self.grant(address, Trust::Operator);
     }
 
     /// Trusts an address only on connections whose TLS certificate has this name.
     pub fn demand_proof(&mut self, address: &str, name: &str) {
-        self.trusted().entry(address::gateway(address).to_owned()).or_insert(Trust::Proof(name.to_owned()));
+        self.grant(address, Trust::Proof(name.to_owned()));
+    }
+
+    /// Trusts an address only if TLS or ssh proves its host.
+    pub fn accept_if_proven(&mut self, address: &str) {
+        self.grant(address, Trust::ProvenHost);
     }
 
     /// Whether a TLS handshake can prove a server's name. That needs a CA which the operator has named, since the
@@ -85,7 +92,7 @@ impl Settings {
     #[must_use]
     pub fn as_sent(&self) -> Self {
         match self.trust() {
-            Some(Trust::Operator) => self.clone(),
+            Some(Trust::Operator | Trust::ProvenHost) => self.clone(),
             // A proven server gets the token but not the password, which is meant for a proxy.
             Some(Trust::Proof(_)) => Self { basic_auth: None, ..self.clone() },
             None => self.anonymous(),
@@ -104,7 +111,19 @@ impl Settings {
     pub(super) fn required_name(&self) -> Option<&str> {
         match self.trust()? {
             Trust::Proof(name) => Some(name),
-            Trust::Operator => None,
+            Trust::Operator | Trust::ProvenHost => None,
+        }
+    }
+
+    pub(super) fn needs_proof_of_host(&self) -> bool {
+        self.trust() == Some(&Trust::ProvenHost)
+    }
+
+    /// The first trust in an address stays, except [`Trust::ProvenHost`], which may never come to apply.
+    fn grant(&mut self, address: &str, trust: Trust) {
+        let granted = self.trusted().entry(address::gateway(address).to_owned()).or_insert(Trust::ProvenHost);
+        if *granted == Trust::ProvenHost {
+            *granted = trust;
         }
     }
 
@@ -112,6 +131,7 @@ impl Settings {
         let Some(trusted) = &self.recipients.0 else { return Some(&Trust::Operator) };
         match trusted.get(address::gateway(&self.address))? {
             Trust::Proof(_) if !self.can_prove() => None,
+            Trust::ProvenHost if !self.can_prove() && !address::is_ssh(&self.address) => None,
             trust => Some(trust),
         }
     }
@@ -176,6 +196,28 @@ mod tests {
         check(&proving(secrets(), SERVER), (false, false));
         check(&proving(Settings { is_verified: false, ..with_ca.clone() }, SERVER), (false, false));
         check(&proving(Settings { is_tls: true, ..with_ca }, "ssh://10.0.0.2"), (false, false));
+    }
+
+    #[test]
+    fn a_host_is_proven_by_a_named_ca_or_by_a_key_that_ssh_knows() {
+        const SSH: &str = "ssh://10.0.0.2";
+        let with_ca = Settings { ca_file: Some("ca.pem".into()), ..secrets() };
+        let needs_known_key = |agent: &Settings| agent.ssh().expect("an address").is_some_and(|it| it.needs_known_key);
+        for (mut agent, address, is_sent) in [
+            (with_ca.clone(), SERVER, true),
+            (secrets(), SSH, true),
+            (secrets(), SERVER, false),
+            (with_ca.clone(), "10.0.0.2:8500", false),
+            (Settings { is_verified: false, ..with_ca }, SERVER, false),
+        ] {
+            agent.accept_if_proven(address);
+            check(&agent.at(address), (is_sent, is_sent));
+            assert_eq!(needs_known_key(&agent.at(address)), address == SSH);
+            agent.accept(address);
+            agent.accept_if_proven(address);
+            check(&agent.at(address), (true, true));
+            assert!(!needs_known_key(&agent.at(address)));
+        }
     }
 
     #[test]

@@ -1,6 +1,10 @@
-//! PURE: escapes parts of a URL, and finds its host and port, as Go does.
+//! PURE: escapes parts of a URL, and finds its host and port, as Go does; masks its secrets, of which Go knows only the
+//! password.
 
 use std::net::Ipv6Addr;
+
+/// Stands for a secret, as in the errors of Go's HTTP client.
+const MASK: &str = "***";
 
 /// Splits `HOST[:PORT]`, and keeps brackets. Go: the last colon begins the port, also after an IPv6 address without
 /// brackets, as Registrator and templates write it.
@@ -21,6 +25,26 @@ pub fn with_brackets(url: &str) -> String {
         return url.to_owned();
     }
     format!("{scheme}{user}[{host}]{}", &rest[user.len() + host.len()..])
+}
+
+/// The URL as it may be shown: without its login and the values of its parameters. The user is masked too, since many
+/// APIs take their key in its place. The URL may be invalid, or lack its scheme.
+pub fn masked(url: &str) -> String {
+    let is_scheme = |text: &str| text.is_empty() || (text.ends_with(':') && !text.contains(['/', '?', '#', '@']));
+    let start = url.split_once("//").filter(|(before, _)| is_scheme(before)).map_or(0, |(it, _)| it.len() + "//".len());
+    let (scheme, rest) = url.split_at(start);
+    let (authority, target) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (login, place) = authority.rsplit_once('@').map_or(("", authority), |(_, place)| ("***@", place));
+    // A password with an unescaped `/`, `?` or `#` looks like an invalid port, and may end at any later `@`.
+    let has_invalid_port = split_port(place).1.is_some_and(|port| port.parse::<u16>().is_err());
+    let has_unclear_host = has_invalid_port || (place.matches(':').count() > 1 && !place.starts_with('['));
+    if has_unclear_host && target.contains('@') {
+        return format!("{scheme}{MASK}");
+    }
+    let (path, parameters) = target.split_at(target.find(['?', '#']).unwrap_or(target.len()));
+    let without_value = |pair: &str| pair.split_once('=').map_or(pair.to_owned(), |(name, _)| format!("{name}={MASK}"));
+    let parameters: Vec<String> = parameters.split('&').map(without_value).collect();
+    format!("{scheme}{login}{place}{path}{}", parameters.join("&"))
 }
 
 fn is_bare_ipv6(host: &str) -> bool {
@@ -69,6 +93,34 @@ mod tests {
         }
         for url in ["http://[::1]:8500", "[::1]", "u:p@h:1/::1", ":8500", "a:b:c", ""] {
             assert_eq!(super::with_brackets(url), url);
+        }
+    }
+
+    #[test]
+    fn a_masked_url_keeps_its_place_and_the_names_of_its_parameters() {
+        for (url, expected) in [
+            ("https://me:hush@h:1/up?token=hush&full&k=a=hush", "https://***@h:1/up?token=***&full&k=***"),
+            ("http://hush@[::1]:1#key=hush", "http://***@[::1]:1#key=***"),
+            ("me:hush@h/a//b", "***@h/a//b"),
+            ("/login?next=http://me:hush@h/", "/login?next=***"),
+            ("http://me:hush/hush@h/up", "http://***"),
+        ] {
+            assert_eq!(super::masked(url), expected);
+            assert_eq!(super::masked(expected), expected);
+        }
+        for url in ["http://h:1/@me/a=b?full", "http://::1:8080/", "http://h:http/", "", "?", "//"] {
+            assert_eq!(super::masked(url), url);
+        }
+    }
+
+    #[test]
+    fn no_character_in_a_password_or_a_value_unmasks_it() {
+        for scheme in ["http://", "//", ""] {
+            for odd in (' '..='~').chain(['\t', 'ü']) {
+                let value = if odd == '&' { "%26".to_owned() } else { odd.to_string() };
+                let url = format!("{scheme}me:hush{odd}hush@h:1/up?a=hush{value}hush&b=hush");
+                assert!(!super::masked(&url).contains("hush"), "{url}");
+            }
         }
     }
 

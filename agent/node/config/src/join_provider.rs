@@ -231,7 +231,7 @@ pub(super) const PROVIDERS: &[Provider] = &[
             text("project_name", "Name of a project in the domain of the user, instead of its ID.")
                 .or(&["OS_PROJECT_NAME", "OS_TENANT_NAME"]),
             text("region", "Region.").default("RegionOne").or(&["OS_REGION_NAME"]),
-            text("insecure", "Any value but `false` accepts all TLS certificates.").or(&["OS_INSECURE"]),
+            text("insecure", "Accepts any TLS certificate.").kind(Kind::Bool).default("false").or(&["OS_INSECURE"]),
             text("metadata_endpoint", METADATA).default("http://169.254.169.254"),
         ],
     },

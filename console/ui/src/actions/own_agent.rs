@@ -125,6 +125,7 @@ impl OwnAgent {
         let Some(field) = &mut self.field else { return };
         field.input.value().clone_into(&mut field.tried);
         let way = Way { address: field.tried.clone(), is_accepted };
+        self.target.accepts_proof = false;
         self.target.ways = Vec::from_iter((!way.address.is_empty()).then_some(way));
         self.search = Search::Due;
     }

@@ -3,6 +3,7 @@
 use console_plan::document::secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use shared_cluster::wording::check_output;
 use shared_i18n::t;
 
 use crate::model::{Model, export};
@@ -55,7 +56,12 @@ impl JsonRequest {
                 for (name, value) in fields {
                     let is_secret = secrets::is_secret(name) || self.hidden.as_ref() == Some(name);
                     let is_empty = value.is_null() || *value == "";
-                    if is_secret && !is_empty { *value = secrets::HIDDEN.into() } else { self.redact(value) }
+                    match (name.as_str(), value) {
+                        (_, value) if is_secret && !is_empty => *value = secrets::HIDDEN.into(),
+                        ("HTTP", Value::String(url)) => *url = shared_go::url::masked(url),
+                        ("Output", Value::String(output)) => *output = check_output::masked(output),
+                        (_, value) => self.redact(value),
+                    }
                 }
             }
             _ => {}
@@ -91,6 +97,13 @@ mod tests {
         let text = JsonRequest::new("/").with("ID", "b").text(rows);
         let expected = json!({"ID": "b", "SecretID": "<hidden>", "Token": "", "Checks": [{"Header": "<hidden>"}]});
         assert_eq!(text, format!("{expected:#}"));
+    }
+
+    #[test]
+    fn the_url_of_an_external_check_is_masked() {
+        let check = |url: &str| json!({"Output": format!("HTTP GET {url}: 200 OK"), "Definition": {"HTTP": url}});
+        let text = JsonRequest::new("/").text(check("http://me:hush@db/?token=hush"));
+        assert_eq!(text, format!("{:#}", check("http://***@db/?token=***")));
     }
 
     #[test]

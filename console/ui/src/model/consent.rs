@@ -1,4 +1,6 @@
 //! The operator's consent to send the token to the members of a cluster, and to log in to them by ssh.
+//!
+//! Any host may join, so a consent covers the members of its moment, and others only if TLS or ssh proves them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -6,11 +8,12 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::Model;
+use crate::subjects::members::member::Member;
 
 /// The consents for the datacenters of the cluster in use.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Consents {
-    /// `trust_members` of the context, which overrides the answers.
+    /// `trust_members` of the context, which names no members: `true` covers only those with a proof.
     pub configured: Option<bool>,
     /// The answers by datacenter.
     pub answers: BTreeMap<String, Answer>,
@@ -23,6 +26,8 @@ pub struct Consents {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     pub trust_members: Option<bool>,
+    /// The IP address of each member that the consent covers, by name. `None` without a consent, and in one of 0.7.0.
+    pub members: Option<BTreeMap<String, String>>,
     /// The last `ssh://` address that the operator has typed, and that has worked.
     pub ssh: Option<String>,
     /// The node IDs of the servers at the time of the answer. It counts only while one of them is a member, since the
@@ -43,7 +48,45 @@ pub struct Store {
 impl Model {
     /// `None` until the operator has answered for the datacenter in use.
     pub fn consent(&self) -> Option<bool> {
-        self.consents.configured.or_else(|| self.answer()?.trust_members)
+        if self.consents.configured == Some(false) {
+            return Some(false);
+        }
+        self.answer().and_then(|answer| answer.trust_members).or(self.consents.configured)
+    }
+
+    /// Whether the operator has yet to answer for the present members.
+    pub(crate) fn lacks_answer(&self) -> bool {
+        self.consent() != Some(false) && self.covered().is_none()
+    }
+
+    /// Whether the consent covers the member at this IP address.
+    pub(crate) fn covers(&self, host: &str) -> bool {
+        let Some(covered) = self.covered() else { return false };
+        self.members_at(host).any(|member| covered.get(&member.state.name).is_some_and(|known| known == host))
+    }
+
+    /// The name of the member at this IP address, if it has joined or moved there since the consent.
+    pub(crate) fn newcomer_at<'a>(&'a self, host: &'a str) -> Option<&'a str> {
+        if self.covered().is_none() || self.covers(host) {
+            return None;
+        }
+        Some(&self.members_at(host).next()?.state.name)
+    }
+
+    /// Gives or refuses the consent for the present members.
+    pub(crate) fn answer_for_members(&mut self, is_given: bool) {
+        let members = is_given.then(|| self.hosts_of(|_| true));
+        let answer = self.change_answer();
+        answer.trust_members = Some(is_given);
+        answer.members = members;
+    }
+
+    /// Extends the consent to the member at this IP address, and forgets the members that are gone.
+    pub(crate) fn cover(&mut self, host: &str) {
+        let Some(covered) = self.covered() else { return };
+        let is_covered = |member: &Member| covered.get(&member.state.name) == Some(&member.state.address);
+        let members = self.hosts_of(|member| member.state.address == host || is_covered(member));
+        self.change_answer().members = Some(members);
     }
 
     pub(crate) fn remembered_ssh(&self) -> Option<&str> {
@@ -67,6 +110,19 @@ impl Model {
         let sees_no_servers = answer.servers.is_empty() && self.server_ids().next().is_none();
         let is_same_cluster = sees_no_servers || self.server_ids().any(|id| answer.servers.contains(id));
         is_same_cluster.then_some(answer)
+    }
+
+    fn covered(&self) -> Option<&BTreeMap<String, String>> {
+        self.answer()?.members.as_ref().filter(|_| self.consent() == Some(true))
+    }
+
+    fn members_at<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a Member> {
+        self.cluster.members.lan().filter(move |member| member.state.address == host)
+    }
+
+    fn hosts_of(&self, is_wanted: impl Fn(&Member) -> bool) -> BTreeMap<String, String> {
+        let members = self.cluster.members.lan().filter(|member| is_wanted(member));
+        members.map(|member| (member.state.name.clone(), member.state.address.clone())).collect()
     }
 
     fn server_ids(&self) -> impl Iterator<Item = &str> {

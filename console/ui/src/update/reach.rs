@@ -16,8 +16,10 @@ use crate::view::offer;
 /// The step that `ctrl-t` takes towards an agent that is out of reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Offer {
-    /// Allows the token and ssh for all members.
+    /// Allows the token and ssh for the present members.
     Consent,
+    /// Extends the consent to a member that has joined or moved since.
+    Newcomer { node: String, host: String },
     /// Allows the token and ssh for the address in the dialog's field.
     Accept(String),
     /// Gives the terminal to `ssh`.
@@ -47,9 +49,18 @@ pub(crate) fn failed_search(model: &Model) -> (&str, &[Attempt]) {
     }
 }
 
-/// Asks for consent if that could open a way, and the operator has not answered yet.
+/// Asks for consent if that could open a way, and the operator has not answered for that member yet.
 pub(crate) fn question(model: &Model, attempts: &[Attempt]) -> Option<Offer> {
-    (model.consent().is_none() && attempts.iter().any(Attempt::is_withheld)).then_some(Offer::Consent)
+    // A login may have failed for want of a known host key, which only a member without consent needs.
+    let mut closed = attempts.iter().filter(|attempt| attempt.is_withheld() || attempt.is_failed_login());
+    if model.lacks_answer() {
+        let has_tried_proof = model.consent().is_some();
+        return closed.any(|attempt| attempt.is_withheld() || has_tried_proof).then_some(Offer::Consent);
+    }
+    closed.find_map(|attempt| {
+        let host = address::host(&attempt.address);
+        Some(Offer::Newcomer { node: model.newcomer_at(host)?.to_owned(), host: host.to_owned() })
+    })
 }
 
 pub(crate) fn login(attempts: &[Attempt]) -> Option<Offer> {
@@ -61,6 +72,10 @@ pub(super) fn accept(model: &mut Model) -> Vec<Effect> {
     match readable_offer(model) {
         None => Vec::new(),
         Some(Offer::Consent) => answer(model, true),
+        Some(Offer::Newcomer { host, .. }) => {
+            model.cover(&host);
+            search_with_new_ways(model)
+        }
         Some(Offer::Accept(_)) => {
             dialog::with_agents(model, |agent, _| agent.accept());
             due_search(model)
@@ -85,10 +100,10 @@ pub(super) fn is_log_withheld(model: &Model) -> bool {
 
 /// Handles `D` in a log: it gives the consent, or takes back a refusal so that the question appears again.
 pub(super) fn reconsider(model: &mut Model) -> Vec<Effect> {
-    if model.consent().is_none() {
+    if model.consent() != Some(false) {
         return accept(model);
     }
-    if model.consents.configured.is_some() {
+    if model.consents.configured == Some(false) {
         return dialog::reject(model, t!("this context has trust_members = false").to_owned());
     }
     model.change_answer().trust_members = None;
@@ -106,7 +121,11 @@ fn readable_offer(model: &mut Model) -> Option<Offer> {
 }
 
 fn answer(model: &mut Model, is_given: bool) -> Vec<Effect> {
-    model.change_answer().trust_members = Some(is_given);
+    model.answer_for_members(is_given);
+    search_with_new_ways(model)
+}
+
+fn search_with_new_ways(model: &mut Model) -> Vec<Effect> {
     dialog::with_agents(model, |agent, model| *agent = OwnAgent::of(model, agent.node()));
     search_again(model)
 }

@@ -56,11 +56,15 @@ pub(crate) fn paragraphs(model: &Model, offer: &Offer) -> Vec<String> {
         Offer::Consent => {
             let datacenter = model.cluster.datacenter.as_deref().unwrap_or(t!("unknown datacenter"));
             let meaning = t!(
-                "May the console send your token to members of {datacenter}, and log in to them by ssh, whenever it needs a node's own agent? Any host that can join is a member.",
+                "May the console send your token to members of {datacenter}, and log in to them by ssh? Any host may join, so this covers later members only if TLS or ssh proves them.",
                 datacenter
             );
             vec![meaning, t!("ctrl-t yes, ctrl-x no; remembered for this cluster").to_owned()]
         }
+        Offer::Newcomer { node, host } => vec![
+            t!("{node} at {host} is new since your consent, and neither TLS nor ssh proves it.", node, host),
+            t!("ctrl-t allows your token and ssh for this member too").to_owned(),
+        ],
         Offer::Accept(address) if address::is_ssh(address) => {
             vec![t!("Your token is withheld. ctrl-t logs in by ssh, and sends it to {addresses}", addresses = address)]
         }

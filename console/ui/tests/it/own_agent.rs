@@ -12,6 +12,7 @@ use console_ui::subjects::catalog::nodes::CATALOG_NODES;
 use console_ui::subjects::events::node_log::{Link, LogReport};
 use console_ui::update::{refresh_derived, update};
 use serde_json::json;
+use shared_events::MemberStatus;
 
 const CLIENT: &str = "2 j j j";
 const DIRECT: &str = "172.20.20.31:8500";
@@ -39,6 +40,13 @@ fn remembering() -> Scenario {
     scenario
 }
 
+/// Gives the consent in the dialog of the client, and closes that.
+fn consent(scenario: &mut Scenario) {
+    scenario.press(&format!("{CLIENT} L"));
+    fail(scenario, &WayError::Withheld);
+    scenario.press("C-t esc");
+}
+
 fn saved(scenario: &mut Scenario) -> Option<Answer> {
     let mut effects = std::mem::take(&mut scenario.due).into_iter().chain(refresh_derived(&mut scenario.model));
     effects.find_map(|it| if let Effect::SaveConsent { answer, .. } = it { Some(answer) } else { None })
@@ -60,8 +68,10 @@ fn the_ways_follow_the_address_of_the_agent_in_use() {
             scenario.model.setup.discover = Discover::WithToken;
             scenario.model.cluster.agents[0].address = address.into();
             scenario.model.cluster.agents[0].route = route.clone();
-            let expected: Vec<_> = expected.iter().map(|way| (*way, consent == Some(true))).collect();
-            assert_eq!(ways(sought(&scenario.press(&format!("{CLIENT} {key}")))), expected, "{address} {key}");
+            let expected: Vec<_> = expected.iter().map(|way| (*way, false)).collect();
+            let effects = scenario.press(&format!("{CLIENT} {key}"));
+            assert_eq!(ways(sought(&effects)), expected, "{address} {key}");
+            assert_eq!(sought(&effects).accepts_proof, consent == Some(true));
         }
     }
 }
@@ -101,6 +111,61 @@ fn consent_is_asked_once_for_each_datacenter() {
     assert_eq!(ways(sought(&scenario.press("esc M"))), [(DIRECT, true), (SSH, true)]);
     scenario.model.cluster.datacenter = Some("dc2".into());
     assert_eq!(scenario.model.consent(), None);
+}
+
+#[test]
+fn a_member_that_has_joined_or_moved_since_the_consent_needs_a_proof_or_a_key() {
+    let no_key = WayError::Unreachable(ConnectionError::Unreachable("ssh: Host key verification failed.".into()));
+    for (node, host) in [("db-0", "172.20.20.99"), ("db-1", "172.20.20.99"), ("db-0", "172.20.20.31")] {
+        for error in [&WayError::Withheld, &no_key] {
+            let mut scenario = remembering();
+            consent(&mut scenario);
+            saved(&mut scenario).expect("an answer");
+            let members = &mut scenario.model.cluster.members;
+            members.remove(shared_events::Pool::Lan, "db-1");
+            members.put(fixture::member(node, host, "", MemberStatus::Alive), None);
+            scenario.type_text(&format!(":goto {node}"));
+            let target = sought(&scenario.press("enter L")).clone();
+            assert!(target.accepts_proof && target.ways.iter().all(|way| !way.is_accepted), "{target:?}");
+            fail(&mut scenario, error);
+            assert_shows(&mut scenario, &[&format!("{node} at {host} is new since your consent")]);
+
+            scenario.model.cluster.members.put(fixture::member("other", "172.20.20.98", "", MemberStatus::Alive), None);
+            assert!(sought(&scenario.press("C-t")).ways.iter().all(|way| way.is_accepted));
+            let covered = saved(&mut scenario).and_then(|answer| answer.members).expect("members");
+            assert!(covered[node] == host && covered.contains_key("srv-1") && !covered.contains_key("other"));
+        }
+    }
+}
+
+#[test]
+fn an_agent_that_claims_the_name_of_a_member_is_not_covered() {
+    let mut scenario = remembering();
+    consent(&mut scenario);
+    let identity = Identity { node: "db-1".into(), datacenter: "dc1".into(), ..Identity::default() };
+    let other = Agent { address: "172.20.20.99:8500".into(), identity: Some(identity), ..Agent::default() };
+    scenario.model.cluster.agents.push(other);
+    scenario.press("L");
+    let target = scenario.model.form().expect("a dialog").node_agents()[0].clone();
+    assert_eq!(ways(&target), [("172.20.20.99:8500", false), (DIRECT, true), (SSH, true)]);
+}
+
+#[test]
+fn a_consent_that_names_no_members_covers_only_those_with_a_proof() {
+    let mut first = remembering();
+    consent(&mut first);
+    let servers = saved(&mut first).expect("an answer").servers;
+    let of_0_7_0 = serde_json::from_value(json!({"trust_members": true, "ssh": null, "servers": servers}));
+    for (configured, answer) in [(Some(true), Answer::default()), (None, of_0_7_0.expect("an answer"))] {
+        let mut scenario = remembering();
+        scenario.model.consents.configured = configured;
+        scenario.model.consents.answers.insert("dc1".to_owned(), answer);
+        let target = sought(&scenario.press(&format!("{CLIENT} L"))).clone();
+        assert_eq!((ways(&target), target.accepts_proof), (vec![(DIRECT, false), (SSH, false)], true));
+        fail(&mut scenario, &WayError::Withheld);
+        assert_shows(&mut scenario, &[QUESTION]);
+        assert_eq!(ways(sought(&scenario.press("C-t"))), [(DIRECT, true), (SSH, true)]);
+    }
 }
 
 #[test]
@@ -145,14 +210,16 @@ fn a_remembered_answer_counts_only_while_one_of_its_servers_is_a_member() {
 #[test]
 fn a_typed_address_needs_its_own_acceptance_and_its_login_is_remembered() {
     let mut scenario = remembering();
-    scenario.model.consents.configured = Some(true);
-    let effects = scenario.press(&format!("{CLIENT} L"));
+    consent(&mut scenario);
+    saved(&mut scenario).expect("an answer");
+    let effects = scenario.press("L");
     fail(&mut scenario, &WayError::OtherAgent("web-9".into()));
     assert_shows(&mut scenario, &[FIELD, "is not the agent of db-1: web-9 answers", "ssh 172.20.20.31 'agent leave"]);
     assert_eq!(scenario.press("y"), []);
 
     scenario.press("backtab C-u");
-    assert_eq!(ways(sought(&scenario.type_text("ssh://me@db"))), [("ssh://me@db", false)]);
+    let typed = sought(&scenario.type_text("ssh://me@db")).clone();
+    assert_eq!((ways(&typed), typed.accepts_proof), (vec![("ssh://me@db", false)], false));
     scenario.send(Msg::Reached { at: t(60_200), target: sought(&effects).clone(), result: Ok(SSH.into()) });
     assert_shows(&mut scenario, &["looking for its own agent", "Leave (locked)"]);
     fail(&mut scenario, &WayError::Withheld);
@@ -178,8 +245,8 @@ fn enter_confirms_the_typed_words_after_a_visit_to_a_field() {
 #[test]
 fn a_failed_login_can_be_repeated_at_the_terminal() {
     let mut scenario = fixture::three();
-    scenario.model.consents.configured = Some(true);
-    scenario.press(&format!("{CLIENT} L"));
+    consent(&mut scenario);
+    scenario.press("L");
     fail(&mut scenario, &WayError::Unreachable(ConnectionError::Unreachable("ssh: no key".into())));
     assert_shows(&mut scenario, &["ctrl-t lets ssh ask for the host key or password of 172.20.20.31"]);
     assert!(matches!(&scenario.press("C-t")[..], [Effect::LogIn { address, .. }, Effect::Reach(_)] if address == SSH));

@@ -1,4 +1,6 @@
-//! The reason in the output of a check, without the request that precedes it.
+//! The reason in the output of a check, without the request that precedes it; that request without its secrets.
+
+use shared_go::url;
 
 /// Go's network errors that explain a failed check by themselves, wherever they occur in its output.
 const NETWORK_ERRORS: [&str; 8] = [
@@ -25,6 +27,17 @@ pub fn reason(output: &str) -> String {
     NETWORK_ERRORS.into_iter().find(|known| error.contains(known)).unwrap_or(error).to_owned()
 }
 
+/// Masks the URL at the beginning of an HTTP check's output, which Consul's agents and consul-esm write whole.
+pub fn masked(output: &str) -> String {
+    let is_of_request = http_response(output).or(request_error(output)).is_some();
+    let Some((request, rest)) = output.split_once(": ").filter(|_| is_of_request) else { return output.to_owned() };
+    let Some(separator) = request.find("://") else { return output.to_owned() };
+    let start = request[..separator].rfind([' ', '"']).map_or(0, |at| at + 1);
+    let (method, target) = request.split_at(start);
+    let (target, quote) = target.strip_suffix('"').map_or((target, ""), |target| (target, "\""));
+    format!("{method}{}{quote}: {rest}", url::masked(target))
+}
+
 /// The text after `HTTP GET URL: `.
 fn http_response(output: &str) -> Option<&str> {
     let (request, response) = output.strip_prefix("HTTP ")?.split_once(": ")?;
@@ -41,6 +54,21 @@ fn request_error(output: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_url_of_the_request_is_masked() {
+        for (output, expected) in [
+            (
+                "HTTP GET http://me:hush@a/?key=hush: 200 OK Output: a=b",
+                "HTTP GET http://***@a/?key=***: 200 OK Output: a=b",
+            ),
+            (r#"Get "http://me:***@a/?key=hush": EOF"#, r#"Get "http://***@a/?key=***": EOF"#),
+            ("dial tcp 10.0.0.1:6379: i/o timeout", "dial tcp 10.0.0.1:6379: i/o timeout"),
+            ("lag: see http://wiki/?page=lag", "lag: see http://wiki/?page=lag"),
+        ] {
+            assert_eq!(masked(output), expected);
+        }
+    }
 
     #[test]
     fn the_reason_comes_first() {

@@ -165,10 +165,13 @@ fn parse_http(
     Ok((HttpHandler { url, method, headers, tls_skip_verify }, timeout))
 }
 
-/// Replaces the token and the headers of an entry with `hidden`.
+/// Replaces the token and the headers of an entry with `hidden`, and masks its URL.
 pub fn without_secrets(value: &Value) -> Value {
     let shown = |(name, value): (&String, &Value)| match name.to_lowercase().as_str() {
         "token" | "header" => (name.clone(), "hidden".into()),
+        "path" => {
+            (name.clone(), value.as_str().map_or_else(|| value.clone(), |url| shared_go::url::masked(url).into()))
+        }
         _ => (name.clone(), without_secrets(value)),
     };
     match value {

@@ -75,8 +75,10 @@ impl<'a> Context<'a> {
         self.get(name).unwrap_or_default()
     }
 
-    pub(super) fn is_on(&self, name: &str) -> bool {
-        self.get(name).and_then(shared_go::strconv::to_bool).unwrap_or(false)
+    /// Returns a boolean argument. One from the environment has not been checked with the configuration.
+    pub(super) fn is_on(&self, name: &'static str) -> Result<bool, Error> {
+        let Some(value) = self.get(name) else { return Ok(false) };
+        shared_go::strconv::to_bool(value.trim()).ok_or_else(|| Error::InvalidSwitch { name, value: value.to_owned() })
     }
 
     pub(super) fn duration(&self, name: &'static str) -> Result<Duration, Error> {

@@ -27,6 +27,8 @@ pub(super) enum Error {
     MissingArgument { provider: &'static str, name: &'static str, variable: Option<&'static str> },
     #[error("{name}")]
     InvalidDuration { name: &'static str, source: shared_go::duration::ParseError },
+    #[error("{name} is {value:?}: set it, or its environment variable, to true or false")]
+    InvalidSwitch { name: &'static str, value: String },
     #[error(transparent)]
     Http(#[from] HttpError),
 

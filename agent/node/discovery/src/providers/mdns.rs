@@ -19,8 +19,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error>
     let service = context.need("service")?;
     let domain = context.need("domain")?;
     let limit = context.duration("timeout")?;
-    let v4 = context.is_on("v4");
-    let v6 = context.is_on("v6");
+    let v4 = context.is_on("v4")?;
+    let v6 = context.is_on("v6")?;
     let failed = |source| Error::Mdns { service: service.to_owned(), source };
     let daemon = mdns_sd::ServiceDaemon::new().map_err(failed)?;
     let name = format!("{}.{}.", service.trim_matches('.'), domain.trim_matches('.'));

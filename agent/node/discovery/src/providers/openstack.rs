@@ -10,8 +10,7 @@ use super::http::{Request, Tls, items, query, string};
 const PAGE: &str = "200";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
-    let is_insecure = context.get("insecure").is_some_and(|text| shared_go::strconv::to_bool(text) != Some(false));
-    let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
+    let context = &context.with_tls(Tls { is_insecure: context.is_on("insecure")?, ..Tls::default() });
     // A `project_name` in the entry takes precedence over a project ID from the environment.
     let id = if context.written("project_name").is_some() {
         context.written("project_id")

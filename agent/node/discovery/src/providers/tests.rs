@@ -430,6 +430,21 @@ async fn huge_answers_are_refused() {
 }
 
 #[tokio::test]
+async fn an_unclear_variable_does_not_decide_whether_certificates_are_verified() {
+    for (provider, variable) in [("os", "OS_INSECURE"), ("vsphere", "VSPHERE_ALLOW_UNVERIFIED_SSL")] {
+        let cloud = cloud(provider);
+        let mock = Mock::start(cloud, &MEMBERS.map(str::to_owned), &[]);
+        let entry = parse(cloud.entry);
+        let mut environment = Environment::of(&mock.environment(cloud));
+        environment.set(variable, "no");
+        let refusal = discover(&entry, &environment).await.expect_err(variable);
+        assert!(refusal.ends_with("to true or false") && mock.requests().is_empty(), "{refusal}");
+        environment.set(variable, "false\r");
+        assert_eq!(discover(&entry, &environment).await.expect(variable), MEMBERS);
+    }
+}
+
+#[tokio::test]
 async fn secrets_in_answers_are_hidden() {
     let answer = error("GET /v2", "401", r#"{"message":"the token dop_v1 is unknown"}"#);
     let cloud = cloud("digitalocean");

@@ -20,7 +20,7 @@ struct Session<'a> {
 }
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
-    let context = &context.with_tls(Tls { is_insecure: context.is_on("insecure_ssl"), ..Tls::default() });
+    let context = &context.with_tls(Tls { is_insecure: context.is_on("insecure_ssl")?, ..Tls::default() });
     let url = context.url("host", "https")?;
     let login =
         format!("Basic {}", STANDARD.encode(format!("{}:{}", context.need("user")?, context.need("password")?)));

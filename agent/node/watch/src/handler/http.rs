@@ -94,7 +94,7 @@ impl Clients {
     ) -> Result<StatusCode, HttpError> {
         let method = &handler.method;
         let url = &handler.url;
-        let operation = || Operation { method: method.clone(), url: url.clone() };
+        let operation = || Operation { method: method.clone(), url: shared_go::url::masked(url) };
         let target = Url::parse(&shared_go::url::with_brackets(url)).map_err(|_| HttpError::InvalidUrl(operation()))?;
         let address = shared_go::addr::host_port(
             target.host_str().unwrap_or_default().trim_matches(['[', ']']),

@@ -11,6 +11,7 @@ use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::shell_words;
 use bytes::Bytes;
 use shared_api::conditions::Kind;
+use shared_go::url;
 use tokio_util::sync::CancellationToken;
 
 use self::http::{Clients, HttpError};
@@ -48,7 +49,7 @@ impl Caller {
             }
             Handler::Http(handler) => tokio::select! {
                 result = self.clients.send(handler, watch.timeout, index, value, &mut tail) => {
-                    log_response(&handler.url, &result, tail)
+                    log_response(&url::masked(&handler.url), &result, tail)
                 }
                 () = end.cancelled() => None,
             },
@@ -69,13 +70,16 @@ pub(super) fn subject(watch: &Definition) -> String {
 }
 
 /// Names the handler by its program or its host, since arguments and the rest of a URL may have secrets.
-fn handler_name(handler: &Handler) -> &str {
+fn handler_name(handler: &Handler) -> String {
     match handler {
-        Handler::Program(words) => words.first().map_or("", String::as_str),
-        Handler::Shell(line) => line.split_whitespace().next().filter(|word| !word.contains('=')).unwrap_or("sh"),
+        Handler::Program(words) => words.first().cloned().unwrap_or_default(),
+        Handler::Shell(line) => {
+            line.split_whitespace().next().filter(|word| !word.contains('=')).unwrap_or("sh").to_owned()
+        }
         Handler::Http(handler) => {
-            let rest = handler.url.split_once("://").map_or(handler.url.as_str(), |(_, rest)| rest);
-            rest.split(['/', '?']).next().and_then(|authority| authority.rsplit('@').next()).unwrap_or_default()
+            let masked = url::masked(&handler.url);
+            let rest = masked.split_once("://").map_or(masked.as_str(), |(_, rest)| rest);
+            rest.split(['/', '?']).next().and_then(|it| it.rsplit('@').next()).unwrap_or_default().to_owned()
         }
     }
 }

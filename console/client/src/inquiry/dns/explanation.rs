@@ -189,7 +189,7 @@ fn row(instance: &ServiceEntry, (mark, verdict): (Mark, String)) -> AnswerRow {
     }
     let service = &instance.service;
     let describe = |check: &HealthCheck| {
-        let text = check.output.lines().next().unwrap_or(&check.notes);
+        let text = wording::check_output::masked(check.output.lines().next().unwrap_or(&check.notes));
         format!("{} {}: {text:.200}", check.check_id, check.status)
     };
     let failing = instance.checks.iter().flatten().filter(|check| Health::parse(&check.status) != Health::Passing);

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::Deserialize;
 use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
+use shared_cluster::wording::check_output::masked;
 use shared_diagnosis::{DoubtfulCheck, Instances, Peculiarity, Record, tells_of_failure};
 
 use super::tally::Tally;
@@ -119,7 +120,7 @@ pub(crate) fn services(nodes: &[Node]) -> BTreeMap<String, Instances> {
             node.checks().filter(|it| Health::parse(&it.status) == Health::Passing && tells_of_failure(&it.output))
         {
             let doubtful =
-                || DoubtfulCheck { node: node.name.clone(), id: check.id.clone(), output: check.output.clone() };
+                || DoubtfulCheck { node: node.name.clone(), id: check.id.clone(), output: masked(&check.output) };
             if let Some(service) = services.get_mut(&check.service_name) {
                 service.doubtful.get_or_insert_with(doubtful);
             }

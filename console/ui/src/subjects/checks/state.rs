@@ -81,7 +81,7 @@ impl From<HealthCheck> for Check {
             service_id: check.service_id,
             health,
             status: check.status,
-            output: check.output.lines().next().unwrap_or("").to_owned(),
+            output: check_output::masked(check.output.lines().next().unwrap_or("")),
             since: None,
             is_dated_by_sight: false,
             history: CheckHistory::new(WallTime::default(), health),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use shared_api::health::HealthCheck;
 use shared_cluster::health::Health;
+use shared_cluster::wording::check_output;
 use shared_events::{CheckEvent, CheckState};
 use shared_time::WallTime;
 
@@ -71,7 +72,7 @@ fn instance_check(check: HealthCheck) -> InstanceCheck {
         kind: check.kind,
         health: Health::parse(&check.status),
         status: check.status,
-        output: check.output,
+        output: check_output::masked(&check.output),
         notes: check.notes,
     }
 }
@@ -89,7 +90,7 @@ fn definition(definition: &Value) -> CheckDefinition {
         Some(words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
     };
     CheckDefinition {
-        target: target.map(str::to_owned).or_else(script).unwrap_or_default(),
+        target: target.map(shared_go::url::masked).or_else(script).unwrap_or_default(),
         interval_ms: ms("Interval"),
         timeout_ms: ms("Timeout"),
         ttl_ms: ms("TTL"),

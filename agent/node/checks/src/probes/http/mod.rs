@@ -16,6 +16,7 @@ use agent_config::check_definition::Http;
 use agent_store::command::CheckStatus;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use shared_go::url::masked;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
@@ -58,13 +59,19 @@ pub(crate) async fn run(
             429 => CheckStatus::Warning,
             _ => CheckStatus::Critical,
         };
-        return (
-            status,
-            format!("HTTP {} {}: {} Output: {}", check.method, check.url, head.status, output.into_text()),
-        );
+        let body = without_query(output.into_text(), &check.url);
+        return (status, format!("HTTP {} {}: {} Output: {body}", check.method, masked(&check.url), head.status));
     }
     let error = ended.ok().and_then(Result::err).unwrap_or(HttpError::Timeout);
-    (CheckStatus::Critical, format!("{} {:?}: {error}", capitalised(&check.method), request.url.to_string()))
+    (CheckStatus::Critical, format!("{} {:?}: {error}", capitalised(&check.method), masked(&request.url.to_string())))
+}
+
+/// Masks the URL's query in a body, since error pages and redirects often repeat it.
+fn without_query(body: String, url: &str) -> String {
+    match url.find('?') {
+        Some(start) => body.replace(&url[start..], &masked(&url[start..])),
+        None => body,
+    }
 }
 
 /// Why a check has no response.
@@ -115,7 +122,10 @@ impl<'a> Request<'a> {
         if !is_token(&check.method) {
             return Err(HttpError::InvalidMethod(check.method.clone()));
         }
-        let url = Url::parse(&check.url).map_err(|cause| HttpError::InvalidUrl { url: check.url.clone(), cause })?;
+        let url = Url::parse(&check.url).map_err(|_| {
+            let url = masked(&check.url);
+            HttpError::InvalidUrl { cause: UrlError::of_masked(&url), url }
+        })?;
         let method = check.method.clone();
         let headers = check.header.clone();
         let origin = url.address();
@@ -139,8 +149,10 @@ impl<'a> Request<'a> {
     }
 
     fn redirect(&mut self, location: &str, keeps_method: bool) -> Result<(), HttpError> {
-        let reference = Url::parse(location)
-            .map_err(|cause| HttpError::InvalidLocation { location: location.to_owned(), cause })?;
+        let reference = Url::parse(location).map_err(|_| {
+            let location = masked(location);
+            HttpError::InvalidLocation { cause: UrlError::of_masked(&location), location }
+        })?;
         // Go: only a location without a scheme keeps the check's own `Host`.
         if !reference.scheme.is_empty() {
             self.headers.remove("Host");

@@ -123,7 +123,7 @@ async fn a_redirect_is_followed_with_the_headers_that_go_sends() {
     let check = Http { method: "POST".to_owned(), body: "hello".to_owned(), ..get("http://u:p@HOST/a/b") };
     let see_other = b"HTTP/1.1 303 See Other\r\nLocation: ../c?d\r\n\r\n";
     let (status, output, requests) = run_check(&check, &[see_other, OK], 4096).await;
-    assert_eq!((status, output.as_str()), (CheckStatus::Passing, "HTTP POST http://u:p@HOST/a/b: 200 OK Output: ok"));
+    assert_eq!((status, output.as_str()), (CheckStatus::Passing, "HTTP POST http://***@HOST/a/b: 200 OK Output: ok"));
     let second = requests.split_once("hello").expect("the body of the first").1;
     let expected = [
         "GET /c?d HTTP/1.1",
@@ -141,6 +141,26 @@ async fn a_redirect_is_followed_with_the_headers_that_go_sends() {
     assert_eq!((nowhere.0, nowhere.1.as_str()), (CheckStatus::Critical, "HTTP GET http://HOST/: 302 Found Output: "));
     let kept = run_check(&get("http://HOST/"), &[b"HTTP/1.1 307 Odd\r\n\r\nok"], 4096).await;
     assert_eq!((kept.0, kept.1.as_str()), (CheckStatus::Critical, "HTTP GET http://HOST/: 307 Odd Output: ok"));
+}
+
+#[tokio::test]
+async fn the_secrets_of_a_url_are_sent_and_are_in_no_output() {
+    const URL: &str = "http://me:hush@HOST/up?token=hush";
+    let echo = b"HTTP/1.1 404 Not Found\r\n\r\nno /up?token=hush here";
+    let (_, output, request) = run_check(&get(URL), &[echo], 4096).await;
+    assert_eq!(output, "HTTP GET http://***@HOST/up?token=***: 404 Not Found Output: no /up?token=*** here");
+    assert!(request.starts_with("GET /up?token=hush ") && request.contains("Basic bWU6aHVzaA=="), "{request}");
+    for (url, location, expected) in [
+        (URL, "ftp://h/?key=hush", r#"Get "ftp://h/?key=***": unsupported protocol scheme"#),
+        (URL, "/%zz?key=hush", r#"parse "/%zz?key=***": invalid URL escape"#),
+        ("http://me:hush@127.0.0.1:1/?token=hush", "", r#"Get "http://***@127.0.0.1:1/?token=***": dial tcp"#),
+        ("http://me:hush/hush@HOST/", "", r#"parse "http://***": invalid character or escape in the masked part"#),
+        ("http://me:%hush@HOST/", "", "in the masked part"),
+    ] {
+        let redirect = format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\n\r\n");
+        let (_, output, _) = run_check(&get(url), &[redirect.as_bytes()], 4096).await;
+        assert!(output.contains(expected) && !output.contains("hu"), "{output}");
+    }
 }
 
 #[tokio::test]

@@ -42,6 +42,15 @@ pub(super) enum UrlError {
     InvalidHost(char),
     #[error("invalid URL escape {0:?}")]
     InvalidEscape(String),
+    #[error("invalid character or escape in the masked part: write it as %XX")]
+    InMaskedPart,
+}
+
+impl UrlError {
+    /// Returns the fault of an invalid URL in words that quote none of its secrets.
+    pub(super) fn of_masked(masked: &str) -> Self {
+        Url::parse(masked).err().unwrap_or(Self::InMaskedPart)
+    }
 }
 
 impl Url {
@@ -123,7 +132,7 @@ impl Url {
     }
 }
 
-/// Formats the URL for error texts, without its password.
+/// Formats the whole URL, with its secrets.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.scheme.is_empty() {
@@ -132,10 +141,8 @@ impl fmt::Display for Url {
         if !self.host.is_empty() || self.path.starts_with('/') && !self.scheme.is_empty() {
             f.write_str("//")?;
         }
-        match self.user.as_ref().map(|user| user.split_once(':')) {
-            Some(Some((name, _))) => write!(f, "{name}:***@")?,
-            Some(None) => write!(f, "{}@", self.user.as_deref().unwrap_or_default())?,
-            None => {}
+        if let Some(user) = &self.user {
+            write!(f, "{user}@")?;
         }
         write!(f, "{}{}", self.host, self.path)?;
         self.query.as_ref().map_or(Ok(()), |query| write!(f, "?{query}"))
@@ -268,10 +275,10 @@ mod tests {
             let from = Url::parse("http://u:p@h:8/a/b?q").expect("a URL");
             assert_eq!(from.join(Url::parse(location).expect(location)).to_string(), expected, "{location}");
         };
-        check("c", "http://u:***@h:8/a/c");
-        check("?x", "http://u:***@h:8/a/b?x");
-        check("../../c/./d/..", "http://u:***@h:8/c/");
-        check("/c?x", "http://u:***@h:8/c?x");
+        check("c", "http://u:p@h:8/a/c");
+        check("?x", "http://u:p@h:8/a/b?x");
+        check("../../c/./d/..", "http://u:p@h:8/c/");
+        check("/c?x", "http://u:p@h:8/c?x");
         check("//i/c", "http://i/c");
         check("https://i/../c", "https://i/c");
     }

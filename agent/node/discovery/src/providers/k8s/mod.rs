@@ -18,7 +18,7 @@ const PAGE: &str = "100";
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Candidate>, Error> {
     let access = access::find(context).await?;
     let context = context.with_tls(access.tls);
-    let is_host = context.is_on("host_network");
+    let is_host = context.is_on("host_network")?;
     let list = format!("{}/api/v1/namespaces/{}/pods", access.server, context.text("namespace"));
     let request = |position: &String| {
         let mut pairs = vec![("limit", PAGE)];

@@ -106,7 +106,7 @@ impl KeyHistory {
         let mut notes = vec![match &version.author {
             Some(author) => t!("token {accessor}  {name}", accessor = author.accessor_id, name = author.description),
             None if version.operation == Operation::Earlier => t!("written while the history was off").to_owned(),
-            None => t!("no author: ACLs are off, or the servers wrote it").to_owned(),
+            None => t!("no author: your token lacks acl:read, ACLs are off, or the servers wrote it").to_owned(),
         }];
         if version.keys > 1 {
             let count = format::count(version.keys as u64);
