@@ -180,7 +180,7 @@ fn a_client_moves_to_a_restored_server_with_one_join_when_its_own_is_silent() {
 }
 
 #[test]
-fn a_client_that_is_pointed_at_another_cluster_joins_it() {
+fn a_client_that_is_pointed_at_another_cluster_joins_it_after_a_minute() {
     simulate!();
     let (first, _first_dir) = start("-node=a -server -bootstrap");
     let (second, _second_dir) = start("-node=b -server -bootstrap");
@@ -192,6 +192,8 @@ fn a_client_that_is_pointed_at_another_cluster_joins_it() {
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let join = format!("-retry-join={}", second.address);
     let client = Agent::start(dir.path(), &["-node=client", &data, &join, "-retry-max=2", "-retry-interval=1s"]);
+    let read = || client.get("/v1/kv/?keys").status;
+    throughout(Duration::from_secs(45), "the wait for its own server", read, |status| *status == 500);
     has(&client, "second", 1, "");
 }
 

@@ -41,12 +41,15 @@ fn config(host: u8, tags: &str) -> Config {
 /// The agent on host 0. No timer runs, so members fail only when a test says so.
 struct Agent {
     swim: Swim,
+    now: Moment,
     incarnation: u32,
     /// The tags with which each host answers a ping.
     running: BTreeMap<u8, String>,
 }
 
 const NOW: Moment = Moment::from_micros(0);
+/// The time for which a client waits for its own servers.
+const MINUTE: Duration = Duration::from_secs(60);
 
 impl Agent {
     fn new(tags: &str) -> Self {
@@ -65,7 +68,7 @@ impl Agent {
         });
         let last = (tags == OURS).then(|| Membership { cluster_id: "ours".to_owned(), ..Membership::default() });
         swim.start_identity(NOW, last, has_join_addresses, &mut Output::default());
-        Self { swim, incarnation: 0, running: BTreeMap::new() }
+        Self { swim, now: NOW, incarnation: 0, running: BTreeMap::new() }
     }
 
     /// Returns whether a pool of these hosts, all running, may join.
@@ -97,7 +100,7 @@ impl Agent {
     /// Handles the input, and answers the pings that follow from it.
     fn handle(&mut self, input: Input<'_>) -> Output {
         let mut out = Output::default();
-        self.swim.handle(NOW, input, &mut out);
+        self.swim.handle(self.now, input, &mut out);
         let mut answered = 0;
         while let Some(dial) = out.dials.get(answered).cloned() {
             answered += 1;
@@ -107,7 +110,7 @@ impl Agent {
             // closed port would.
             let payload = to_meta(&config(host, self.running.get(&host).map_or(CLIENT, String::as_str)).tags);
             let ack = Message::Ack { seq: ping.seq, payload: &payload }.to_bytes();
-            self.swim.handle(NOW, Input::DialAnswered { dial: dial.id, bytes: &ack }, &mut out);
+            self.swim.handle(self.now, Input::DialAnswered { dial: dial.id, bytes: &ack }, &mut out);
         }
         out
     }
@@ -185,10 +188,13 @@ fn a_lost_client_follows_a_server_at_its_join_address_only_once_that_has_data() 
         client.accepts(&[(1, OURS)]);
         let pool = [(8, at_join_address), (9, OTHER)];
         client.running = pool.iter().map(|(host, tags)| (*host, (*tags).to_owned())).collect();
-        let preflight = client.begin_join(8, false);
-        let state = client.state(&pool);
-        client.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
-        assert_eq!(client.swim.identity().membership.unwrap().cluster_id, cluster);
+        for (now, expected) in [(NOW, "ours"), (NOW + MINUTE, cluster)] {
+            client.now = now;
+            let preflight = client.begin_join(8, false);
+            let state = client.state(&pool);
+            client.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
+            assert_eq!(client.swim.identity().membership.unwrap().cluster_id, expected);
+        }
     }
 }
 
@@ -222,6 +228,8 @@ fn a_client_turns_to_as_many_other_servers_when_the_last_one_is_gone() {
         assert!(!client.accepts(&[(4, new), (5, new)]));
         assert_eq!(client.hosts(), "023");
         client.running.remove(&2);
+        client.accepts(&[(4, new), (5, new)]);
+        client.now = NOW + MINUTE;
         assert!(client.accepts(&[(4, new), (5, new)]));
         client.accepts(&[(2, old)]);
         assert_eq!(client.hosts(), "0145");
