@@ -9,7 +9,7 @@ use agent_backend::{
     AccessControl, AccessSettings, Backend, CallLimits, RateLimit, RequestLimits, ServerPool, Watches,
 };
 use agent_ca::NoMesh;
-use agent_config::{Config, JoinTarget};
+use agent_config::{Bind, Config, JoinTarget};
 use agent_gossip::keyring::{Key, Keyring};
 use agent_gossip::{Gossip, SerfEvent};
 use agent_http::unix_socket::{Permissions, UnixSocket};
@@ -18,6 +18,7 @@ use agent_local::Local;
 use agent_raft::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets, Seed};
 use agent_raft::{OnApplied, Raft};
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::sockets::Listeners;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, conditions, sockets};
 use agent_snapshots::{Backups, StateKeeper};
@@ -43,7 +44,7 @@ use super::systemd::Systemd;
 use super::tags::tags;
 use super::{
     auto_encrypt, auto_reload, certificates, coordinate_updates, expiry, federation, identity, local_wiring,
-    protection, rpc_server, watch_api,
+    protection, rpc_server, unset_acls, watch_api,
 };
 
 /// The most notices that may wait for the event stream. Senders count the notices that a full queue drops.
@@ -116,6 +117,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let (on_applied, session_notices) = session_events::observe(watches.on_applied());
     let (on_applied, state_keeper) = keep_replaced_states(on_applied);
     let raft = open_raft(start, seed, pool.clone(), &engines, raft_notices, on_applied).await?;
+    unset_acls::check(config, raft.as_ref().is_some_and(|raft| raft.store().has_bootstrapped_acls()))?;
     let wan = open_wan(start, raft.as_ref(), &engines, member_notices.clone()).await?;
     let lan = open_pool(start, Pool::Lan, raft.as_ref(), &engines, member_notices, serf_events).await?;
     pool.follow(lan.members());
@@ -124,6 +126,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
     let backend = federation::start(config, backend, &pool, &lan, wan.as_ref(), &workers);
+    unset_acls::inherit(config, access_settings(config)?, &backend, &lan);
     if let Some(server) = backend.local_server() {
         state_keeper.start(server, &config.node_name, &workers);
     }
@@ -144,7 +147,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         edges::start(start, &edges, sockets, &lan, wan.as_ref(), &backend, &local, checks, &bus, user_events, control)?;
     let server = tasks.child();
     let handlers = || handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &api, &edges);
-    let rpc_connections = rpc.map(|listener| rpc_server::serve(start, listener, handlers(), &backend, &lan, &server));
+    let rpc_connections = rpc.map(|rpc| rpc_server::serve(start, rpc, handlers(), &backend, &lan, &server));
     local.start(backend.clone(), lan.members(), identity::is_passive(&lan), &workers);
     send_first_events(start, &lan, &agent_events);
     certificates::report(&start.certificates, &backend, start.config.server, &agent_events);
@@ -187,20 +190,23 @@ fn keep_replaced_states(next: OnApplied) -> (OnApplied, StateKeeper) {
     (on_applied, keeper)
 }
 
-/// Binds outgoing connections to the RPC address, because other agents limit connections by address.
+/// Binds outgoing connections to `bind_addr`, because other agents limit connections by address. Without that setting,
+/// the routes choose the source.
 fn rpc_pool(start: &StartContext, engines: &Tasks) -> agent_rpc::Pool {
-    let source = start.config.listen.rpc_bind.ip();
+    let source = start.config.bind_addr;
     let source = (!source.is_unspecified()).then_some(source);
     agent_rpc::Pool::with_certificates(source, start.certificates.clone(), engines)
 }
 
 /// Binds all sockets before anything starts. Only a server has one for RPC.
-async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Sockets), StartError> {
+async fn bind(start: &StartContext) -> Result<(Option<Listeners>, edges::Sockets), StartError> {
     let config = &start.config;
     if let Some(error) = certificates::server_refusal(config, &start.certificates) {
         return Err(StartError::NotServerCertificate(error));
     }
-    let rpc = if config.server { Some(listen(config.listen.rpc_bind).map_err(StartError::ListenRpc)?) } else { None };
+    let rpc =
+        if config.server { Some(listen_all(&config.listen.rpc_bind).map_err(StartError::ListenRpc)?) } else { None };
+    log_private_ports(config);
     let mut dns = Vec::new();
     for address in sockets::without_redundant(&config.listen.dns) {
         let bound = agent_dns::Sockets::bind(address).await;
@@ -257,6 +263,22 @@ fn listen(address: SocketAddr) -> Result<TcpListener, ListenError> {
     sockets::listen(address).map_err(|cause| ListenError { network: "tcp", address, cause })
 }
 
+/// Names the ports that avoid public addresses, since a refused join would otherwise look like a firewall's work.
+fn log_private_ports(config: &Config) {
+    let listen = &config.listen;
+    let of_servers = std::iter::once(&listen.rpc_bind).chain(&listen.serf_wan_bind).filter(|_| config.server);
+    let private = of_servers.chain([&listen.serf_lan_bind]).filter(|bind| !bind.others.is_empty());
+    for Bind { address, others } in private {
+        tracing::info!(target: "agent", %address, ?others, "Listening only on private addresses, as bind_addr is not set");
+    }
+}
+
+fn listen_all(bind: &Bind) -> Result<Listeners, ListenError> {
+    let first = listen(bind.address)?;
+    let others = sockets::bind_others(bind.address, &bind.others, sockets::listen);
+    Ok(Listeners::new(first, others.map_err(|(address, cause)| ListenError { network: "tcp", address, cause })?))
+}
+
 pub(super) async fn open_raft(
     start: &StartContext,
     seed: Option<Seed>,
@@ -307,9 +329,9 @@ async fn open_pool(
     let config = &start.config;
     let wan = pool == Pool::Wan;
     let listen = &config.listen;
-    let (bind, advertise, name) = match (wan, listen.serf_wan_bind, listen.serf_wan_advertise) {
+    let (bind, advertise, name) = match (wan, &listen.serf_wan_bind, listen.serf_wan_advertise) {
         (true, Some(bind), Some(advertise)) => (bind, advertise, format!("{}.{}", config.node_name, config.datacenter)),
-        _ => (listen.serf_lan_bind, listen.serf_lan_advertise, config.node_name.clone()),
+        _ => (&listen.serf_lan_bind, listen.serf_lan_advertise, config.node_name.clone()),
     };
     let (keyring, keyring_file) = open_keyring(start, wan)?;
     let admission = AdmissionPolicy {
@@ -338,7 +360,8 @@ async fn open_pool(
         admission: Some(admission),
         pool,
         name,
-        bind,
+        bind: bind.address,
+        also_bind: bind.others.clone(),
         advertise: advertise.ip(),
         advertise_port: advertise.port(),
         tags,
@@ -543,7 +566,7 @@ pub(super) fn backend(
         servers.expect_first(FIRST_SERVER_WAIT);
     }
     let access = AccessControl::new(
-        access_settings(config)?,
+        config.acl.enabled.then_some(access_settings(config)?),
         start.tokens.clone(),
         &config.node_name,
         &config.datacenter,
@@ -569,18 +592,18 @@ pub(super) fn backend(
     Ok(backend)
 }
 
-/// Returns the backend's ACL settings, or `None` if ACLs are disabled.
-pub(super) fn access_settings(config: &Config) -> Result<Option<AccessSettings>, StartError> {
+/// Returns the backend's ACL settings, whether or not ACLs are enabled.
+pub(super) fn access_settings(config: &Config) -> Result<AccessSettings, StartError> {
     let failed = |cause| StartError::AclPolicy { role: role(config), cause };
     // Consul: a wrong policy prevents the start even while access control is off.
     let (default_policy, down_policy) = config.acl.policies().map_err(failed)?;
     let role_ttl = if config.acl.role_ttl.is_zero() { Duration::MAX } else { config.acl.role_ttl };
-    Ok(config.acl.enabled.then_some(AccessSettings {
+    Ok(AccessSettings {
         default_policy,
         down_policy,
         ttl: config.acl.token_ttl.min(config.acl.policy_ttl).min(role_ttl),
         needs_list: config.acl.enable_key_list_policy,
-    }))
+    })
 }
 
 /// The handlers for RPC requests of other agents.

@@ -51,6 +51,11 @@ pub(super) enum StartError {
     Gossip { role: &'static str, pool: &'static str, cause: agent_gossip::OpenError },
     #[error("Failed to start Consul {role}: {cause}")]
     AclPolicy { role: &'static str, cause: agent_config::PolicyError },
+    #[error(
+        "Failed to start Consul server: its data has ACLs, but its configuration lacks acl.enabled, so anybody could \
+         read all keys and tokens: restore the acl block, or write acl {{ enabled = false }} to run without ACLs"
+    )]
+    AclsUnset,
     #[error(transparent)]
     Definition(#[from] agent_local::DefinitionError),
     #[error("{}", chain(.0))]

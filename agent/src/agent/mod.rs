@@ -33,6 +33,7 @@ mod start_over;
 mod systemd;
 mod tags;
 mod trial;
+mod unset_acls;
 mod watch_api;
 mod web_ui;
 
@@ -294,7 +295,7 @@ async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String], si
         for denied in remedies(&config) {
             tracing::error!(target: "agent", "{denied}");
         }
-        let code = systemd::refusal_code(true);
+        let code = systemd::refusal_code(!matches!(error, StartError::AclsUnset));
         tracing::info!(target: "agent", code, "Exit code");
         code
     })

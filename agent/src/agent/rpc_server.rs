@@ -7,9 +7,8 @@ use agent_consul_rpc::public_grpc::{self, Keepalive};
 use agent_gossip::Gossip;
 use agent_rpc::{Handlers, Limits};
 use agent_runtime::connection_limit::ConnectionLimit;
-use agent_runtime::sockets;
+use agent_runtime::sockets::{self, Listeners};
 use agent_runtime::tasks::Tasks;
-use tokio::net::TcpListener;
 
 use super::start_context::StartContext;
 
@@ -17,7 +16,7 @@ use super::start_context::StartContext;
 /// one address.
 pub(super) fn serve(
     start: &StartContext,
-    listener: TcpListener,
+    listeners: Listeners,
     handlers: Handlers,
     backend: &Backend,
     lan: &Gossip,
@@ -39,7 +38,7 @@ pub(super) fn serve(
         connections_per_address_max: config.limits.rpc_max_conns_per_client,
     };
     let consul = Some(agent_consul_rpc::handler(context.clone(), tasks));
-    let connections = agent_rpc::serve(listener, handlers, consul, limits, start.certificates.clone(), tasks);
+    let connections = agent_rpc::serve(listeners, handlers, consul, limits, start.certificates.clone(), tasks);
     serve_grpc(config, &context, &connections, tasks);
     connections
 }

@@ -1,10 +1,13 @@
 //! The gossip tags of this agent: those of Consul, `impl` with the name and version of this program, `state` with
-//! the newest format of the replicated state that a server reads, and those that tell clusters apart.
+//! the newest format of the replicated state that a server reads, its ACL mode, and those that tell clusters
+//! apart.
 
 use std::collections::BTreeMap;
 
 use agent_config::{API_VERSION, Config, VERSION};
-use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG};
+use shared_events::consul_server::{ACL_MODE_TAG, CLUSTER_TAG, DEV_TAG};
+
+use super::unset_acls;
 
 /// The tags for the LAN pool, or for the WAN pool if `wan` is true.
 pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<String, String> {
@@ -29,6 +32,9 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         tags.insert("ft_si", "1".to_owned());
         tags.insert("state", agent_store::FORMAT.to_string());
         tags.insert(CLUSTER_TAG, String::new());
+        if !wan {
+            tags.insert(ACL_MODE_TAG, unset_acls::mode(config).name().to_owned());
+        }
         if config.dev {
             tags.insert(DEV_TAG, "1".to_owned());
         }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::error::{ListenError, StartError};
 use super::file_access::{self, Denied, unix_sockets};
-use super::{build, certificates, watch_definitions};
+use super::{build, certificates, unset_acls, watch_definitions};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle {
@@ -48,6 +48,7 @@ pub(super) fn obstacles(trial: &Trial, config: &Config, certificates: &Certifica
     if let Some(data_dir) = &config.data_dir {
         results.push(agent_datadir::check_takeover(data_dir, config).map_err(Obstacle::DataDir));
     }
+    results.push(unset_acls::check(config, trial.has_acls).map_err(Obstacle::Start));
     results.push(check_addresses(config).map_err(Obstacle::Start));
     let denied = file_access::denied(config).into_iter().map(Obstacle::Denied);
     results.into_iter().filter_map(Result::err).chain(denied).collect()
@@ -96,8 +97,8 @@ fn check_addresses(config: &Config) -> Result<(), StartError> {
     let listen = &config.listen;
     let https = if config.tls.has_https_certificate() { listen.https.clone() } else { Vec::new() };
     let of_clients = [&listen.dns, &listen.dns_tls, &listen.dns_https, &listen.http, &https];
-    let of_agents = [listen.rpc_bind, listen.serf_lan_bind].into_iter().chain(listen.serf_wan_bind);
-    for address in of_clients.into_iter().flatten().copied().chain(of_agents) {
+    let of_agents = [&listen.rpc_bind, &listen.serf_lan_bind].into_iter().chain(&listen.serf_wan_bind);
+    for address in of_clients.into_iter().flatten().copied().chain(of_agents.map(|bind| bind.address)) {
         if let Some(cause) = TcpListener::bind(address).err().filter(|cause| cause.kind() != ErrorKind::AddrInUse) {
             return Err(ListenError { network: "tcp", address, cause }.into());
         }

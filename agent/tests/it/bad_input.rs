@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::support::{Agent, Ended, scratch, simulate};
+use crate::support::{Agent, Ended, own_address, scratch, simulate};
 
 #[track_caller]
 fn check(arguments: &[&str], words: &[&str]) {
@@ -31,6 +31,12 @@ fn flags_that_contradict_are_refused() {
 }
 
 #[test]
+fn a_default_policy_of_deny_without_enabled_acls_is_refused() {
+    simulate!();
+    check(&["-dev", r#"-hcl=acl { default_policy = "deny" }"#], &["add acl { enabled = true }", "flags-0.hcl:1"]);
+}
+
+#[test]
 fn a_configuration_file_is_refused_by_name_with_the_nearest_key() {
     simulate!();
     let dir = scratch();
@@ -56,7 +62,7 @@ fn a_data_directory_in_use_or_of_another_node_is_refused() {
     let dir = scratch();
     let mut agent = Agent::server(dir.path());
     let data = format!("-data-dir={}", dir.path().join("data").display());
-    let base = ["-server", "-bootstrap", "-bind=127.0.0.1", "-http-port=0", "-dns-port=0", data.as_str()];
+    let base = ["-server", "-bootstrap", "-bind=127.0.0.1", "-http-port=-1", "-dns-port=-1", data.as_str()];
     check(&base, &["is in use by a running agent (pid "]);
     agent.stop(rustix::process::Signal::KILL);
     let mut other = base.to_vec();
@@ -67,14 +73,14 @@ fn a_data_directory_in_use_or_of_another_node_is_refused() {
 
 #[test]
 fn a_port_in_use_is_named_and_nothing_is_written() {
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = own_address();
+    let taken = TcpListener::bind((address.as_str(), 0)).expect("a port");
     let port = taken.local_addr().expect("an address").port();
     let dir = scratch();
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let http = format!("-http-port={port}");
-    let ended =
-        Agent::refused(&["-server", "-bootstrap", "-bind=127.0.0.1", "-dns-port=0", "-server-port=0", &data, &http]);
-    let text = format!("Error starting agent: error=\"listen tcp 127.0.0.1:{port}: bind: address already in use\"");
+    let ended = Agent::refused(&["-server", "-bootstrap", "-bind", &address, "-client", &address, &data, &http]);
+    let text = format!("Error starting agent: error=\"listen tcp {address}:{port}: bind: address already in use\"");
     says(&ended, &[&text]);
     assert!(!dir.path().join("data/raft").exists());
 }

@@ -1,6 +1,7 @@
 //! Servers that start from a snapshot, and `snapshot unpack`. `takeover` has the tests with HashiCorp's servers.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -277,15 +278,28 @@ fn a_stray_start_of_consul_does_not_bring_an_old_file_back() {
 
 #[test]
 #[ignore = "needs root"]
-fn root_unpacks_for_the_owner_of_the_directory() {
+fn root_unpacks_as_the_owner_of_the_directory() {
     let backups = Backups::new();
     let tool = |program: &str, words: [&str; 3]| {
         std::process::Command::new(program).current_dir(&backups.dir).args(words).output().unwrap()
     };
+    fs::set_permissions(&backups.dir, fs::Permissions::from_mode(0o755)).unwrap();
+    fs::create_dir(backups.path("roots")).unwrap();
+    fs::write(backups.path("roots/state.bin"), "root's").unwrap();
+    symlink("../../roots", backups.path("one/raft/unpack.tmp")).unwrap();
     assert!(tool("chown", ["-R", "4321:4321", "one"]).status.success());
+    backups.refuses("snapshot unpack -data-dir one new.snap", "ermission denied");
+    // A volume that belongs to root.
+    assert!(tool("chown", ["-h", "0:4321", "one"]).status.success());
+    assert!(tool("chmod", ["--", "770", "one"]).status.success());
+    backups.refuses("snapshot unpack -data-dir one new.snap", "ermission denied");
+    assert_eq!(names(&backups.path("roots")), ["state.bin"]);
+    assert_eq!(fs::read_to_string(backups.path("roots/state.bin")).unwrap(), "root's");
+
+    fs::remove_file(backups.path("one/raft/unpack.tmp")).unwrap();
     for last in ["new.snap", "-undo"] {
         backups.succeeds(&format!("snapshot unpack -data-dir one {last}"));
-        assert_eq!(String::from_utf8_lossy(&tool("find", ["one", "-uid", "0"]).stdout), "");
+        assert_eq!(String::from_utf8_lossy(&tool("find", ["one", "-uid", "0"]).stdout), "one\n");
     }
 }
 
@@ -370,4 +384,8 @@ fn a_trial_start_names_what_would_stop_the_server_and_leaves_no_file() {
     let ended = backups.launch("two", "-bootstrap-expect=3 trial").ended();
     assert!(ended.code == Some(0) && ended.output.contains("has passed"), "{ended:?}");
     assert!(!backups.path("two").exists());
+
+    let with_acls = json!({"datacenter": "dc1", "predecessors": predecessors, "has_acls": true});
+    fs::write(backups.path("trial"), with_acls.to_string()).unwrap();
+    backups.refuses_start("two", "-bootstrap-expect=3 trial", "lacks acl.enabled");
 }

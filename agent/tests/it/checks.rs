@@ -57,6 +57,33 @@ fn tls_fields_count_in_snake_case_and_take_a_wildcard_name() {
 }
 
 #[test]
+fn the_secrets_of_urls_reach_only_the_program_that_runs_an_external_check() {
+    simulate!();
+    const URL: &str = "http://me:hush@127.0.0.1:1/up?token=hush";
+    const MASKED: &str = "http://***@127.0.0.1:1/up?token=***";
+    let dir = scratch();
+    let watch =
+        format!(r#"watches = [{{ type = "nodes" handler_type = "http" http_handler_config {{ path = "{URL}" }} }}]"#);
+    let agent = server(dir.path(), &["-log-level=trace", "-ui", "-hcl", &watch]);
+    register(&agent, "web", &json!({"HTTP": URL, "Interval": "1s"}), "");
+    eventually("the output", || agent.get("/v1/health/checks/web").body, |checks| checks.contains(MASKED));
+    eventually("the handler", || agent.log(), |log| log.contains("Failed to invoke http watch handler"));
+    for path in ["agent/self", "agent/checks", "agent/health/service/name/web", "health/state/any"] {
+        let answer = agent.get(&format!("/v1/{path}"));
+        assert!(answer.body.contains(MASKED) && !answer.body.contains("hush"), "{path}: {answer:?}");
+    }
+    assert!(!agent.log().contains("hush"), "{}", agent.log());
+
+    // consul-esm reads the definition, and writes it back with an output of its own.
+    let check = json!({"Name": "up", "Definition": {"HTTP": URL}, "Output": format!("HTTP GET {URL}: 503 Busy")});
+    let node = json!({"Node": "db", "Address": "192.0.2.1", "Check": check});
+    assert_eq!(agent.put("/v1/catalog/register", &node.to_string()).status, 200);
+    assert_eq!(agent.get("/v1/health/node/db").json()[0]["Definition"]["HTTP"], URL);
+    let page = agent.get("/ui/dc1/nodes/db").body;
+    assert!(page.contains(&format!("{MASKED}: 503")) && !page.contains("hush"), "{page}");
+}
+
+#[test]
 fn an_alias_turns_critical_when_its_node_cannot_be_read() {
     simulate!();
     let dir = scratch();

@@ -40,7 +40,7 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
         let arguments = [&[&*node, &data, &join, "-retry-interval=1s"], more].concat();
         Agent::launch_at(address.to_owned(), None, &home, &arguments)
     };
-    let server = ["-server", "-bootstrap-expect=2", "-ui"];
+    let server = ["-server", "-bootstrap-expect=2", "-ui", "-hcl=acl { enabled = false }"];
     let servers = [start("s0", &addresses[0], &server), start("s1", &addresses[1], &server)];
     let client = start("client", &own_address(), &[]);
     client.wait_for_http();

@@ -1,13 +1,15 @@
 //! Listening on hosts with several addresses.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::process::Command;
 use std::time::Duration;
 
 use hickory_proto::op::Message;
 
 use crate::dns::questions;
 use crate::support::namespaces::Namespaces;
-use crate::support::{Agent, eventually, http_request, scratch};
+use crate::support::{Agent, Process, eventually, http_request, scratch};
 
 #[test]
 #[ignore = "needs root"]
@@ -51,4 +53,44 @@ fn the_unspecified_address_serves_all_addresses_of_the_host() {
             }
         });
     }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn without_an_address_or_a_key_the_ports_between_agents_avoid_public_addresses() {
+    const PUBLIC: [&str; 2] = ["203.0.113.5", "203.0.113.6"];
+    let lan = Namespaces::new(2);
+    let dir = scratch();
+    let add_address = |ip: &str| {
+        let added = lan.hosts[0].within(|| Command::new("ip").args(["addr", "add", ip, "dev", "lan0"]).status());
+        assert!(added.expect("ip").success());
+    };
+    let start = |at: usize, flags: &[&str]| {
+        let data = format!("-data-dir={}/{at}", dir.path().display());
+        let own = [format!("-node=n{at}"), data];
+        let arguments: Vec<_> = flags.iter().map(ToString::to_string).chain(own).collect();
+        lan.hosts[at].within(|| Process::start(&arguments, &[], &dir.path().join(format!("{at}.log"))))
+    };
+    let ask = |at: usize, line: &str| {
+        let answer = lan.hosts[at].within(|| http_request("127.0.0.1:8500", line, "", Duration::from_secs(60)));
+        answer.map(|answer| answer.body).unwrap_or_default()
+    };
+    add_address(PUBLIC[0]);
+    let _server = start(0, &["-server", "-bootstrap"]);
+    eventually("the server", || ask(0, "PUT /v1/kv/a"), |body| body.trim() == "true");
+    let _client = start(1, &["-retry-join", &lan.hosts[0].address]);
+    eventually("a write through the client", || ask(1, "PUT /v1/kv/b"), |body| body.trim() == "true");
+    add_address(PUBLIC[1]);
+    lan.hosts[0].within(|| {
+        for port in [8300, 8301, 8302] {
+            let connect = |ip: &str| TcpStream::connect((ip, port)).map(drop).map_err(|error| error.kind());
+            let has_udp = |ip: &str| UdpSocket::bind((ip, port)).is_err();
+            for ip in PUBLIC {
+                assert_eq!((connect(ip), has_udp(ip)), (Err(ErrorKind::ConnectionRefused), false), "{ip}:{port}");
+            }
+            for ip in ["127.0.0.1", &lan.hosts[0].address] {
+                assert_eq!((connect(ip), has_udp(ip)), (Ok(()), port != 8300), "{ip}:{port}");
+            }
+        }
+    });
 }

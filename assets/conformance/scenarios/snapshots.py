@@ -135,7 +135,8 @@ http("n3", "PUT /v1/snapshot", body_from="stale.snap", status=200)
 http("n1", "GET /v1/kv/?keys", status=200)
 
 section("restored in a fresh cluster")
-one_server("n2", "two")
+# The archive of Consul below has ACLs.
+one_server("n2", "two", config={"acl": {"enabled": False}})
 http("n2", "PUT /v1/kv/own", body="x", status=200)
 shell("n2", "cp {dir}/../n1/cmd.snap {dir}/other.snap", exit=0)
 cli("n2", "snapshot restore {dir}/other.snap", exit=0)

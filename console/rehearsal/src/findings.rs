@@ -6,6 +6,7 @@ use shared_events::consul_server::ServerTags;
 
 use crate::outcome::Level::{Blocker, Warning};
 use crate::outcome::{Finding, Versions};
+use crate::settings::AgentSelf;
 
 /// The oldest release of Consul whose agents were tested together with Quorate's.
 const VERSION_MIN: (u32, u32) = (1, 8);
@@ -73,6 +74,30 @@ pub(crate) fn of_members(members: &[AgentMember]) -> Vec<Finding> {
     findings
 }
 
+/// Reports the agents without ACLs in a cluster that has some. No API tells whether `enabled = false` is written, so
+/// this is only a warning.
+pub(crate) fn of_acls(inventory: &Inventory, members: &[AgentMember]) -> Vec<Finding> {
+    let is_off = |member: &&AgentMember| member.tags.get("acls").is_some_and(|mode| mode == "0");
+    let is_enforced = members.iter().any(|member| is_server(member) && !is_off(&member));
+    let finding = |member: &AgentMember| {
+        let evidence = match is_server(member) {
+            true if inventory.has_acls => "the snapshot has ACLs, so this server would not start without acl.enabled",
+            false if is_enforced => "the servers have ACLs, so this client would enforce them without acl.enabled",
+            _ => return None,
+        };
+        Some(Finding::new(Warning, "acls-unset", &member.name, evidence, "write acl.enabled, as true or false"))
+    };
+    members.iter().filter(is_off).filter_map(finding).collect()
+}
+
+/// Warns of a server that denies by default, but has ACLs off. Only its files show whether it would start.
+pub(crate) fn of_idle_policy(server: &AgentSelf) -> Option<Finding> {
+    let evidence = "acl.default_policy is deny, but ACLs are off, so this server would not start without acl.enabled";
+    let fix = "add acl { enabled = true }, or acl { enabled = false } to run without ACLs";
+    let is_idle = server.denies_by_default() && !server.has_acls();
+    is_idle.then(|| Finding::new(Warning, "acls-unset", server.node(), evidence, fix))
+}
+
 /// Counts the versions of the servers, and of the clients.
 pub(crate) fn versions(members: &[AgentMember]) -> (Versions, Versions) {
     let mut servers = Versions::new();
@@ -103,6 +128,34 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn agents_without_acls_are_named_if_the_cluster_has_some() {
+        let member = |role: &str, acls: &str| {
+            let tags = [("role", role), ("acls", acls), ("port", "8300"), ("vsn", "2"), ("build", "1.8.7:")];
+            let tags = tags.map(|(tag, value)| (tag.to_owned(), value.to_owned())).into();
+            AgentMember { name: role.to_owned(), tags, ..AgentMember::default() }
+        };
+        for (has_acls, server, client, expected) in [
+            (false, "0", "0", None),
+            (true, "1", "1", None),
+            (true, "0", "0", Some("this server")),
+            (true, "1", "0", Some("this client")),
+        ] {
+            let inventory = Inventory { has_acls, ..Inventory::default() };
+            let found = of_acls(&inventory, &[member("consul", server), member("node", client)]);
+            assert_eq!(found.len(), usize::from(expected.is_some()), "{found:?}");
+            assert!(found.iter().zip(expected).all(|(finding, text)| finding.evidence.contains(text)), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_denies_by_default_without_acls_is_named() {
+        for (is_enabled, policy, is_named) in [(false, "deny", true), (true, "deny", false), (false, "allow", false)] {
+            let server = AgentSelf(json!({"DebugConfig": {"ACLsEnabled": is_enabled, "ACLDefaultPolicy": policy}}));
+            assert_eq!(of_idle_policy(&server).is_some(), is_named, "{is_enabled} {policy}");
+        }
+    }
 
     #[test]
     fn members_show_enterprise_features_and_old_versions() {

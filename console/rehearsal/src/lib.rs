@@ -52,10 +52,12 @@ pub fn rehearse(target: &Target, server_configs: &[String], dns: Option<SocketAd
         for server in &cluster.servers {
             let review = sandbox.ask(Request::ReviewSettings(server.reviewed_settings())).await?;
             outcome.add(findings::of_review(server.node(), review));
+            outcome.add(findings::of_idle_policy(server));
         }
         match load(&cluster, &sandbox, &mut outcome).await {
             Ok(inventory) => {
                 outcome.add(findings::of_inventory(&inventory));
+                outcome.add(findings::of_acls(&inventory, &cluster.members));
                 let comparison = Comparison::new(&cluster, &sandbox, inventory.index, &mut outcome);
                 survey::run(comparison, &inventory, dns).await?;
             }

@@ -43,7 +43,8 @@ pub fn plan(peers: &[RaftServer], members: &[AgentMember]) -> Result<Trial, Unfi
         return Err(Unfit::Expect { count, expected: expected.join(", ") });
     }
     let datacenter = alive.iter().find_map(|member| member.tags.get("dc")).cloned().unwrap_or_default();
-    Ok(Trial { datacenter, predecessors })
+    let has_acls = alive.iter().any(|member| member.tags.get("acls").is_some_and(|mode| mode != "0"));
+    Ok(Trial { datacenter, predecessors, has_acls })
 }
 
 fn predecessor(member: &AgentMember, count: usize) -> Predecessor {

@@ -51,7 +51,9 @@ pub struct Authorizer {
     /// The rules, in layers that other tokens may share. Their order has no meaning, and a check visits each.
     layers: Box<[Arc<CompiledRules>]>,
     default: DefaultPolicy,
-    /// Whether the token may read all resources of a kind, in the order of [`Resource`]. Computed once, because every
+    /// The access with which the token sees a key in a list.
+    key_listing: Access,
+    /// Whether the token may list all resources of a kind, in the order of [`Resource`]. Computed once, because every
     /// read of a list asks.
     reads_all: [bool; Resource::ALL.len()],
     holder: Holder,
@@ -70,7 +72,8 @@ pub struct TokenInfo {
 impl PartialEq for Authorizer {
     fn eq(&self, other: &Self) -> bool {
         let merged = |token: &Self| CompiledRules::merge(&token.layers);
-        (self.default, &self.holder, &self.token) == (other.default, &other.holder, &other.token)
+        (self.default, self.key_listing) == (other.default, other.key_listing)
+            && (&self.holder, &self.token) == (&other.holder, &other.token)
             && (self.layers == other.layers || merged(self) == merged(other))
     }
 }
@@ -85,9 +88,24 @@ impl Authorizer {
     /// Decides as if the rules of all layers were compiled together.
     pub fn of_layers(layers: Vec<Arc<CompiledRules>>, default: DefaultPolicy) -> Self {
         let layers = layers.into_boxed_slice();
-        let mut all = Self { layers, default, reads_all: Default::default(), holder: Holder::Unnamed, token: None };
+        let holder = Holder::Unnamed;
+        let key_listing = Access::Read;
+        let mut all = Self { layers, default, key_listing, reads_all: Default::default(), holder, token: None };
         all.reads_all = Resource::ALL.map(|resource| all.allows_all_below(resource, "", Access::Read));
         all
+    }
+
+    /// Applies `acl.enable_key_list_policy`, under which a key is in a list only if the token has `list` for it.
+    #[must_use]
+    pub fn under_key_list_policy(mut self) -> Self {
+        self.key_listing = Access::List;
+        self.reads_all[Resource::Key as usize] = self.allows_all_below(Resource::Key, "", Access::List);
+        self
+    }
+
+    /// The access that the token needs to learn a name that it has not asked for.
+    pub fn access_to_list(&self, resource: Resource) -> Access {
+        if resource == Resource::Key { self.key_listing } else { Access::Read }
     }
 
     /// An authorizer that allows everything, including the management of ACLs.
@@ -153,7 +171,7 @@ impl Authorizer {
             && all_suffice(|rules| &rules.prefixes)
     }
 
-    /// Whether the token may read every resource of a kind.
+    /// Whether the token may read and list every resource of a kind.
     pub fn reads_all(&self, resource: Resource) -> bool {
         self.reads_all[resource as usize]
     }

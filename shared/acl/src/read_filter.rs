@@ -35,7 +35,16 @@ impl<'a> ReadFilter<'a> {
     }
 
     pub fn reads(&self, resource: Resource, name: &str) -> bool {
-        let is_allowed = self.token.allows(resource, name, Access::Read);
+        self.allows(resource, name, Access::Read)
+    }
+
+    /// Like [`Self::reads`], for a list that needs no permission as a whole.
+    pub fn lists(&self, resource: Resource, name: &str) -> bool {
+        self.allows(resource, name, self.token.access_to_list(resource))
+    }
+
+    fn allows(&self, resource: Resource, name: &str, access: Access) -> bool {
+        let is_allowed = self.token.allows(resource, name, access);
         if !is_allowed {
             self.has_refused.store(true, Relaxed);
             if let Some(key) = self.key {

@@ -43,6 +43,31 @@ pub struct ServerTags<'a> {
     pub takes_tls: bool,
 }
 
+/// The configuration of a server's ACLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AclMode {
+    /// The configuration lacks `acl.enabled`, which may be a slip.
+    Unset,
+    /// The configuration has `acl.enabled = false`.
+    Off,
+    /// ACLs are enabled, and allow by default.
+    Allow,
+    /// ACLs are enabled, and deny by default.
+    Deny,
+}
+
+impl AclMode {
+    /// The value of [`ACL_MODE_TAG`].
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unset => "unset",
+            Self::Off => "off",
+            Self::Allow => "allow",
+            Self::Deny => "deny",
+        }
+    }
+}
+
 impl<'a> ConsulServer<'a> {
     pub fn from_member(member: &'a MemberState) -> Option<Self> {
         ServerTags::parse(&member.tags).map(|tags| Self { member, tags })
@@ -56,6 +81,17 @@ impl<'a> ConsulServer<'a> {
     /// False if the server announces that it has no Raft state. Consul, and Quorate before 0.4.0, announce nothing.
     pub fn may_have_cluster(&self) -> bool {
         self.member.tags.get(CLUSTER_TAG).is_none_or(|id| !id.is_empty())
+    }
+
+    /// `None` for Consul, and for Quorate before 0.8.0.
+    pub fn acl_mode(&self) -> Option<AclMode> {
+        let tag = self.member.tags.get(ACL_MODE_TAG)?;
+        [AclMode::Unset, AclMode::Off, AclMode::Allow, AclMode::Deny].into_iter().find(|mode| mode.name() == tag)
+    }
+
+    /// Whether ACLs are enabled, by the tag that all releases and Consul have.
+    pub fn has_acls(&self) -> bool {
+        self.member.tags.get("acls").is_some_and(|mode| mode != "0")
     }
 
     /// The server's status in Consul's API, which shows a suspect as alive.
@@ -105,8 +141,11 @@ impl<'a> ServerTags<'a> {
 }
 
 /// Tags that Quorate adds to Consul's. Consul's API does not show them. Only earlier releases send the last three.
-pub const ADDED_TAGS: [&str; 9] =
-    ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, "moved_to", "awaits", "provisional"];
+pub const ADDED_TAGS: [&str; 10] =
+    ["impl", "state", ACL_MODE_TAG, SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, "moved_to", "awaits", "provisional"];
+
+/// The tag with a server's [`AclMode`].
+pub const ACL_MODE_TAG: &str = "acl_mode";
 
 /// The tag with the ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
 pub const CLUSTER_TAG: &str = "cluster";

@@ -95,6 +95,25 @@ impl MemberEvent {
         }
     }
 
+    pub fn report_mut(&mut self) -> &mut MemberReport {
+        match self {
+            Self::Present(report)
+            | Self::Joined(report)
+            | Self::Suspected(report)
+            | Self::Confirmed(report)
+            | Self::Refuted(report)
+            | Self::Failed(report)
+            | Self::Leaving(report)
+            | Self::Left(report)
+            | Self::Rejoined(report)
+            | Self::Alive(report)
+            | Self::Updated(report)
+            | Self::Reaped(report)
+            | Self::Rejected(report)
+            | Self::Conflict(report) => report,
+        }
+    }
+
     pub fn state(&self) -> &MemberState {
         &self.report().state
     }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 pub struct Trial {
     pub datacenter: String,
     pub predecessors: Vec<Predecessor>,
+    /// Whether a running server has ACLs enabled.
+    #[serde(default)]
+    pub has_acls: bool,
 }
 
 /// A running server that the agent is meant to replace.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
-use agent_runtime::sockets::Datagrams;
+use agent_runtime::sockets::Listeners;
 use agent_runtime::tasks::Tasks;
 use agent_swim::codec::kind;
 use agent_swim::identity::{Identity, StartOver};
@@ -19,7 +19,6 @@ use agent_swim::key_query::KeyAction;
 use agent_swim::query::ReplyTo;
 use agent_swim::{Input, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
 use shared_events::{MemberEvent, MemberState};
-use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::sleep;
 
@@ -29,6 +28,7 @@ use super::keys::KeyOperations;
 use super::log_lines::{self, Scope};
 use super::request::{PendingReplies, PoolCoordinates, Request};
 use super::serf_events::{SerfEvent, SerfEventSender};
+use super::sockets::UdpSockets;
 use super::streams::{StreamContext, StreamEvent, listen, run_dial};
 use super::tcp::{INVALID_MESSAGE, LABELLED_MESSAGE};
 use super::traffic::{LABELLED, Traffic};
@@ -49,8 +49,8 @@ pub(super) struct DriverParts {
     pub(super) keyring: Arc<Keyring>,
     pub(super) key_operations: KeyOperations,
     pub(super) serf_events: SerfEventSender,
-    pub(super) udp: Datagrams,
-    pub(super) listener: TcpListener,
+    pub(super) udp: UdpSockets,
+    pub(super) listeners: Listeners,
     pub(super) local: IpAddr,
     pub(super) members: watch::Sender<Arc<Vec<MemberState>>>,
     pub(super) identity: watch::Sender<Identity>,
@@ -68,7 +68,7 @@ pub(super) struct Driver {
     keyring: Arc<Keyring>,
     key_operations: Arc<KeyOperations>,
     serf_events: SerfEventSender,
-    udp: Datagrams,
+    udp: UdpSockets,
     members: watch::Sender<Arc<Vec<MemberState>>>,
     identity: watch::Sender<Identity>,
     stats: watch::Sender<Stats>,
@@ -105,7 +105,7 @@ impl Driver {
             decrypt_failures: Arc::clone(&decrypt_failures),
             events: stream_events.clone(),
         };
-        tasks.spawn("gossip-listen", listen(parts.listener, context, tasks.clone()));
+        tasks.spawn("gossip-listen", listen(parts.listeners, context, tasks.clone()));
         let mut driver = Self {
             local: parts.local,
             swim: parts.swim,
@@ -168,8 +168,7 @@ impl Driver {
 
     fn receive_packets(&mut self, buffer: &mut [u8], out: &mut Output) {
         for _ in 0..PACKETS_PER_TURN {
-            // Either no packet is left, or the error is about a packet that we sent earlier.
-            let Ok((length, from)) = self.udp.try_recv_from(buffer) else { return };
+            let Some((length, from)) = self.udp.try_recv_from(buffer) else { return };
             self.traffic.udp_received.increment(length as u64);
             if buffer[..length].first() == Some(&kind::LABEL) {
                 metrics::counter!(LABELLED).increment(1);

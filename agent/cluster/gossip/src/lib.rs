@@ -26,6 +26,7 @@ mod resolve;
 mod serf_events;
 pub mod snapshot;
 pub mod snapshot_format;
+mod sockets;
 mod streams;
 mod tcp;
 #[cfg(test)]
@@ -40,7 +41,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
-use agent_runtime::sockets::{self, Datagrams};
 use agent_runtime::tasks::Tasks;
 use agent_swim::admission::AdmissionPolicy;
 use agent_swim::identity::{Identity, Membership, Standing, StartOver};
@@ -63,14 +63,11 @@ use serf_events::SerfEventSender;
 pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
 use shared_events::{MemberEvent, MemberState, Pool};
 use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
-use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 /// Requests that wait for the pool's task. When the queue is full, callers wait.
 const REQUESTS_MAX: usize = 64;
-/// The receive buffer of the UDP socket, the same size as memberlist's.
-const UDP_BUFFER_BYTES: usize = 2 << 20;
 /// The time limit of a leave: more than all its phases take together.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -83,6 +80,8 @@ pub struct Options {
     /// Node name; `node.datacenter` in the WAN pool.
     pub name: String,
     pub bind: SocketAddr,
+    /// Further addresses at which the port of `bind` is opened.
+    pub also_bind: Vec<IpAddr>,
     pub advertise: IpAddr,
     /// The port to advertise; 0 means the port that was bound.
     pub advertise_port: u16,
@@ -160,8 +159,7 @@ impl Gossip {
     ) -> BoxFuture<'_, Result<Self, OpenError>> {
         Box::pin(async move {
             check_sizes(&options)?;
-            let (udp, listener) = bind(&options)?;
-            let bound = listener.local_addr().unwrap_or(options.bind);
+            let sockets::Bound { address: bound, udp, listeners } = sockets::bind(&options)?;
             let port = if options.advertise_port == 0 { bound.port() } else { options.advertise_port };
             let advertised = SocketAddr::new(options.advertise, port);
             let scope = Scope::new(options.pool, options.server);
@@ -198,7 +196,7 @@ impl Gossip {
                 serf_events: SerfEventSender::new(scope, options.serf_events),
                 keyring: Arc::clone(&keyring),
                 udp,
-                listener,
+                listeners,
                 local: bound.ip(),
                 members: members_sender,
                 identity: identity_sender,
@@ -323,31 +321,6 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
     swim.start_identity(clock::now(), options.membership.clone(), options.has_join_addresses, &mut output);
     swim.restore_clocks(clocks.member, clocks.event, clocks.query);
     (swim, output)
-}
-
-/// Binds UDP and TCP to the same port.
-fn bind(options: &Options) -> Result<(Datagrams, TcpListener), OpenError> {
-    let pool = match options.pool {
-        Pool::Lan => "LAN",
-        Pool::Wan => "WAN",
-    };
-    let failed = |source| OpenError::Bind { pool, address: options.bind, source };
-    // With port 0 the kernel chooses a free TCP port, which may be in use for UDP. Then try another one.
-    let tries = if options.bind.port() == 0 { 10 } else { 1 };
-    let mut last = None;
-    for _ in 0..tries {
-        let listener = sockets::listen(options.bind).map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
-        match Datagrams::bind(address) {
-            Ok(udp) => {
-                // The kernel's default of 200 KiB is too small for bursts in a large pool. The kernel may grant less.
-                let _ = socket2::SockRef::from(&udp).set_recv_buffer_size(UDP_BUFFER_BYTES);
-                return Ok((udp, listener));
-            }
-            Err(error) => last = Some(error),
-        }
-    }
-    Err(failed(last.unwrap_or_else(|| std::io::ErrorKind::AddrInUse.into())))
 }
 
 fn check_sizes(options: &Options) -> Result<(), OpenError> {

@@ -7,12 +7,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use agent_runtime::connection_limit::ConnectionLimit;
-use agent_runtime::sockets;
+use agent_runtime::sockets::Listeners;
 use agent_runtime::tasks::Tasks;
 use agent_swim::query::ReplyTo;
 use agent_swim::stream::error as error_message;
 use agent_swim::{Dial, DialId, StreamId};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -82,7 +82,7 @@ pub(super) struct StreamContext {
     pub(super) events: mpsc::Sender<StreamEvent>,
 }
 
-pub(super) async fn listen(listener: TcpListener, context: StreamContext, tasks: Tasks) {
+pub(super) async fn listen(listeners: Listeners, context: StreamContext, tasks: Tasks) {
     let token = tasks.token();
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     let connections = ConnectionLimit::new(STREAMS_PER_ADDRESS_MAX);
@@ -92,7 +92,7 @@ pub(super) async fn listen(listener: TcpListener, context: StreamContext, tasks:
             () = token.cancelled() => return,
             accepted = async {
                 let permit = Arc::clone(&permits).acquire_owned().await;
-                (permit, sockets::accept(&listener).await)
+                (permit, listeners.accept().await)
             } => accepted,
         };
         let (Ok(permit), (stream, from)) = accepted else { return };

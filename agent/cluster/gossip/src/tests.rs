@@ -12,6 +12,7 @@ fn options(name: &str) -> Options {
         pool: Pool::Lan,
         name: name.to_owned(),
         bind: SocketAddr::new(ip, 0),
+        also_bind: Vec::new(),
         advertise: ip,
         advertise_port: 0,
         tags: BTreeMap::from([("role".to_owned(), "node".to_owned())]),
@@ -35,7 +36,33 @@ async fn open(name: &str, tasks: &Tasks) -> (Gossip, mpsc::Receiver<MemberEvent>
 }
 
 #[tokio::test]
-async fn pool_on_the_default_bind_address_supports_ipv6() {
+async fn each_usable_address_receives_and_answers_its_own_family() {
+    let ips = ["127.0.0.1", "::1", "192.0.2.1"].map(|ip| ip.parse::<IpAddr>().expect("an address"));
+    let bound = sockets::bind(&Options { also_bind: ips[1..].to_vec(), ..options("one") }).expect("free ports");
+    // The host lacks the last address, and perhaps IPv6.
+    for ip in ips.into_iter().filter(|ip| ip.is_loopback() && std::net::UdpSocket::bind((*ip, 0)).is_ok()) {
+        let address = SocketAddr::new(ip, bound.address.port());
+        let exchange = async {
+            let (connected, _accepted) =
+                tokio::join!(tokio::net::TcpStream::connect(address), bound.listeners.accept());
+            connected.expect("connected");
+            let peer = tokio::net::UdpSocket::bind((ip, 0)).await.expect("a port");
+            peer.send_to(b"ping", address).await.expect("sent");
+            let mut buffer = [0; 8];
+            bound.udp.readable().await.expect("readable");
+            let (_, from) = bound.udp.try_recv_from(&mut buffer).expect("a packet");
+            bound.udp.send_to(b"ack", from).await.expect("sent");
+            let answer = peer.recv_from(&mut buffer).await.expect("received");
+            // The driver reads until no packet is left, which ends the readiness.
+            assert_eq!(bound.udp.try_recv_from(&mut buffer), None);
+            answer
+        };
+        assert_eq!(timeout(Duration::from_secs(30), exchange).await, Ok((3, address)));
+    }
+}
+
+#[tokio::test]
+async fn pool_on_the_unspecified_address_supports_ipv6() {
     // Without IPv6 on this host, the test uses IPv4.
     let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
     let ip: IpAddr = if has_ipv6 { "::1" } else { "127.0.0.1" }.parse().expect("an address");

@@ -8,19 +8,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
 use agent_runtime::limits::RPC_CALLS;
 use agent_runtime::presence::Presence;
+use agent_runtime::sockets::Listeners;
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{clock, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, MutexGuard};
 use shared_api::conditions::Kind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 use tokio_util::codec::FramedRead;
@@ -52,7 +53,7 @@ pub(super) const CONSUL_TLS: u8 = 3;
 /// Starts accepting connections, until `tasks` end. `consul` serves the connections of HashiCorp's agents. Returns the
 /// limit on the connections from one address, which the caller may change.
 pub fn serve(
-    listener: TcpListener,
+    listeners: impl Into<Listeners>,
     handlers: Handlers,
     consul: Option<ConsulHandler>,
     limits: Limits,
@@ -62,8 +63,9 @@ pub fn serve(
     let token = tasks.token();
     let server = Arc::new(Server::new(handlers, consul, limits, certificates, tasks));
     let connections_per_address = server.connections_per_address.clone();
+    let accepting = accept(listeners.into(), server).boxed();
     tasks.spawn("rpc", async move {
-        token.run_until_cancelled(accept(listener, server)).await;
+        token.run_until_cancelled(accepting).await;
     });
     connections_per_address
 }
@@ -104,9 +106,9 @@ impl Server {
     }
 }
 
-async fn accept(listener: TcpListener, server: Arc<Server>) {
+async fn accept(listeners: Listeners, server: Arc<Server>) {
     loop {
-        let (stream, peer) = sockets::accept(&listener).await;
+        let (stream, peer) = listeners.accept().await;
         metrics::counter!("consul.rpc.accept_conn").increment(1);
         let permits = (
             Arc::clone(&server.connections).try_acquire_owned(),

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
 
+use futures_util::future::{FutureExt, select_all};
 use nix::libc::{in_pktinfo, in6_pktinfo};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
@@ -45,6 +46,45 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
+}
+
+/// Binds the port of `address` at each of the `others` that the host can use. An IPv6 address is not usable while the
+/// kernel checks it for duplicates.
+pub fn bind_others<T>(
+    address: SocketAddr,
+    others: &[IpAddr],
+    bind: impl Fn(SocketAddr) -> io::Result<T>,
+) -> Result<Vec<T>, (SocketAddr, io::Error)> {
+    let mut bound = Vec::new();
+    for other in others.iter().map(|ip| SocketAddr::new(*ip, address.port())) {
+        match bind(other) {
+            Ok(socket) => bound.push(socket),
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+            Err(error) => return Err((other, error)),
+        }
+    }
+    Ok(bound)
+}
+
+/// The TCP listeners of one port, at least one.
+#[derive(Debug)]
+pub struct Listeners(Vec<TcpListener>);
+
+impl Listeners {
+    pub fn new(first: TcpListener, others: Vec<TcpListener>) -> Self {
+        Self(std::iter::once(first).chain(others).collect())
+    }
+
+    /// As [`accept`], for the next connection at any of the addresses.
+    pub async fn accept(&self) -> (TcpStream, SocketAddr) {
+        select_all(self.0.iter().map(|listener| accept(listener).boxed())).await.0
+    }
+}
+
+impl From<TcpListener> for Listeners {
+    fn from(listener: TcpListener) -> Self {
+        Self(vec![listener])
+    }
 }
 
 /// Connects from `source`, if that has the same family as `to`.

@@ -131,6 +131,7 @@ impl Autopilot {
             bootstrap: self.bootstrap,
             term: state.term,
             state_format: self.raft.store().format(),
+            has_bootstrapped_acls: self.raft.store().has_bootstrapped_acls(),
             last_log: state.last_log,
             heartbeat: raft.heartbeat_interval(),
             peers: &state.peers,

@@ -59,6 +59,7 @@ pub struct LeaderView<'a> {
     pub term: u64,
     /// The newest format in the replicated state, which every server must read.
     pub state_format: u32,
+    pub has_bootstrapped_acls: bool,
     /// The index of the leader's last entry.
     pub last_log: u64,
     pub heartbeat: Duration,

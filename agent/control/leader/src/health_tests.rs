@@ -52,6 +52,7 @@ impl World {
 
     fn assess(&mut self, second: u64) -> OperatorHealth {
         let leader = LeaderView {
+            has_bootstrapped_acls: false,
             state_format: 1,
             server_id: "id-1",
             datacenter: "dc1",

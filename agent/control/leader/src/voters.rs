@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG, JOINS_LOST, JOINS_NONE, JOINS_TAG};
+use shared_events::consul_server::{AclMode, CLUSTER_TAG, ConsulServer, DEV_TAG, JOINS_LOST, JOINS_NONE, JOINS_TAG};
 use shared_events::{MemberState, MemberStatus, RaftPeer};
 use shared_time::Moment;
 
@@ -368,6 +368,8 @@ struct Server<'a> {
     is_dev: bool,
     is_quorate: bool,
     state_format: u32,
+    has_acls: bool,
+    acl_mode: Option<AclMode>,
     cluster: Option<&'a str>,
     /// For a server that has no cluster yet, the cluster that it found at its join addresses.
     joins: Option<&'a str>,
@@ -398,6 +400,8 @@ impl<'a> Server<'a> {
             is_dev: member.tags.contains_key(DEV_TAG),
             is_quorate: tags.is_quorate,
             state_format: tags.state_format,
+            has_acls: server.has_acls(),
+            acl_mode: server.acl_mode(),
             cluster: tag(CLUSTER_TAG),
             joins: tag(JOINS_TAG),
             duplicate_of: holder.filter(|holder| *holder != member.name),
@@ -419,7 +423,16 @@ fn refusal(leader: &LeaderView<'_>, servers: &[Server<'_>], server: &Server<'_>)
              upgrade {name}"
         ));
     }
-    let own = servers.iter().find(|own| own.id == leader.server_id)?;
+    let own = servers.iter().find(|own| own.id == leader.server_id);
+    // A server before 0.8.0 does not say whether its ACLs are off by choice, so the leader's choice counts.
+    let acl_mode = server.acl_mode.or(own.and_then(|own| own.acl_mode));
+    if leader.has_bootstrapped_acls && !server.has_acls && acl_mode != Some(AclMode::Off) {
+        return Some(format!(
+            "not adding {name} to Raft: this cluster has ACLs, and {name} would give its keys and tokens to anybody; \
+             set acl.enabled in the configuration of {name}, and start it again"
+        ));
+    }
+    let own = own?;
     if let (Some(own), Some(other)) = (own.cluster, server.joins)
         && own != other
     {

@@ -53,6 +53,7 @@ struct World {
     followers: BTreeMap<String, FollowerProgress>,
     config: AutopilotConfig,
     state_format: u32,
+    has_bootstrapped_acls: bool,
 }
 
 impl World {
@@ -65,6 +66,7 @@ impl World {
             followers: voters.iter().map(|n| (id(*n), UP_TO_DATE)).collect(),
             config: AutopilotConfig::default(),
             state_format: 1,
+            has_bootstrapped_acls: false,
         }
     }
 
@@ -80,6 +82,7 @@ impl World {
     fn plan(&mut self, second: u64) -> Plan {
         let leader = LeaderView {
             state_format: self.state_format,
+            has_bootstrapped_acls: self.has_bootstrapped_acls,
             server_id: &id(1),
             datacenter: "dc1",
             bootstrap: true,
@@ -102,6 +105,36 @@ impl World {
 
 fn remove(n: u8, reason: RemovalReason) -> Option<Change> {
     Some(Change::Remove { id: id(n), name: format!("n{n}"), reason })
+}
+
+#[test]
+fn a_cluster_with_bootstrapped_acls_adds_a_server_without_them_only_by_choice() {
+    const DENY: &str = "acls=1 acl_mode=deny";
+    const OFF: &str = "acls=0 acl_mode=off";
+    const UNSET: &str = "acls=0 acl_mode=unset";
+    // Releases before 0.8.0 have only the tag `acls`.
+    for (has_bootstrapped_acls, leader, new, is_added) in [
+        (true, DENY, DENY, true),
+        (true, DENY, OFF, true),
+        (true, DENY, UNSET, false),
+        (true, DENY, "acls=1", true),
+        (true, DENY, "acls=0", false),
+        (true, UNSET, "acls=0", false),
+        (true, OFF, "acls=0", true),
+        (true, OFF, UNSET, false),
+        (false, DENY, UNSET, true),
+        (false, DENY, "acls=0", true),
+    ] {
+        let mut world = World { has_bootstrapped_acls, ..World::of(&[1]) };
+        world.status(2, MemberStatus::Alive);
+        for (member, tags) in world.members.iter_mut().zip([leader, new]) {
+            let pairs = tags.split(' ').filter_map(|tag| tag.split_once('='));
+            member.tags.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
+        let plan = world.plan(0);
+        assert_eq!(plan.change.is_some(), is_added, "{leader}; {new}");
+        assert_eq!(plan.warnings.concat().contains("acl.enabled"), !is_added, "{leader}; {new}");
+    }
 }
 
 #[test]

@@ -5,12 +5,15 @@
 use std::time::Duration;
 
 use shared_acl::{AclTokens, DefaultPolicy, DownPolicy};
+use shared_go::unmarshal::is_zero;
 
 use super::values::Values;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acl {
     pub enabled: bool,
+    /// Whether `enabled = false` is written: ACLs are off by the operator's choice, not because a setting is missing.
+    pub is_declined: bool,
     /// The default policy as configured, not yet validated; see [`Self::policies`].
     pub default_policy: String,
     /// The down policy as configured, not yet validated; see [`Self::policies`].
@@ -56,8 +59,9 @@ pub(super) fn read(v: &mut Values<'_>) -> Acl {
     // As in Consul, the deprecated key `acl_datacenter` enables ACLs. An explicit `acl.enabled = false` wins here, as
     // in Consul 1.8.7; Consul 1.21 enables ACLs even then.
     let is_on_by_datacenter = v.text_if_set("acl_datacenter").is_some();
-    Acl {
+    let acl = Acl {
         enabled: v.bool_if_set("acl.enabled").unwrap_or(is_on_by_datacenter),
+        is_declined: v.bool_if_set("acl.enabled") == Some(false),
         default_policy: text(v, "acl.default_policy", "acl_default_policy"),
         down_policy: text(v, "acl.down_policy", "acl_down_policy"),
         token_ttl: if v.is_set("acl.token_ttl") || !v.is_set("acl_ttl") {
@@ -84,7 +88,34 @@ pub(super) fn read(v: &mut Values<'_>) -> Acl {
             dns: v.text_if_set("acl.tokens.dns").unwrap_or_default(),
             replication: text(v, "acl.tokens.replication", "acl_replication_token"),
         },
+    };
+    if !acl.enabled && !acl.is_declined {
+        refuse_idle_protection(v, &acl);
     }
+    acl
+}
+
+/// Refuses the first setting that promises a protection which only enabled ACLs give. The tokens that an agent sends
+/// with its requests pass, since a client needs no more than those.
+fn refuse_idle_protection(v: &mut Values<'_>, acl: &Acl) {
+    let protections: [(bool, &[&str]); 6] = [
+        (!matches!(&*acl.default_policy, "allow" | ""), &["acl.default_policy", "acl_default_policy"]),
+        (acl.down_policy == "deny", &["acl.down_policy", "acl_down_policy"]),
+        (acl.enable_key_list_policy, &["acl.enable_key_list_policy", "acl_enable_key_list_policy"]),
+        (!acl.tokens.master.is_empty(), &["acl.tokens.initial_management", "acl.tokens.master", "acl_master_token"]),
+        (
+            !acl.tokens.agent_master.is_empty(),
+            &["acl.tokens.agent_recovery", "acl.tokens.agent_master", "acl_agent_master_token"],
+        ),
+        (
+            acl.enable_token_replication,
+            &["acl.enable_token_replication", "enable_acl_replication", "acl_replication_token"],
+        ),
+    ];
+    let mut names = protections.into_iter().filter(|(is_asked, _)| *is_asked).flat_map(|(_, names)| names);
+    let Some(key) = names.find(|key| v.settings.value(key).is_some_and(|value| !is_zero(value))) else { return };
+    let next = "add acl { enabled = true }, or acl { enabled = false } to run without ACLs";
+    v.refuse_secret(key, format!("{key} is set, but ACLs are not enabled: {next}"));
 }
 
 fn text(v: &Values<'_>, key: &str, old: &str) -> String {

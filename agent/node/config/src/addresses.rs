@@ -2,6 +2,7 @@
 //!
 //! Pure: the interfaces of the host are an argument.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::{Host, Interface, sockaddr};
@@ -65,6 +66,14 @@ pub(super) fn detect_advertised(bind: IpAddr, host: &Host) -> Result<IpAddr, Det
         [one] => Ok(one.addr),
         _ => Err(DetectionError::Several { kind, found: found.into_iter().cloned().collect() }),
     }
+}
+
+/// The private and loopback addresses of a host, each once. Link-local IPv6 addresses are left out, since they cannot
+/// be advertised.
+pub(super) fn private(host: &Host) -> impl Iterator<Item = IpAddr> {
+    let is_link_local = |addr: &IpAddr| matches!(addr, IpAddr::V6(v6) if v6.is_unicast_link_local());
+    let all = host.interfaces.iter().filter(|one| one.is_up()).map(|one| one.addr);
+    all.filter(|addr| is_private(*addr) && !is_link_local(addr)).collect::<BTreeSet<_>>().into_iter()
 }
 
 /// Consul: carrier-grade, loopback and link-local addresses count as private (`ipaddr.go`; measured).

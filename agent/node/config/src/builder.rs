@@ -226,8 +226,9 @@ fn ports(v: &mut Values<'_>) -> Ports {
 fn required_port(v: &mut Values<'_>, key: &str) -> u16 {
     v.port(key).unwrap_or_else(|| {
         // A required port cannot be disabled. Consul 1.8.7 panics in that case, and 1.21 refuses it too.
-        v.refuse_listed(key, format!("{key} cannot be disabled"));
-        0
+        let default = v.default_text(key);
+        v.refuse_listed(key, format!("{key} cannot be disabled: give a port above 0, such as {default}"));
+        default.parse().unwrap_or_default()
     })
 }
 
@@ -236,12 +237,16 @@ struct Addresses {
     advertise: IpAddr,
     advertise_wan: IpAddr,
     client: Vec<IpAddr>,
+    /// Whether the operator has named no address, so that the agent has chosen the one to advertise.
+    is_chosen: bool,
 }
 
 impl Addresses {
     fn read(v: &mut Values<'_>) -> Self {
         let bind = bind_addr(v).unwrap_or(PLACEHOLDER);
-        let advertise = match v.address("advertise_addr") {
+        let given = v.address("advertise_addr");
+        let is_chosen = given.is_none() && bind.is_unspecified() && !v.is_set("bind_addr");
+        let advertise = match given {
             Some(addr) if addr.is_unspecified() => {
                 v.refuse("advertise_addr", "Advertise address cannot be 0.0.0.0, :: or [::]");
                 addr
@@ -261,7 +266,18 @@ impl Addresses {
             v.refuse("advertise_addr_wan", "Advertise WAN address cannot be 0.0.0.0, :: or [::]");
         }
         let client = v.addresses("client_addr").unwrap_or_default();
-        Self { bind, advertise, advertise_wan: advertise_wan.unwrap_or(advertise), client }
+        Self { bind, advertise, advertise_wan: advertise_wan.unwrap_or(advertise), client, is_chosen }
+    }
+
+    /// Returns the addresses of a port between agents. Unless the operator has named an address, or `may_be_public`,
+    /// these are the chosen address and the other private ones that the host has now, so that no public address opens
+    /// the port, not even one that the host gets later.
+    fn bind(&self, port: u16, may_be_public: bool, host: &Host) -> Bind {
+        if !self.is_chosen || may_be_public {
+            return Bind::only(self.bind, port);
+        }
+        let others = addresses::private(host).filter(|addr| *addr != self.advertise).collect();
+        Bind { address: SocketAddr::new(self.advertise, port), others }
     }
 }
 
@@ -310,8 +326,16 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
     let http = beside_sockets("addresses.http", &http_sockets);
     let grpc = grpc::addresses(v, "addresses.grpc", ports.grpc, &addresses.client);
     let grpc_tls = grpc::addresses(v, "addresses.grpc_tls", ports.grpc_tls, &addresses.client);
-    let lan = v.address("serf_lan").unwrap_or(addresses.bind);
-    let wan = v.address("serf_wan").unwrap_or(addresses.bind);
+    // A gossip key protects only the gossip ports, and only once plain messages are refused.
+    let needs_key = v.text_if_filled("encrypt").is_some() && v.bool("encrypt_verify_incoming");
+    // Other datacenters reach WAN gossip and server RPC at the WAN address, which NAT may map to any local one.
+    let has_wan_address = ports.serf_wan.is_some() && addresses.advertise_wan != addresses.advertise;
+    let lan = v.address("serf_lan");
+    let wan = v.address("serf_wan");
+    let gossip = |given: Option<IpAddr>, port, may_be_public| match given {
+        Some(addr) => Bind::only(addr, port),
+        None => addresses.bind(port, may_be_public, v.host),
+    };
     Listen {
         dns: at(&dns, ports.dns),
         dns_tls: at(&dns_tls, ports.dns_tls),
@@ -323,11 +347,11 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
         https_sockets: if ports.https.is_some() { https_sockets } else { Vec::new() },
         grpc: at(&grpc, ports.grpc),
         grpc_tls: at(&grpc_tls, ports.grpc_tls),
-        rpc_bind: SocketAddr::new(addresses.bind, ports.server),
+        rpc_bind: addresses.bind(ports.server, has_wan_address, v.host),
         rpc_advertise: SocketAddr::new(addresses.advertise, ports.server),
-        serf_lan_bind: SocketAddr::new(lan, ports.serf_lan),
+        serf_lan_bind: gossip(lan, ports.serf_lan, needs_key),
         serf_lan_advertise: SocketAddr::new(addresses.advertise, ports.serf_lan),
-        serf_wan_bind: ports.serf_wan.map(|port| SocketAddr::new(wan, port)),
+        serf_wan_bind: ports.serf_wan.map(|port| gossip(wan, port, needs_key || has_wan_address)),
         serf_wan_advertise: ports.serf_wan.map(|port| SocketAddr::new(addresses.advertise_wan, port)),
     }
 }
@@ -556,6 +580,7 @@ impl Default for Dns {
 fn http(v: &mut Values<'_>) -> Http {
     Http {
         block_endpoints: v.texts("http_config.block_endpoints"),
+        allowed_hosts: allowed_hosts(v),
         response_headers: v.map("http_config.response_headers"),
         allow_write_http_from: v.networks("http_config.allow_write_http_from"),
         use_cache: v.bool("http_config.use_cache"),
@@ -563,6 +588,21 @@ fn http(v: &mut Values<'_>) -> Http {
         disable_unprintable_char_filter: v.bool("disable_http_unprintable_char_filter"),
         disable_kv_key_validation: v.bool("disable_kv_key_validation"),
     }
+}
+
+fn allowed_hosts(v: &mut Values<'_>) -> Vec<String> {
+    let key = "http_config.allowed_hosts";
+    let is_label =
+        |label: &str| !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    let mut names = Vec::new();
+    for text in v.texts(key) {
+        let name = text.strip_suffix('.').unwrap_or(&text).to_ascii_lowercase();
+        if !name.split('.').all(is_label) {
+            v.refuse(key, format!("{key} cannot have {text:?}. Give a host name, without scheme, port or wildcard"));
+        }
+        names.push(name);
+    }
+    names
 }
 
 fn http_limits(v: &mut Values<'_>) -> HttpLimits {

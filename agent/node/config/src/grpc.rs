@@ -15,13 +15,13 @@ use super::values::Values;
 /// The shortest keepalive interval, as in Consul.
 const KEEPALIVE_MIN: Duration = Duration::from_secs(1);
 
-/// Reads a gRPC port, which only servers open. Consul: 0 disables the port.
+/// Reads a gRPC port, which only servers open.
 pub(super) fn port(v: &mut Values<'_>, key: &str) -> Option<u16> {
     // The default of `-dev` yields to chosen ports: agents that share a host often count up from 8500.
     if !v.is_set(key) && v.is_set("ports.http") {
         return None;
     }
-    let port = v.port(key).filter(|port| *port != 0)?;
+    let port = v.port(key)?;
     if !v.bool("server") {
         warn_if_set(
             v,

@@ -12,6 +12,8 @@ mod banner;
 mod builder;
 pub mod check_definition;
 pub mod check_field;
+#[cfg(test)]
+mod closed_tests;
 mod contradictions;
 mod convert;
 mod debug_config;
@@ -164,6 +166,7 @@ pub struct Config {
     pub tagged_addresses: BTreeMap<String, String>,
     pub translate_wan_addrs: bool,
 
+    /// The setting `bind_addr`. [`Listen`] has the addresses that are bound.
     pub bind_addr: IpAddr,
     pub advertise_addr: IpAddr,
     pub advertise_addr_wan: IpAddr,
@@ -246,13 +249,27 @@ pub struct Listen {
     pub grpc: Vec<SocketAddr>,
     pub grpc_tls: Vec<SocketAddr>,
     /// Server RPC, port 8300 by default.
-    pub rpc_bind: SocketAddr,
+    pub rpc_bind: Bind,
     pub rpc_advertise: SocketAddr,
-    pub serf_lan_bind: SocketAddr,
+    pub serf_lan_bind: Bind,
     pub serf_lan_advertise: SocketAddr,
     /// The bind address of the WAN pool; `None` if that pool is disabled.
-    pub serf_wan_bind: Option<SocketAddr>,
+    pub serf_wan_bind: Option<Bind>,
     pub serf_wan_advertise: Option<SocketAddr>,
+}
+
+/// The listen addresses of a port between agents.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Bind {
+    pub address: SocketAddr,
+    /// Further addresses with the same port. The agent starts without those that the host cannot use.
+    pub others: Vec<IpAddr>,
+}
+
+impl Bind {
+    fn only(addr: IpAddr, port: u16) -> Self {
+        Self { address: SocketAddr::new(addr, port), others: Vec::new() }
+    }
 }
 
 impl Config {

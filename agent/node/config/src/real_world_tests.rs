@@ -143,7 +143,7 @@ fn templates_are_expanded_in_every_address_key() {
     assert_eq!((config.bind_addr, config.advertise_addr_wan), ([10, 2, 0, 9].into(), [10, 1, 1, 5].into()));
     assert_eq!(config.listen.http[1].to_string(), "10.1.1.5:8500");
     assert_eq!(config.listen.dns[0].to_string(), "10.2.0.9:8600");
-    assert_eq!(config.listen.serf_lan_bind.to_string(), "10.2.0.9:8301");
+    assert_eq!(config.listen.serf_lan_bind.address.to_string(), "10.2.0.9:8301");
     assert_eq!(
         config.join_lan.retry.iter().map(ToString::to_string).collect::<Vec<_>>(),
         ["10.2.0.9:8301", "a b", "10.2.0.9", "fd00:1::5"]
@@ -233,7 +233,7 @@ fn checks_of_a_service_have_its_token_unless_they_have_their_own() {
 #[test]
 fn tokens_have_the_names_of_later_releases_too() {
     let tokens = "master = \"old\" initial_management = \"m\" agent_recovery = \"r\"";
-    let acl = loads(&format!("{BIND} acl {{ tokens {{ {tokens} }} }}"), &[]).acl;
+    let acl = loads(&format!("{BIND} acl {{ enabled = true tokens {{ {tokens} }} }}"), &[]).acl;
     assert_eq!((&*acl.tokens.master, &*acl.tokens.agent_master), ("m", "r"));
 }
 
@@ -243,7 +243,7 @@ fn access_control_has_old_names_and_the_new_ones_count_before_them() {
     let acl = loads(&format!("{BIND} acl_datacenter = \"dc1\" {old}"), &[]).acl;
     assert_eq!((acl.enabled, &*acl.default_policy, acl.token_ttl.as_secs()), (true, "deny", 15));
     assert_eq!((&*acl.tokens.master, acl.tokens.for_agent()), ("m", "d"));
-    let new = "acl { token_ttl = \"5s\" down_policy = \"maybe\" tokens { default = \"n\" } }";
+    let new = "acl { enabled = false token_ttl = \"5s\" down_policy = \"maybe\" tokens { default = \"n\" } }";
     let acl = loads(&format!("{BIND} {old} {new}"), &[]).acl;
     assert_eq!((acl.enabled, acl.token_ttl.as_secs(), &*acl.tokens.default), (false, 5, "n"));
     assert_eq!(acl.policies().expect_err("no such policy").to_string(), "Unsupported down ACL policy: maybe");

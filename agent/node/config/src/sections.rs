@@ -10,7 +10,7 @@ use shared_go::network::Network;
 
 use super::JoinTarget;
 
-/// The ports of the agent. `None` disables a port, and `Some(0)` selects any free one.
+/// The ports of the agent. `None` closes a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports {
     pub dns: Option<u16>,
@@ -138,6 +138,9 @@ pub struct Soa {
 pub struct Http {
     /// Path prefixes that are answered with 403.
     pub block_endpoints: Vec<String>,
+    /// Host names under which a browser may reach the API on loopback without a token. They are in lower case, and have
+    /// neither a port nor a final dot.
+    pub allowed_hosts: Vec<String>,
     pub response_headers: BTreeMap<String, String>,
     /// Networks that may send write requests. Empty: all.
     pub allow_write_http_from: Vec<Network>,

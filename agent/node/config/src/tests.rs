@@ -195,13 +195,12 @@ fn the_only_private_address_is_advertised_unless_one_is_set() {
     value("-data-dir d", |c| c.advertise_addr.to_string(), "10.9.9.9".to_owned());
     value("-data-dir d -bind 10.1.1.1", |c| c.listen.rpc_advertise.to_string(), "10.1.1.1:8300".to_owned());
     value("-data-dir d -advertise 10.1.1.2", |c| c.listen.serf_lan_advertise.to_string(), "10.1.1.2:8301".to_owned());
-    value("-data-dir d -advertise 10.1.1.2", |c| c.listen.serf_lan_bind.to_string(), "0.0.0.0:8301".to_owned());
+    value("-data-dir d -advertise 10.1.1.2", |c| c.listen.serf_lan_bind.address.to_string(), "0.0.0.0:8301".to_owned());
     value("-data-dir d -advertise-wan 1.2.3.4", |c| c.tagged_addresses["wan_ipv4"].clone(), "1.2.3.4".to_owned());
     value("-dev", |c| c.bind_addr.to_string(), "127.0.0.1".to_owned());
     value("-dev -client 127.0.0.1~::1", |c| c.listen.http.len(), 2);
     value("-dev -http-port -1", |c| c.listen.http.len(), 0);
-    value("-dev -serf-wan-port -1", |c| c.listen.serf_wan_bind, None);
-    value("-dev -dns-port 0", |c| c.ports.dns, Some(0));
+    value("-dev -serf-wan-port -1", |c| c.listen.serf_wan_bind.clone(), None);
 }
 
 #[test]

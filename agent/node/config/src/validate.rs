@@ -111,9 +111,6 @@ fn address_conflicts(v: &mut Values<'_>, config: &Config) {
     uses.extend(listen.serf_wan_advertise.map(|addr| ("Serf Advertise WAN", "ports.serf_wan", addr)));
     let mut taken: BTreeMap<SocketAddr, &str> = BTreeMap::new();
     for (name, key, addr) in uses {
-        if addr.port() == 0 {
-            continue;
-        }
         if let Some(other) = taken.insert(addr, name) {
             v.refuse(key, format!("{name} address {addr} already configured for {other}"));
         }

@@ -219,11 +219,11 @@ impl<'a> Values<'a> {
         duration::parse_signed(&self.text_if_set(key)?).ok().filter(|duration| !duration.is_zero())
     }
 
-    /// A port; None when it is disabled. 0 stands for any free port, which Consul does not support.
+    /// A port; None when it is closed. Consul: 0 closes a port, like a negative number.
     pub(super) fn port(&mut self, key: &str) -> Option<u16> {
         let default: Option<u16> = self.default_text(key).parse().ok();
         let Some(given) = self.int_if_set(key) else { return default };
-        if given < 0 {
+        if given <= 0 {
             return None;
         }
         u16::try_from(given).ok().or_else(|| {

@@ -259,6 +259,25 @@ fn access_control_that_an_earlier_version_restored_takes_effect_once() {
 }
 
 #[test]
+fn the_acl_bootstrap_outlasts_an_archive_without_one_also_if_the_commit_is_repeated() {
+    let id = Uuid::from_u128(9);
+    let sent = RestoreCommand::Commit { id, pieces: 0, checksum: 0, last_index: 1 };
+    for attempts in 1..=2 {
+        let (mut server, _) = restored();
+        server.apply(Command::Restore(RestoreCommand::Begin { id }));
+        let mut commit = sent.clone();
+        for _ in 0..attempts {
+            commit = sent.clone();
+            let piece = server.store.keep_acl_bootstrap(&mut commit).expect("a piece");
+            assert_eq!(server.apply(Command::Restore(piece)), Outcome::Done);
+        }
+        assert_eq!(server.apply(Command::Restore(commit)), Outcome::Done);
+        assert_eq!(server.store.acl_tokens(None, None), []);
+        assert_eq!(server.store.acl_bootstrap_index(), 5);
+    }
+}
+
+#[test]
 fn fields_of_format_5_are_restored_only_for_servers_that_read_them() {
     let mut server = Server { store: Store::default(), index: 5 };
     let node = command::NodeFields { name: "n".into(), locality: Some(Box::default()), ..Default::default() };

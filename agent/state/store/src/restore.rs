@@ -40,6 +40,12 @@ pub fn downgrade_piece(mut records: &[u8]) -> Result<Bytes, agent_legacy::Error>
     Ok(piece.into())
 }
 
+fn continue_checksum(checksum: u32, records: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(checksum);
+    hasher.update(records);
+    hasher.finalize()
+}
+
 impl Staged {
     fn add(&mut self, records: &[u8], time: i64) -> Result<(), RestoreError> {
         if agent_legacy::state::is_positional(records) {
@@ -53,10 +59,8 @@ impl Staged {
                 self.store.put(read_record(&mut rest, &mut buffer)?)?;
             }
         }
-        let mut checksum = crc32fast::Hasher::new_with_initial(self.progress.checksum);
-        checksum.update(records);
-        self.progress =
-            Progress { pieces: self.progress.pieces + 1, checksum: checksum.finalize(), at: time, ..self.progress };
+        let checksum = continue_checksum(self.progress.checksum, records);
+        self.progress = Progress { pieces: self.progress.pieces + 1, checksum, at: time, ..self.progress };
         Ok(())
     }
 }
@@ -112,6 +116,35 @@ impl Store {
     /// The index of the last restore; 0 without one.
     pub fn restore_index(&self) -> u64 {
         self.restored.index
+    }
+
+    /// The state that an unfinished restore has loaded so far.
+    pub fn staged_state(&self) -> Option<&Self> {
+        self.staged.as_ref().map(|staged| &staged.store)
+    }
+
+    /// Keeps the ACL bootstrap through the restore of an archive without one: returns a further piece that has it, and
+    /// makes `commit` expect that piece. Unlike a rule of the commit, a piece has the same effect on servers of earlier
+    /// releases. A repeated commit gets the same piece.
+    pub fn keep_acl_bootstrap(&self, commit: &mut RestoreCommand) -> Option<RestoreCommand> {
+        let (RestoreCommand::Commit { id, pieces, checksum, .. }
+        | RestoreCommand::CommitInSecondary { id, pieces, checksum, .. }) = commit
+        else {
+            return None;
+        };
+        let staged = self.staged.as_ref().filter(|staged| staged.progress.id == *id)?;
+        let is_repeated = staged.progress.pieces > *pieces;
+        let archive_has_bootstrap = staged.store.acl_bootstrap_index() > 0 && !is_repeated;
+        if self.acl_bootstrap_index() == 0 || archive_has_bootstrap {
+            return None;
+        }
+        let mut writer = PieceWriter::default();
+        writer.acl_indexes(self.acl_bootstrap_index());
+        let records = writer.take();
+        let number = *pieces;
+        *pieces = number.saturating_add(1);
+        *checksum = continue_checksum(*checksum, &records);
+        Some(RestoreCommand::Piece { id: *id, number, records })
     }
 
     fn is_staged(&self, id: Uuid) -> bool {

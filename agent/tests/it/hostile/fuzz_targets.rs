@@ -82,6 +82,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         coordinates,
         keyring: Keyring::new(Vec::new(), true, true),
         bind: ([127, 0, 0, 1], 0).into(),
+        also_bind: Vec::new(),
         advertise: [127, 0, 0, 1].into(),
         advertise_port: 0,
         server: true,

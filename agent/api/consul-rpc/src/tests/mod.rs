@@ -51,6 +51,7 @@ impl Fixture {
             pool: Pool::Lan,
             name: "one".to_owned(),
             bind: ([127, 0, 0, 1], 0).into(),
+            also_bind: Vec::new(),
             advertise: [127, 0, 0, 1].into(),
             advertise_port: 0,
             tags: Default::default(),

@@ -29,6 +29,8 @@ pub(super) struct Fingerprint([u8; 16]);
 
 pub(super) struct Compiler {
     default: DefaultPolicy,
+    /// `acl.enable_key_list_policy`
+    needs_list: bool,
     key: [u8; 16],
     /// Locked during a compilation, so that tokens which arrive together wait for one.
     layers: Mutex<Layers>,
@@ -61,7 +63,11 @@ struct Layer {
 
 impl Compiler {
     pub(super) fn new(default: DefaultPolicy) -> Self {
-        Self { default, key: SmallRng::from_os_rng().random(), layers: Mutex::default() }
+        Self { default, needs_list: false, key: SmallRng::from_os_rng().random(), layers: Mutex::default() }
+    }
+
+    pub(super) fn with_key_list_policy(self, needs_list: bool) -> Self {
+        Self { needs_list, ..self }
     }
 
     /// Identities with equal fingerprints compile to equal authorizers.
@@ -87,6 +93,7 @@ impl Compiler {
                 Authorizer::new([], DefaultPolicy::Deny)
             }
         };
+        let authorizer = if self.needs_list { authorizer.under_key_list_policy() } else { authorizer };
         let token = TokenInfo {
             accessor: identity.accessor.to_string(),
             description: identity.description.chars().take(DESCRIPTION_CHARS_MAX).collect(),

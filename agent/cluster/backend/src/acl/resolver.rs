@@ -86,15 +86,15 @@ pub(crate) type TokenLookup<'a> = BoxFuture<'a, Result<Option<Arc<AclIdentity>>,
 pub struct AccessControl(Arc<Inner>);
 
 struct Inner {
-    /// The ACL settings. None: access control is off.
-    settings: Option<AccessSettings>,
+    /// Takes precedence over `allowing`, so that access control can only become stricter. Without both, it is off.
+    denying: OnceLock<Enforcement>,
+    allowing: OnceLock<Enforcement>,
     node_name: String,
     datacenter: String,
     tokens: AgentTokens,
     /// The permissions of the token that only this agent knows.
     of_agent: Arc<Authorizer>,
     unrestricted: Arc<Authorizer>,
-    compiler: Compiler,
     remembered: Mutex<Remembered>,
     latency: Histogram,
     /// The tokens of those who read events on this client.
@@ -102,6 +102,11 @@ struct Inner {
     /// The primary datacenter. Set only on the servers of a secondary datacenter.
     primary: OnceLock<Primary>,
     tasks: Tasks,
+}
+
+struct Enforcement {
+    settings: AccessSettings,
+    compiler: Compiler,
 }
 
 struct Remembered {
@@ -169,8 +174,8 @@ impl Drop for Timer<'_> {
 /// How long a remembered result counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Valid {
-    /// On a server: the result is valid as long as the ACL tables have this index.
-    At(u64),
+    /// On a server: the result is valid as long as the ACL tables have this index, and this is the default policy.
+    At(u64, DefaultPolicy),
     /// The answer of another server is valid until this time.
     Until(Moment),
 }
@@ -234,20 +239,39 @@ impl AccessControl {
         tasks: &Tasks,
     ) -> Self {
         let remembered = Remembered { tokens: LruCache::sparse(TOKENS_MAX), retry_at: None, asked: HashMap::new() };
-        Self(Arc::new(Inner {
-            settings,
+        let access = Self(Arc::new(Inner {
+            denying: OnceLock::new(),
+            allowing: OnceLock::new(),
             node_name: node_name.to_owned(),
             datacenter: datacenter.to_owned(),
             tokens,
             of_agent: Arc::new(Authorizer::new([&Rules::of_agent(node_name)], DefaultPolicy::Deny)),
             unrestricted: Arc::new(Authorizer::unrestricted()),
-            compiler: Compiler::new(settings.map_or(DefaultPolicy::Deny, |settings| settings.default_policy)),
             remembered: Mutex::new(remembered),
             latency: metrics::histogram!("consul.acl.ResolveToken"),
             reader_tokens: watch::Sender::default(),
             primary: OnceLock::new(),
             tasks: tasks.clone(),
-        }))
+        }));
+        if let Some(settings) = settings {
+            access.enforce(settings);
+        }
+        access
+    }
+
+    /// Turns access control on, or from allow to deny. Returns false if it is at least as strict already.
+    pub(crate) fn enforce(&self, settings: AccessSettings) -> bool {
+        let place = match settings.default_policy {
+            DefaultPolicy::Allow => &self.0.allowing,
+            DefaultPolicy::Deny => &self.0.denying,
+        };
+        let is_stricter = place.get().is_none() && self.0.denying.get().is_none();
+        let compiler = || Compiler::new(settings.default_policy).with_key_list_policy(settings.needs_list);
+        is_stricter && place.set(Enforcement { settings, compiler: compiler() }).is_ok()
+    }
+
+    fn enforcement(&self) -> Option<&Enforcement> {
+        self.0.denying.get().or_else(|| self.0.allowing.get())
     }
 
     /// Access control that is off, for an agent without tokens.
@@ -256,7 +280,7 @@ impl AccessControl {
     }
 
     pub fn settings(&self) -> Option<&AccessSettings> {
-        self.0.settings.as_ref()
+        self.enforcement().map(|it| &it.settings)
     }
 
     pub(crate) fn node_name(&self) -> &str {
@@ -323,18 +347,16 @@ impl AccessControl {
     }
 
     pub(crate) fn compile(&self, identity: &AclIdentity) -> Arc<Authorizer> {
-        self.0.compiler.compile(identity)
+        self.enforcement().map_or_else(|| self.unrestricted(), |it| it.compiler.compile(identity))
     }
 
     /// Resolves a token by the state of this server. None: access control is off.
     pub(crate) fn resolve(&self, view: &Store, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
-        if self.settings().is_none() {
-            return Ok(None);
-        }
+        let Some(Enforcement { settings, compiler }) = self.enforcement() else { return Ok(None) };
         let _timer = Timer::start(&self.0.latency);
         let key = digest(secret);
         let now = clock::wall();
-        let valid = Valid::At(view.acl_index());
+        let valid = Valid::At(view.acl_index(), settings.default_policy);
         let before = match self.0.remembered.lock().tokens.get(&key) {
             Some(known) if known.valid == valid => return known.authorizer(now).map(Some),
             other => other.cloned(),
@@ -350,7 +372,7 @@ impl AccessControl {
             let awaits_bootstrap = view.acl_bootstrap_index() == 0 && !view.is_new() && self.primary().is_none();
             return Err(if awaits_bootstrap { Error::not_bootstrapped() } else { Error::UNKNOWN_TOKEN });
         };
-        let known = Known::new(&identity, before, &self.0.compiler, valid);
+        let known = Known::new(&identity, before, compiler, valid);
         let authorizer = known.authorizer(now);
         self.0.remembered.lock().put(key, known);
         authorizer.map(Some)
@@ -487,9 +509,10 @@ impl AccessControl {
         identity: Option<Arc<AclIdentity>>,
         settings: AccessSettings,
     ) -> Result<Arc<Authorizer>, Error> {
+        let Some(Enforcement { compiler, .. }) = self.enforcement() else { return Ok(self.unrestricted()) };
         let until = Valid::Until(clock::now() + settings.ttl);
         let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
-        let known = identity.map(|identity| Known::new(&identity, before, &self.0.compiler, until));
+        let known = identity.map(|identity| Known::new(&identity, before, compiler, until));
         let authorizer = known.as_ref().map_or(Err(Error::UNKNOWN_TOKEN), |known| known.authorizer(clock::wall()));
         let mut remembered = self.0.remembered.lock();
         remembered.retry_at = None;
@@ -547,7 +570,7 @@ mod tests {
 
     fn known(compiler: &Compiler, rules: &str, expires_at: Option<i64>, before: Option<Known>) -> Known {
         let identity = AclIdentity { rules: vec![rules.to_owned()], expires_at, ..AclIdentity::default() };
-        Known::new(&identity, before, compiler, Valid::At(1))
+        Known::new(&identity, before, compiler, Valid::At(1, DefaultPolicy::Allow))
     }
 
     #[tokio::test]
@@ -590,6 +613,22 @@ mod tests {
             assert_eq!(token.allows(Resource::Key, "a", Access::Write), expected, "{default:?}");
             assert!(matches!(access.resolve(&state, "unknown"), Err(Error::AclNotFound(_))));
         }
+    }
+
+    #[test]
+    fn access_control_only_becomes_stricter_also_for_cached_tokens() {
+        let access = access(DefaultPolicy::Allow, Duration::from_secs(30));
+        let allowing = *access.settings().expect("access control");
+        let mut state = Store::default();
+        state.apply(1, WallTime::from_micros(1), crate::testing::set("a", "b"));
+        let may_write = || {
+            let token = access.resolve(&state, "").expect("no token").expect("access control");
+            token.allows(Resource::Key, "a", Access::Write)
+        };
+        assert!(may_write());
+        assert!(access.enforce(AccessSettings { default_policy: DefaultPolicy::Deny, ..allowing }));
+        assert!(!access.enforce(allowing));
+        assert!(!may_write());
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod datacenters;
 mod dispatch;
 mod forwarding;
 mod health_estimate;
+mod inherited_acls;
 pub mod keyring;
 mod observation;
 pub(crate) mod permission_watch;

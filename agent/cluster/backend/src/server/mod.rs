@@ -15,6 +15,7 @@ mod read;
 mod read_gate;
 mod recent_changes;
 pub(crate) mod request_limits;
+mod restore;
 pub(crate) mod role;
 pub mod session_timers;
 pub(crate) mod session_ttl;
@@ -25,7 +26,7 @@ pub(crate) mod watches;
 mod write;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -82,6 +83,8 @@ pub struct LocalServer {
     handlers: Handlers,
     login_validator: OnceLock<Box<dyn LoginValidator>>,
     data_dir: OnceLock<PathBuf>,
+    /// Whether the configuration lacks `acl.enabled`.
+    pub(crate) are_acls_unset: AtomicBool,
 }
 
 fn millis(span: Duration) -> f64 {
@@ -123,6 +126,7 @@ impl LocalServer {
             handlers: Handlers::default(),
             login_validator: OnceLock::new(),
             data_dir: OnceLock::new(),
+            are_acls_unset: AtomicBool::new(false),
         };
         raft::install(&server);
         server.set_handler(server.watches.change_recorder());

@@ -76,6 +76,11 @@ impl LocalServer {
         }
         let mut proposed = adapted.unwrap_or_else(|| command.clone());
         self.choose_sources(&mut proposed, token.as_deref());
+        if let Command::Restore(commit @ (RestoreCommand::Commit { .. } | RestoreCommand::CommitInSecondary { .. })) =
+            &mut proposed
+        {
+            self.prepare_commit(commit, hold_until).boxed().await?;
+        }
         if let Command::Acl(acl) = &mut proposed
             && let AclCommand::Login(login) = &mut **acl
         {

@@ -93,7 +93,8 @@ impl Subject {
             Acl => return may_see_tokens(token, blocked),
         };
         let allows = if self.is_prefix { Authorizer::allows_all_below } else { Authorizer::allows };
-        allows(token, resource, &self.name, Access::Read) && !is_blocked(&[endpoint, &self.name].concat(), blocked)
+        allows(token, resource, &self.name, token.access_to_list(resource))
+            && !is_blocked(&[endpoint, &self.name].concat(), blocked)
     }
 }
 

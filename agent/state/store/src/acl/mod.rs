@@ -25,7 +25,7 @@ use uuid::Uuid;
 use self::error::{AclError, Kind};
 use super::Store;
 use super::changes::{Changes, Topic};
-use super::command::{AclCommand, AclOutcome, AclReference, Outcome};
+use super::command::{ANONYMOUS_TOKEN, AclCommand, AclOutcome, AclReference, Outcome};
 use super::log_position::LogPosition;
 use super::name::{Name, fold};
 use super::record::{AclLink, AclPolicy, AclRole, AclToken, Secret};
@@ -167,6 +167,14 @@ impl Store {
     /// The index of the last ACL bootstrap; 0 if there was none.
     pub fn acl_bootstrap_index(&self) -> u64 {
         self.acl.bootstrap_index
+    }
+
+    /// Whether ACLs were bootstrapped, in this datacenter or in its primary. A secondary without token replication has
+    /// copied policies and no anonymous token, which a primary creates before its second policy. One from Consul
+    /// has copied tokens, and no index of the bootstrap.
+    pub fn has_bootstrapped_acls(&self) -> bool {
+        let has_copied_policies = self.acl.policies.len() > 1 && !self.acl.tokens.contains_key(&ANONYMOUS_TOKEN);
+        self.acl.bootstrap_index > 0 || has_copied_policies || self.acl.tokens.len() > 1
     }
 
     /// The ID of the last restore of an archive.

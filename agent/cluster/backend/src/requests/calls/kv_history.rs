@@ -2,7 +2,7 @@
 
 use agent_store::history::{HistoryError, HistoryQuery, RestoreTarget, Selection, Sources};
 use agent_store::{Store, Topic};
-use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
+use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource, Scope};
 use shared_api::kv_history::{History, RestorePlan};
 
 use super::{AskConsul, Attempt, Read};
@@ -28,7 +28,9 @@ impl Read for HistoryQuery {
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(store.kv_history(self, sources_of(token.token()), &|key| reads_key(token, key)))
+        let mut history = store.kv_history(self, sources_of(token.token()), &|key| reads_key(token, key));
+        hide_authors(&mut history, token.token());
+        Ok(history)
     }
 }
 
@@ -66,6 +68,17 @@ impl Read for RestoreTarget {
 impl AskConsul for RestoreTarget {
     async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
         Err(AttemptError::Permanent(needs_our_servers()))
+    }
+}
+
+/// Removes the authors that the token may not read. Without `acl:read`, a token may read only itself.
+fn hide_authors(history: &mut History, token: &Authorizer) {
+    if token.allows_scope(Scope::Acl, Access::Read) {
+        return;
+    }
+    let own = token.token().map(|token| &token.accessor);
+    for version in &mut history.versions {
+        version.author.take_if(|author| Some(&author.accessor_id) != own);
     }
 }
 

@@ -15,7 +15,7 @@ use super::kv::KvList;
 use super::session::SessionList;
 use super::{AskConsul, Attempt, Read};
 use crate::requests::consul::{ReplyError, Server};
-use crate::requests::permission::{Permission, reads_key, reads_node, reads_service, reads_session};
+use crate::requests::permission::{Permission, reads_node, reads_service, reads_session};
 use crate::requests::{Error, ReadOptions};
 
 impl Read for ListQuery {
@@ -132,7 +132,7 @@ fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
     let delete = |entry: &KvEntry| Command::Kv(KvCommand::Delete { key: entry.key.clone() });
     match of {
         ListOf::Keys { prefix } => {
-            for entry in store.kv_entries(prefix).iter().filter(|entry| !reads_key(token, &entry.key)) {
+            for entry in store.kv_entries(prefix).iter().filter(|entry| !token.lists(Resource::Key, &entry.key)) {
                 remove(delete(entry));
             }
         }
@@ -141,7 +141,7 @@ fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
                 remove(Command::Session(SessionCommand::Destroy { id: session.fields.id }));
             }
             let locked = store.kv_entries("").into_iter().filter(|entry| entry.session.is_some());
-            locked.filter(|entry| !reads_key(token, &entry.key)).for_each(|entry| remove(delete(&entry)));
+            locked.filter(|entry| !token.lists(Resource::Key, &entry.key)).for_each(|entry| remove(delete(&entry)));
         }
         ListOf::Services | ListOf::Instances { .. } | ListOf::Nodes { .. } | ListOf::Node { .. } | ListOf::Problems => {
             for found in store.node_dump() {
