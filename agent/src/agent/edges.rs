@@ -154,6 +154,7 @@ pub(super) fn start(
         unprintable_paths: config.http.disable_unprintable_char_filter,
         response_headers: response_headers(config),
         allow_write_from: config.http.allow_write_http_from.clone(),
+        allowed_hosts: config.http.allowed_hosts.clone(),
         routes: agent_http::Routes::new(web_ui::open(config, backend, lan, local, bus, edges)),
     });
     let addresses = start_http(start, api_sockets, &api, dns_at, edges)?;

@@ -34,6 +34,7 @@ pub(super) fn open(
         port,
         is_https,
         path: config.ui.content_path.clone(),
+        block_endpoints: config.http.block_endpoints.clone(),
     };
     config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), routes: agent_web::routes(context) })
 }

@@ -1,5 +1,6 @@
-//! Plants marked secrets and names, uses every endpoint of the API's table and every page that the web UI links to,
-//! and searches all that a limited token gets and all that the agents write.
+//! Plants marked secrets and names, uses every endpoint of the API's table as a careless program would, and searches
+//! what the agents report about those requests to a limited token, and all that they write.
+//! `console/tests/it/hidden_names` searches the responses to a limited token's own requests.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -9,7 +10,6 @@ use std::path::Path;
 use std::thread::{JoinHandle, sleep};
 use std::time::Duration;
 
-use regex_lite::Regex;
 use serde_json::{Value, json};
 
 use crate::discovery::dig;
@@ -29,16 +29,14 @@ const OBSERVER_RULES: &str = r#"
 /// The endpoints that return log lines, which name whatever a request has named, as in Consul.
 const LOG_STREAM: &str = "/v1/agent/monitor";
 const SELF_TEST: &str = "/v1/agent/self-test";
-/// The endpoint of the conditions. Their subjects and evidence say what the log says, as do their rows in the web UI.
+/// The endpoint of the conditions. Their subjects and evidence say what the log says.
 const CONDITIONS: &str = "/v1/operator/conditions";
-const CONDITION_ROW: &str = r#"(?s)<tr data-key="agent/.*?</tr>"#;
 const STREAMS: [&str; 3] = [LOG_STREAM, "/v1/agent/events", "/v1/agent/metrics/stream"];
 /// The endpoints that report on the requests of other callers.
 const REPORTS: [&str; 4] = [SELF_TEST, CONDITIONS, "/v1/operator/top", "/v1/agent/metrics?format=prometheus"];
 /// The pause between two requests, since the agent records at most 32 failed or empty requests a second for its
 /// self-test.
 const MISS_INTERVAL: Duration = Duration::from_millis(35);
-const PAGES_MAX: usize = 200;
 
 /// The places where a mark was found, with the text around it.
 #[derive(Default)]
@@ -62,9 +60,6 @@ impl Leaks {
             Ok(Value::Object(mut test)) if line.contains(SELF_TEST) => {
                 test.remove("Log");
                 self.search(line, &Value::Object(test).to_string(), NAME);
-            }
-            _ if line.starts_with("GET /ui/") => {
-                self.search(line, &Regex::new(CONDITION_ROW).expect("a pattern").replace_all(text, ""), NAME);
             }
             _ => self.search(line, text, NAME),
         }
@@ -117,7 +112,6 @@ fn start(home: &Path, more: &[&str]) -> Agent {
         r#"-hcl=datacenter = "fra" primary_datacenter = "fra" data_dir = {data:?} log_level = "trace"
         acl {{ enabled = true default_policy = "deny" enable_token_persistence = true
                tokens {{ initial_management = {ROOT:?} agent = {ROOT:?} }} }}
-        ui_config {{ enabled = true }}
         audit {{ enabled = true sink "file" {{ type = "file" format = "json" delivery_guarantee = "best-effort"
                                               path = {audit:?} }} }}"#,
         data = home.join("data"),
@@ -218,35 +212,6 @@ fn act_carelessly(agent: &Agent, leaks: &mut Leaks) {
     leaks.observe_reports(agent);
 }
 
-fn use_each_endpoint(agent: &Agent, leaks: &mut Leaks) {
-    for (line, path) in request_lines() {
-        let endings: &[&str] = if path.ends_with('/') { &["?recurse", "?keys", "web", "client", "any"] } else { &[""] };
-        for ending in endings {
-            leaks.observe(agent, &format!("{line}{ending}"));
-        }
-        // The reply may repeat a name that the observer has guessed.
-        for name in ["veiled/key", "veiled-service", "veiled-node", "veiled-query", "veiled-query/explain"] {
-            let line = format!("{line}{}", if path.ends_with('/') { name } else { "" });
-            leaks.search(&line, &send(agent, &line, OBSERVER, "").body, SECRET);
-        }
-    }
-}
-
-fn follow_each_link(agent: &Agent, leaks: &mut Leaks) -> usize {
-    let link = Regex::new(r#"href="(/ui/[^"?#]*)"#).expect("a pattern");
-    let mut pending = vec!["/ui/".to_owned()];
-    let mut seen = BTreeSet::new();
-    while let Some(page) = pending.pop() {
-        assert!(seen.len() < PAGES_MAX, "the links lead to ever new pages: {page}");
-        if seen.insert(page.clone()) {
-            let answer = leaks.observe(agent, &format!("GET {page}"));
-            pending.extend(answer.header("location").map(str::to_owned));
-            pending.extend(link.captures_iter(&answer.body).map(|found| found[1].to_owned()));
-        }
-    }
-    seen.len()
-}
-
 #[test]
 #[ignore = "slow sweep"]
 fn no_secret_or_hidden_name_reaches_a_limited_token_a_log_or_an_open_file() {
@@ -264,9 +229,7 @@ fn no_secret_or_hidden_name_reaches_a_limited_token_a_log_or_an_open_file() {
     act_carelessly(&client, &mut leaks);
     for agent in [&server, &client] {
         leaks.observe_reports(agent);
-        use_each_endpoint(agent, &mut leaks);
     }
-    assert!(follow_each_link(&server, &mut leaks) > 10, "the web UI links to its pages");
     // Check that the agent keeps names at all, since otherwise the search for leaks would find nothing either.
     let miss_and_test = || {
         send(&client, "GET /v1/kv/veiled/last", ROOT, "");

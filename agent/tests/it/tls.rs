@@ -306,7 +306,8 @@ fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
     let server = Agent::start(dir.path(), &["-dev", "-node=one", &config("server")]);
     let client = start_client(dir.path(), "client", &server, &config("client"));
     let put = |path: &str, body: &str| server.put(&format!("{path}token={MASTER}"), body);
-    let rules = r#"agent_prefix "" { policy = "read" } key_prefix "open/" { policy = "read" }"#;
+    let rules = r#"agent_prefix "" { policy = "read" } key_prefix "open/" { policy = "read" }
+        session_prefix "" { policy = "read" }"#;
     let policy = serde_json::json!({"Name": "p", "Rules": rules}).to_string();
     eventually("a policy", || put("/v1/acl/policy?", &policy).status, |status| *status == 200);
     let token = put("/v1/acl/token?", r#"{"Policies":[{"Name":"p"}]}"#).json()["SecretID"].clone();

@@ -12,7 +12,7 @@ mod routing;
 mod tests;
 mod transport;
 
-pub use self::endpoints::agent::event_access::may_read as may_read_event;
+pub use self::endpoints::agent::event_access::{may_read as may_read_event, readable as readable_event};
 pub use self::endpoints::agent::metrics::{metrics_text, push_gauges, record_host_gauges};
 pub use self::endpoints::table::endpoints;
 pub use self::handler::access::header_token;

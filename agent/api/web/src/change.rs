@@ -14,6 +14,7 @@ use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
 use shared_i18n::t;
 
 use super::elements::{marked, text};
+use super::failure::Failure;
 use super::request::PageRequest;
 
 /// The most bytes read from the API's answer to a change. The limit is ample, since error texts are short.
@@ -69,6 +70,10 @@ impl fmt::Display for CallError {
 
 /// Sends a change through the API.
 pub(super) async fn send(request: &PageRequest, change: &ChangeRequest) -> Outcome {
+    // The API judges only the path of the folder.
+    if matches!(change, ChangeRequest::DeleteFolder { prefix } if request.web.blocked.any_key_below(prefix)) {
+        return Outcome::Refused(request.say(|| Failure::Blocked.words().1));
+    }
     let line = change.line();
     let (method, target) = line.split_once(' ').unwrap_or(("PUT", &line));
     match call(request, method, target, change.body().to_owned()).await {

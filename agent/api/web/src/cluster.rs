@@ -45,7 +45,9 @@ impl Cluster {
         // Look up this server's ID before the members are filtered: a user who may read the Raft configuration knows
         // this server anyway.
         let id = own_id(&members, &agent.node_name).unwrap_or_default();
-        if !reader.reads_all(Resource::Node) {
+        if reader.web.blocked.members() {
+            members = Arc::default();
+        } else if !reader.reads_all(Resource::Node) {
             Arc::make_mut(&mut members).retain(|member| reader.reads(Resource::Node, &member.name));
         }
         let mut observer = Observer { agent, raft: ObservedRaft::default(), elections: ElectionLog::default() };
@@ -96,7 +98,8 @@ impl Cluster {
 fn protection(reader: &Reader) -> (Option<Protection>, Vec<CertificateExpiry>) {
     let mut protection = None;
     let mut certificates = Vec::new();
-    let is_wanted = |key: &Key| reader.sees_servers() && matches!(key, Key::Protection | Key::Certificates);
+    let is_shown = reader.sees_servers() && !reader.web.blocked.path("agent/self");
+    let is_wanted = |key: &Key| is_shown && matches!(key, Key::Protection | Key::Certificates);
     for event in reader.web.agent.events.state(is_wanted) {
         match event.body {
             Body::Agent(AgentEvent::Protection(reported)) => protection = Some(reported),

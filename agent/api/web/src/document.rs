@@ -127,7 +127,11 @@ fn slashed(path: &str, address: String) -> String {
 fn verdict(head: &Head<'_>) -> Markup {
     let cluster = head.cluster;
     if !head.reader.sees_servers() {
-        let text = head.reader.why_hidden(t!("your token may not read the state of the servers"));
+        let text = if head.reader.web.blocked.servers() {
+            t!("block_endpoints hides the state of the servers")
+        } else {
+            head.reader.why_hidden(t!("your token may not read the state of the servers"))
+        };
         return html! { div .verdict { div role="status" { (marked(Mark::Unknown, text)) } (problems(head)) } };
     }
     let facts = Facts {

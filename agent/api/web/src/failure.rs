@@ -13,6 +13,9 @@ pub(super) enum Failure {
     /// The token may not see anything of the page.
     #[error("Permission denied")]
     Denied(Hidden),
+    /// `block_endpoints` covers what the page shows.
+    #[error("blocked by the agent's configuration")]
+    Blocked,
     /// This server has no state yet, or this client knows no server.
     #[error("no state yet")]
     NoState,
@@ -45,7 +48,7 @@ impl Failure {
         match self {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::InvalidParameter(_) => StatusCode::BAD_REQUEST,
-            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Denied(_) | Self::Blocked => StatusCode::FORBIDDEN,
             Self::Backend(error) if is_refusal(error) => StatusCode::FORBIDDEN,
             Self::NoState | Self::TimedOut | Self::Backend(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
@@ -59,6 +62,9 @@ impl Failure {
                 (t!("Invalid address"), t!("The parameter {name} is missing or invalid.", name))
             }
             Self::Denied(hidden) => (t!("Not allowed"), hidden.words().to_owned()),
+            Self::Blocked => {
+                (t!("Not allowed"), t!("This agent blocks this with http_config.block_endpoints.").to_owned())
+            }
             Self::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound(_)) => {
                 (t!("Not allowed"), t!("Nobody knows your token: it was deleted or has expired.").to_owned())
             }

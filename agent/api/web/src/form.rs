@@ -1,11 +1,9 @@
 //! The forms of the web UI, and their protection against cross-site request forgery.
 //!
 //! Each form has a token that only pages of this process contain. Browsers also name the site that a request comes
-//! from; other sites are refused before the form is read.
+//! from; the HTTP server refuses other sites before a form gets here.
 
 use axum::body::Bytes;
-use axum::http::HeaderMap;
-use axum::http::header::{HOST, HeaderName, ORIGIN};
 use maud::{Markup, html};
 use rand::{RngCore, TryRngCore};
 
@@ -13,8 +11,6 @@ use rand::{RngCore, TryRngCore};
 const TOKEN: &str = "token";
 /// The field that names the node whose agent drew the form.
 const AGENT: &str = "agent";
-const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
 /// The secret that forms of this process carry, and the name of its node.
 pub(super) struct Token {
@@ -67,45 +63,9 @@ impl Fields {
     }
 }
 
-/// Whether the browser says that another site sends the request.
-pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
-    let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    if let Some(site) = text(&FETCH_SITE) {
-        return site != "same-origin";
-    }
-    // Fall back on `Origin`, because browsers send `Sec-Fetch-Site` only to HTTPS sites and to localhost.
-    let Some(origin) = text(&ORIGIN) else { return false };
-    let host = origin.split_once("://").map(|(_, host)| host);
-    host.is_none() || (host != text(&HOST) && host != text(&FORWARDED_HOST))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[track_caller]
-    fn check(headers: &[(&'static str, &'static str)], expected: bool) {
-        let headers = headers
-            .iter()
-            .map(|(name, value)| (HeaderName::from_static(name), axum::http::HeaderValue::from_static(value)));
-        let headers: HeaderMap = headers.collect();
-        assert_eq!(is_foreign(&headers), expected, "{headers:?}");
-    }
-
-    #[test]
-    fn requests_of_other_sites_are_recognised() {
-        check(&[], false);
-        check(&[("sec-fetch-site", "same-origin")], false);
-        check(&[("sec-fetch-site", "same-site")], true);
-        check(&[("sec-fetch-site", "cross-site"), ("origin", "http://a:1"), ("host", "a:1")], true);
-        check(&[("origin", "http://10.0.0.1:8500"), ("host", "10.0.0.1:8500")], false);
-        check(
-            &[("origin", "https://ui.example"), ("host", "127.0.0.1:8500"), ("x-forwarded-host", "ui.example")],
-            false,
-        );
-        check(&[("origin", "http://evil.example"), ("host", "10.0.0.1:8500")], true);
-        check(&[("origin", "null"), ("host", "10.0.0.1:8500")], true);
-    }
 
     #[test]
     fn a_form_without_the_token_of_this_process_is_not_genuine() {

@@ -6,8 +6,10 @@
 //! script.
 
 mod assets;
+mod blocked;
 mod change;
 mod cluster;
+mod cookie;
 mod diff;
 mod document;
 mod elements;
@@ -30,6 +32,8 @@ use agent_local::Local;
 use agent_runtime::tasks::Tasks;
 use agent_stream::Bus;
 
+pub use self::pages::paths as page_paths;
+
 /// Everything that pages need from the agent.
 pub struct Context {
     /// The backend with the agent's own permissions. Pages get one with the user's permissions from [`reader`].
@@ -49,12 +53,16 @@ pub struct Context {
     pub is_https: bool,
     /// The path of the web UI, with a slash at both ends.
     pub path: String,
+    /// `http_config.block_endpoints`.
+    pub block_endpoints: Vec<String>,
 }
 
 /// The agent's handles, and what the pages keep between requests.
 struct Web {
     agent: Context,
+    blocked: blocked::Blocked,
     token: form::Token,
+    cookie_secret: cookie::OwnSecret,
     lists: lists::Cache,
     live: live::Live,
     notices: notices::Notices,
@@ -64,7 +72,9 @@ struct Web {
 pub fn routes(agent: Context) -> axum::Router {
     let live = live::Live::new(&agent);
     let web = Arc::new(Web {
+        blocked: blocked::Blocked(agent.block_endpoints.clone()),
         token: form::Token::random(&agent.node_name),
+        cookie_secret: cookie::OwnSecret::random(),
         agent,
         lists: lists::Cache::default(),
         live,

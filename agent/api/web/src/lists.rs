@@ -9,10 +9,12 @@ use agent_backend::{Call, Consistency, LazyAnswer, ReadOptions, Reply, Reuse};
 use agent_runtime::bulk;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::Store;
-use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery};
+use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery, ListRows};
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use super::blocked::PageRead;
 use super::failure::Failure;
 use super::links::{ListAddress, ROWS};
 use super::reader::Reader;
@@ -24,6 +26,8 @@ const PAGES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("not 0");
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// How long a page waits for the state. A server that has no state yet would answer only once there is a leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most reads for one page of a list that has blocked keys. Each returns up to 500 rows, the limit of the store.
+const READS_MAX: usize = 200;
 
 /// A page and its index. Locked while the page is made, so that others who ask for it wait instead of making it too.
 type Slot = Arc<Mutex<Option<(u64, Arc<ListPage>)>>>;
@@ -74,6 +78,51 @@ impl Reader {
     }
 
     pub(super) async fn rows(&self, query: ListQuery) -> Result<Arc<ListPage>, Failure> {
+        if !self.web.blocked.rows_of(&query.of) {
+            return self.stored_rows(query).await;
+        }
+        let page = match query.of {
+            ListOf::Locks => self.without_blocked(query, ListRows::locks, ListRows::Locks, |row| &row.key).boxed(),
+            _ => self.without_blocked(query, ListRows::keys, ListRows::Keys, |row| &row.key).boxed(),
+        };
+        page.await.map(Arc::new)
+    }
+
+    /// Makes a page without the rows of blocked keys. The servers do not know which those are, so this reads the list
+    /// from its start to the end of the page. The counts include the blocked rows that it has not reached.
+    async fn without_blocked<Row: Clone>(
+        &self,
+        query: ListQuery,
+        rows_of: fn(&ListRows) -> &[Row],
+        to_rows: fn(Vec<Row>) -> ListRows,
+        key: fn(&Row) -> &String,
+    ) -> Result<ListPage, Failure> {
+        let skip = query.skip as usize;
+        let end = skip.saturating_add(query.rows_max as usize);
+        let mut shown = Vec::new();
+        let mut read = 0;
+        for _ in 0..READS_MAX {
+            let page = self.stored_rows(ListQuery { skip: read, rows_max: u32::MAX, ..query.clone() }).await?;
+            let rows = rows_of(&page.rows);
+            read += rows.len() as u32;
+            shown.extend(rows.iter().filter(|row| !self.web.blocked.key(key(row))).cloned());
+            if shown.len() >= end || read >= page.matched {
+                let hidden = read - shown.len() as u32;
+                // With a filter, a smaller total would tell that the filter matches a blocked key.
+                let total = if query.filter.is_empty() { page.total.saturating_sub(hidden) } else { page.total };
+                let rows = to_rows(shown.into_iter().take(end).skip(skip).collect());
+                return Ok(ListPage {
+                    total,
+                    matched: page.matched.saturating_sub(hidden),
+                    rows,
+                    ..ListPage::default()
+                });
+            }
+        }
+        Err(Failure::TimedOut)
+    }
+
+    async fn stored_rows(&self, query: ListQuery) -> Result<Arc<ListPage>, Failure> {
         let reply = self.read_lazy(&query).await?;
         bulk::run(reply.answer.weight(), || self.web.lists.page(query, reply)).await
     }
@@ -87,12 +136,13 @@ impl Reader {
 
     /// Performs a stale read, which works without a leader: from this server's state or, on a client agent, from any
     /// server's.
-    pub(super) async fn read<C: Call>(&self, call: C) -> Result<C::Reply, Failure> {
+    pub(super) async fn read<C: PageRead>(&self, call: C) -> Result<C::Reply, Failure> {
         Ok(self.read_lazy(&call).await?.evaluate().await?.answer)
     }
 
     /// Reads from the leader. A dialog that calls a change harmless must not rely on a server that is cut off.
-    pub(super) async fn read_current<C: Call>(&self, call: C) -> Result<C::Reply, Failure> {
+    pub(super) async fn read_current<C: PageRead>(&self, call: C) -> Result<C::Reply, Failure> {
+        self.web.blocked.admit(&call)?;
         let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(&call, ReadOptions::default(), Reuse::NOTHING)).await;
         Ok(reply.map_err(|_| Failure::TimedOut)??.evaluate().await?.answer)
     }
@@ -111,7 +161,8 @@ impl Reader {
         let _ = timeout(READ_TIMEOUT, settled).await;
     }
 
-    async fn read_lazy<C: Call>(&self, call: &C) -> Result<Reply<LazyAnswer<C>>, Failure> {
+    async fn read_lazy<C: PageRead>(&self, call: &C) -> Result<Reply<LazyAnswer<C>>, Failure> {
+        self.web.blocked.admit(call)?;
         let is_new = self.backend.status().raft.is_some_and(|raft| raft.applied == 0 && raft.leader_id.is_none());
         if is_new || !self.backend.knows_servers() {
             return Err(Failure::NoState);

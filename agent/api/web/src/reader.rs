@@ -7,22 +7,15 @@
 use std::sync::Arc;
 
 use agent_backend::Backend;
-use agent_http::{header_token, may_read_event};
+use agent_http::{header_token, readable_event};
 use axum::http::HeaderMap;
-use axum::http::header::{COOKIE, ORIGIN};
-use percent_encoding::percent_decode_str;
 use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_events::Event;
-use shared_go::url;
 use shared_i18n::t;
 
 use super::Web;
+use super::cookie::Seal;
 use super::failure::{Failure, Hidden};
-
-/// The cookie that has the token. Scripts cannot read it, and browsers send it with requests of our pages only.
-const TOKEN_COOKIE: &str = "quorate-token";
-/// The longest cookie value that is accepted as a token.
-const TOKEN_BYTES_MAX: usize = 1_024;
 
 pub(super) struct Reader {
     pub(super) web: Arc<Web>,
@@ -38,8 +31,8 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Finds out what the token of the request may do.
-    pub(super) async fn of(web: &Arc<Web>, headers: &HeaderMap) -> Self {
-        let cookie = cookie(headers).filter(|secret| !secret.is_empty());
+    pub(super) async fn of(web: &Arc<Web>, seal: &Seal, headers: &HeaderMap) -> Self {
+        let cookie = seal.token(headers);
         let has_cookie = cookie.is_some();
         let secret = cookie.or_else(|| header_token(headers).map(str::to_owned)).unwrap_or_default();
         let backend = web.agent.backend.with_token(&secret);
@@ -96,67 +89,25 @@ impl Reader {
         self.token.as_ref().is_some_and(|token| token.allows_scope(Scope::Acl, Access::Read))
     }
 
+    pub(super) fn reads_agent(&self) -> bool {
+        self.reads(Resource::Agent, &self.web.agent.node_name)
+    }
+
     /// Whether the reader may see what this agent knows about the servers: leader, elections, replication.
     pub(super) fn sees_servers(&self) -> bool {
-        self.reads(Resource::Agent, &self.web.agent.node_name)
+        self.reads_agent() && !self.web.blocked.servers()
     }
 
     /// Fails unless the user may see pages about the servers.
     pub(super) fn require_servers(&self) -> Result<(), Failure> {
-        if self.sees_servers() { Ok(()) } else { Err(Failure::Denied(Hidden::Servers)) }
+        if self.web.blocked.servers() {
+            return Err(Failure::Blocked);
+        }
+        if self.reads_agent() { Ok(()) } else { Err(Failure::Denied(Hidden::Servers)) }
     }
 
-    pub(super) fn may_read(&self, event: &Event) -> bool {
-        self.token.as_ref().is_some_and(|token| may_read_event(event, token))
-    }
-}
-
-/// The token in the cookies of a request.
-fn cookie(headers: &HeaderMap) -> Option<String> {
-    let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(';'));
-    let mut values = cookies.filter_map(|cookie| cookie.trim().strip_prefix(TOKEN_COOKIE)?.strip_prefix('='));
-    let value = values.find(|value| value.len() <= TOKEN_BYTES_MAX)?;
-    percent_decode_str(&value.replace('+', "%20")).decode_utf8().ok().map(Into::into)
-}
-
-/// The `Set-Cookie` header that keeps a token until the browser is closed, or forgets it if `secret` is empty.
-pub(super) fn set_cookie(secret: &str, path: &str, headers: &HeaderMap) -> String {
-    // Use `Origin` to detect HTTPS: browsers put the scheme of the form's page there, even behind a proxy that
-    // terminates TLS.
-    let is_https = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
-    let secure = if is_https { "; Secure" } else { "" };
-    let age = if secret.is_empty() { "; Max-Age=0" } else { "" };
-    let value = url::query(secret);
-    format!("{TOKEN_COOKIE}={value}; Path={path}; HttpOnly; SameSite=Strict{secure}{age}")
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::http::HeaderValue;
-
-    use super::*;
-
-    fn headers(pairs: &[(axum::http::HeaderName, &'static str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value))).collect()
-    }
-
-    #[test]
-    fn the_token_is_found_among_other_cookies() {
-        let of = |text: &'static str| cookie(&headers(&[(COOKIE, text)]));
-        assert_eq!(of("a=b; quorate-token=5f0c-11%20a2; c=d").as_deref(), Some("5f0c-11 a2"));
-        assert_eq!(of("quorate-token-x=1; a=quorate-token"), None);
-        assert_eq!(cookie(&HeaderMap::new()), None);
-    }
-
-    #[test]
-    fn the_cookie_is_hidden_from_scripts_other_sites_and_plain_http() {
-        let secure = headers(&[(ORIGIN, "https://ui.example")]);
-        assert_eq!(
-            set_cookie("5f0c", "/ui/", &secure),
-            "quorate-token=5f0c; Path=/ui/; HttpOnly; SameSite=Strict; Secure"
-        );
-        let plain = headers(&[(ORIGIN, "http://10.0.0.1:8500")]);
-        let signed_out = "quorate-token=; Path=/ui/; HttpOnly; SameSite=Strict; Max-Age=0";
-        assert_eq!(set_cookie("", "/ui/", &plain), signed_out);
+    /// Returns as much of an event as the user may read.
+    pub(super) fn readable(&self, event: Event) -> Option<Event> {
+        readable_event(event, self.token.as_ref()?).filter(|event| !self.web.blocked.event(event))
     }
 }

@@ -1,4 +1,4 @@
-//! The routes of the web UI: finds the page of an address, checks the origin of forms, and adds the headers that
+//! The routes of the web UI: finds the page of an address, checks the secret of forms, and adds the headers that
 //! protect the pages.
 
 use std::sync::Arc;
@@ -24,12 +24,13 @@ use shared_i18n::{Language, t, with_language};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
+use super::cookie::Seal;
 use super::failure::Failure;
-use super::form::{self, Fields};
+use super::form::Fields;
 use super::links::Links;
 use super::notices::Notice;
 use super::pages::{self, PAGES};
-use super::reader::{Reader, set_cookie};
+use super::reader::Reader;
 use super::request::{Drawn, PageRequest, Reply, Submission, View};
 use super::{Web, assets, document};
 
@@ -67,8 +68,12 @@ async fn protect(mut response: Response) -> Response {
 }
 
 async fn live(State(web): State<Arc<Web>>, Extension(caller): Extension<Caller>, headers: HeaderMap) -> Response {
-    let reader = Reader::of(&web, &headers).await;
-    web.live.open(caller.stop, reader.sees_servers() || reader.is_signed_in() && reader.is_known())
+    let reader = Reader::of(&web, &seal(&web, &caller, &headers), &headers).await;
+    web.live.open(caller.stop, reader.reads_agent() || reader.is_signed_in() && reader.is_known())
+}
+
+fn seal(web: &Web, caller: &Caller, headers: &HeaderMap) -> Seal {
+    Seal::new(&web.agent.lan, &web.cookie_secret, caller.peer.ip(), headers, clock::wall())
 }
 
 async fn asset(Path((hash, name)): Path<(String, String)>) -> Response {
@@ -85,11 +90,6 @@ async fn submit(
     parts: Parts,
     request: Request,
 ) -> Response {
-    if form::is_foreign(&parts.headers) {
-        let text = "The request comes from a page of another site, so nothing was changed. Behind a proxy, pass on the \
-                    browser's Host header.";
-        return plain(StatusCode::FORBIDDEN, text);
-    }
     let Ok(Ok(body)) = timeout(FORM_TIMEOUT, Bytes::from_request(request, &())).await else {
         return plain(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large or was not received: nothing was changed.");
     };
@@ -104,7 +104,8 @@ async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) 
     };
     let language = language(&parts.headers);
     let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
-    let reader = Arc::new(Reader::of(&web, &parts.headers).await);
+    let seal = seal(&web, &api, &parts.headers);
+    let reader = Arc::new(Reader::of(&web, &seal, &parts.headers).await);
     let path = web.agent.path.clone();
     let audited = api.audit(&reader.backend, &parts).await;
     let mut answering = futures_util::FutureExt::boxed(answer(reader, api, segments, query, submission, language));
@@ -116,7 +117,7 @@ async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) 
         Answered::SeeOther(to) => see_other(&to),
         Answered::Token { to, secret } => {
             let mut response = see_other(&to);
-            if let Ok(cookie) = HeaderValue::from_str(&set_cookie(&secret, &path, &parts.headers)) {
+            if let Ok(cookie) = HeaderValue::from_str(&seal.set_cookie(&secret, &path, &parts.headers)) {
                 response.headers_mut().insert(SET_COOKIE, cookie);
             }
             response
@@ -219,8 +220,9 @@ fn language(headers: &HeaderMap) -> Language {
 
 fn failed(failure: Failure) -> View {
     let status = failure.status();
+    let lacks_permission = status == StatusCode::FORBIDDEN && !matches!(failure, Failure::Blocked);
     let draw = move |scene: &super::request::Scene<'_>| {
-        let needs_sign_in = status == StatusCode::FORBIDDEN && !scene.reader.is_signed_in();
+        let needs_sign_in = lacks_permission && !scene.reader.is_signed_in();
         let (heading, text) = if needs_sign_in {
             (t!("Not signed in"), t!("This cluster uses ACLs, so this page needs a token.").to_owned())
         } else {
@@ -233,7 +235,7 @@ fn failed(failure: Failure) -> View {
             @if scene.reader.has_access_control() && status == StatusCode::NOT_FOUND {
                 p .faint { (scene.reader.why_hidden(t!("Or your token may not read it."))) }
             }
-            @if status == StatusCode::FORBIDDEN {
+            @if lacks_permission {
                 p { a .button href=(scene.links.page(&["sign-in"])) { (t!("Sign in")) } }
             }
         };

@@ -46,6 +46,15 @@ struct Frame {
     text: Bytes,
 }
 
+/// Encodes an event as a frame of server-sent events.
+pub fn frame_of(event: &Event) -> Bytes {
+    // Serialization cannot fail: events are maps with text keys and plain values.
+    let data = serde_json::to_string(event).unwrap_or_default();
+    // Use `concat`, which allocates the exact size, because the event buffers keep this allocation. `format!` would
+    // double its capacity for the last piece.
+    Bytes::from(["id: ", &event.id.to_string(), "\nevent: ", event.body.kind(), "\ndata: ", &data, "\n\n"].concat())
+}
+
 /// Decodes the event in a frame. Returns `None` for control frames such as `snapshot-end`, `reset` and `lagged`.
 pub fn event_in(frame: &[u8]) -> Option<Event> {
     let data = frame.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "))?;
@@ -401,11 +410,7 @@ impl Bus {
             _ => None,
         };
         let event = Event { id, origin: header.origin.clone(), time: header.at, node: header.node.clone(), body };
-        // Serialization cannot fail: events are maps with text keys and plain values.
-        let data = serde_json::to_string(&event).unwrap_or_default();
-        // Use `concat`, which allocates the exact size, because the event buffers keep this allocation. `format!` would
-        // double its capacity for the last piece.
-        let text = Bytes::from(["id: ", &event.id.to_string(), "\nevent: ", kind, "\ndata: ", &data, "\n\n"].concat());
+        let text = frame_of(&event);
         Arc::new(Frame { seq, kind, node: event.node, level, relayed, text })
     }
 

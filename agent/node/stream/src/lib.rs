@@ -12,6 +12,6 @@ pub mod relay;
 pub mod session_events;
 pub mod snapshot;
 
-pub use bus::{Bus, Filter, Item, Reader, Subscription, event_in};
+pub use bus::{Bus, Filter, Item, Reader, Subscription, event_in, frame_of};
 pub use pump::Sources;
 pub use relay::Relay;

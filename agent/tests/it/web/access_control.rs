@@ -7,12 +7,17 @@ use tempfile::TempDir;
 
 use super::browser::Browser;
 use super::cluster::page;
+use super::proxy::{hidden_fields, send};
 use crate::support::{Agent, eventually, http_request_with, scratch, simulate};
 
 pub(super) const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
 /// A server that refuses everything without a token. It has the keys `app/a` and `secret/b`.
 pub(super) fn start(dir: &TempDir) -> Agent {
+    start_with(dir, &[])
+}
+
+pub(super) fn start_with(dir: &TempDir, flags: &[&str]) -> Agent {
     let config = json!({
         "acl": { "enabled": true, "default_policy": "deny", "tokens": { "master": MASTER, "agent": MASTER } },
         "bootstrap": true,
@@ -23,7 +28,7 @@ pub(super) fn start(dir: &TempDir) -> Agent {
     });
     let file = dir.path().join("config.json");
     std::fs::write(&file, config.to_string()).expect("written");
-    let agent = Agent::start(dir.path(), &["-config-file", &file.to_string_lossy()]);
+    let agent = Agent::start(dir.path(), &[&["-config-file", &*file.to_string_lossy()], flags].concat());
     let token = format!("X-Consul-Token: {MASTER}\r\n");
     for key in ["app/a", "secret/b"] {
         let line = format!("PUT /v1/kv/{key}");
@@ -33,14 +38,20 @@ pub(super) fn start(dir: &TempDir) -> Agent {
     agent
 }
 
+/// Signs in as a script would, and returns the `Cookie` header.
+pub(super) fn cookie(agent: &Agent, secret: &str) -> String {
+    let form = hidden_fields(&send(agent, "GET /ui/dc1/sign-in", "", ""));
+    let answer = send(agent, "POST /ui/dc1/sign-in", "", &format!("{form}secret={secret}"));
+    let (pair, _) = answer.header("set-cookie").and_then(|cookie| cookie.split_once(';')).expect("a cookie");
+    format!("Cookie: {pair}\r\n")
+}
+
 #[test]
 fn the_list_of_tokens_has_no_secret() {
     simulate!();
     let dir = scratch();
     let agent = start(&dir);
-    let cookie = format!("Cookie: quorate-token={MASTER}\r\n");
-    let answer = http_request_with(&agent.http(), "GET /ui/dc1/acls/tokens", &cookie, "", Duration::from_secs(60));
-    let list = answer.expect("the page").body;
+    let list = send(&agent, "GET /ui/dc1/acls/tokens", &cookie(&agent, MASTER), "").body;
     assert!(list.contains("Anonymous Token") && !list.contains(MASTER), "{list}");
 }
 

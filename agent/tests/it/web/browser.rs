@@ -20,6 +20,7 @@ const FLAGS: &[&str] = &[
     "--disable-gpu",
     "--disable-quic",
     "--no-first-run",
+    "--no-proxy-server",
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
@@ -53,12 +54,17 @@ fn start_driver() -> Option<(Child, u16)> {
 impl Browser {
     /// Starts a browser whose reader prefers `language`.
     pub(crate) fn start(language: &str) -> Self {
+        Self::start_with(language, &[])
+    }
+
+    pub(crate) fn start_with(language: &str, more_flags: &[String]) -> Self {
         reserve_core();
         let (driver, port) =
             eventually("a free port for chromedriver", start_driver, Option::is_some).expect("started");
         let address = format!("127.0.0.1:{port}");
         let profile = scratch();
         let mut flags: Vec<String> = FLAGS.iter().map(ToString::to_string).collect();
+        flags.extend_from_slice(more_flags);
         flags.push(format!("--user-data-dir={}", profile.path().display()));
         // Chromium's sandbox does not work for root.
         flags.extend(rustix::process::geteuid().is_root().then(|| "--no-sandbox".to_owned()));

@@ -7,7 +7,7 @@ use super::proxy::{hidden_fields, send};
 use crate::support::{Agent, Answer, eventually, scratch, simulate};
 
 fn ask(agent: &Agent, line: &str, body: &str) -> Answer {
-    send(agent, line, &format!("X-Consul-Token: {MASTER}\r\nCookie: quorate-token={MASTER}\r\n"), body)
+    send(agent, line, &format!("X-Consul-Token: {MASTER}\r\n"), body)
 }
 
 /// Opens a form, which must mention `effect`. The form must refuse a plain `yes` as its confirmation, and accept

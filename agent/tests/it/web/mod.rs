@@ -2,12 +2,14 @@
 
 mod access_control;
 mod accessibility;
+mod blocked;
 mod browser;
 mod changes;
 mod cluster;
 mod history;
 mod impact;
 mod layout;
+mod other_sites;
 mod pages;
 mod proxy;
 mod screenshots;

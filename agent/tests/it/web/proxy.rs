@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::access_control::{MASTER, start};
+use super::access_control::{MASTER, cookie, start};
 use super::cluster::GuideCluster;
 use crate::support::{Agent, Answer, http_request_with, scratch, simulate};
 
@@ -51,7 +51,8 @@ fn a_token_in_a_header_counts_but_not_for_other_sites() {
     for (key, header) in [("a", "X-Consul-Token:"), ("b", "Authorization: Bearer")] {
         let token = format!("{header} {MASTER}\r\n");
         assert_eq!(send(&agent, "GET /ui/", &token, "").status, 200);
-        assert_eq!(send(&agent, "GET /ui/", &format!("{token}Cookie: quorate-token=x\r\n"), "").status, 403);
+        let signed_in = format!("{token}{}", cookie(&agent, "anonymous"));
+        assert_eq!(send(&agent, "GET /ui/", &signed_in, "").status, 403, "the cookie counts before the header");
         let own = send(&agent, "GET /ui/dc1/sign-in", &token, "").body;
         assert!(!own.contains("Sign out") && !own.contains(MASTER), "{own}");
 

@@ -25,6 +25,8 @@ pub struct Api {
     pub response_headers: Vec<(HeaderName, HeaderValue)>,
     /// The networks of `http_config.allow_write_http_from`. Empty: no restriction.
     pub allow_write_from: Vec<Network>,
+    /// `http_config.allowed_hosts`, in lower case.
+    pub allowed_hosts: Vec<String>,
     pub routes: Routes,
 }
 

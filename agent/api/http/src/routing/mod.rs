@@ -3,6 +3,7 @@
 pub(crate) mod api;
 mod attempt;
 mod audit;
+mod browser;
 mod conditions;
 mod dispatch;
 mod node_path;

@@ -69,6 +69,10 @@ impl Service for Api {
 impl Caller {
     /// Serves one request.
     pub async fn respond(self, request: Request) -> Response {
+        let request = match self.admit_browser(request).await {
+            ControlFlow::Continue(request) => request,
+            ControlFlow::Break(refusal) => return refusal,
+        };
         if request.uri().path().starts_with(NODE_PREFIX) {
             return node_path::respond(self, request).boxed().await;
         }

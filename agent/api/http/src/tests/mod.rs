@@ -3,6 +3,7 @@
 mod access_control;
 mod acl;
 mod agent_register;
+mod browsers;
 mod catalog;
 mod changes;
 mod connections;

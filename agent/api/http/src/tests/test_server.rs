@@ -137,6 +137,7 @@ async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, task
         pool,
         name: name.to_owned(),
         bind: ([127, 0, 0, 1], 0).into(),
+        also_bind: Vec::new(),
         advertise: [127, 0, 0, 1].into(),
         advertise_port: 0,
         tags: [("role", "consul"), ("dc", "dc1"), ("port", "8300"), ("vsn", "2"), ("build", "1.8.7:")]
@@ -212,6 +213,7 @@ fn api(context: Context) -> Api {
         unprintable_paths: false,
         response_headers: Vec::new(),
         allow_write_from: Vec::new(),
+        allowed_hosts: Vec::new(),
         routes: crate::Routes::new(None),
     }
 }

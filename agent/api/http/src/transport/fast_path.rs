@@ -3,7 +3,7 @@
 //!
 //! Any other request goes to hyper, with the bytes read so far, and the connection stays there. So the fast path declines
 //! every form that it need not understand: bodies that did not arrive with their head, upgrades, folded or unusual
-//! headers.
+//! headers. It also declines browsers, whose requests need more checks.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -21,6 +21,7 @@ use httparse::Status;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::browser_headers::is_browser;
 use super::connection::{Client, Listener, RequestKind};
 use super::encoded_response::EncodedResponse;
 use super::host_header::is_host;
@@ -242,8 +243,8 @@ fn parse(bytes: &[u8], route_of: impl Fn(&str) -> Option<usize>) -> Option<Statu
     if !body.is_empty() {
         *request.body_mut() = Body::from(body.to_vec());
     }
-    let has_host = request.headers().contains_key(HOST);
-    has_host.then_some(Status::Complete(Simple { route, request, keep_alive, head_len, body_len: body.len() }))
+    let is_simple = request.headers().contains_key(HOST) && !is_browser(request.headers());
+    is_simple.then_some(Status::Complete(Simple { route, request, keep_alive, head_len, body_len: body.len() }))
 }
 
 #[cfg(test)]
@@ -304,6 +305,7 @@ mod tests {
             "Host: x\r\nTransfer-Encoding: chunked\r\n",
             "Host: x\r\nExpect: 100-continue\r\n",
             "Host: x\r\nConnection: upgrade\r\n",
+            "Host: x\r\nOrigin: null\r\n",
             "Host : x\r\n",
             "Host: x\r\n folded\r\n",
             "no header\r\n",

@@ -2,6 +2,7 @@
 //!
 //! Knows no endpoint: it passes each request to a [`service::Service`].
 
+pub(crate) mod browser_headers;
 mod close_delimited;
 mod connection;
 mod encoded_response;

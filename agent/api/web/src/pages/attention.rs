@@ -32,6 +32,9 @@ const CONDITIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The conditions of all agents, as far as the reader may see them.
 pub(super) async fn conditions(reader: &Reader) -> Option<Conditions> {
+    if reader.web.blocked.path("operator/conditions") {
+        return None;
+    }
     timeout(CONDITIONS_TIMEOUT, reader.backend.conditions(false)).await.ok()?.ok()
 }
 

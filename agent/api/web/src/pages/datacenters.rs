@@ -16,7 +16,9 @@ use shared_i18n::t;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::blocked::Blocked;
 use crate::elements::{marked, text};
+use crate::failure::Failure;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 /// The longest time for which a datacenter that does not answer delays the page.
@@ -26,8 +28,13 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, value)| value.trim().to_owned());
     let backend = &request.reader.backend;
     let service = service.unwrap_or_default();
+    let blocked = &request.web.blocked;
+    let is_service_blocked = !service.is_empty() && blocked.service(&service);
+    if is_service_blocked || blocked.path("catalog/datacenters") || blocked.path("operator/raft/configuration") {
+        return Err(Failure::Blocked);
+    }
     let names = backend.datacenters().await?;
-    let all = join_all(names.iter().map(|name| ask(backend.clone().in_datacenter(name), &service))).await;
+    let all = join_all(names.iter().map(|name| ask(backend.clone().in_datacenter(name), &service, blocked))).await;
     let draw = move |_: &Scene<'_>| {
         let content = html! {
             h1 { (t!("Datacenters")) }
@@ -47,7 +54,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     View::new("", draw).reply()
 }
 
-async fn ask(backend: Backend, service: &str) -> Datacenter {
+async fn ask(backend: Backend, service: &str, blocked: &Blocked) -> Datacenter {
     let mut found = Datacenter { name: backend.datacenter().to_owned(), ..Datacenter::default() };
     let start = clock::now();
     match timeout(ANSWER_TIME_MAX, backend.raft_peers(Consistency::Stale)).await {
@@ -65,12 +72,15 @@ async fn ask(backend: Backend, service: &str) -> Datacenter {
             found.instances = Some((reply.answer.iter().filter(is_passing).count(), reply.answer.len()));
         }
         if backend.has_access_control()
+            && !blocked.path("acl/replication")
             && let Ok(it) = backend.replication_status().await
         {
             let lag = lag(&backend, &it).await;
             found.acls = Some(Acls::new(it.is_stalled(), it.source_datacenter, it.last_error_message, lag));
         }
-        found.failure_tolerance = backend.health().await.ok().map(|it| it.failure_tolerance);
+        if !blocked.path("operator/autopilot/health") {
+            found.failure_tolerance = backend.health().await.ok().map(|it| it.failure_tolerance);
+        }
     };
     let _ = timeout(ANSWER_TIME_MAX, details).await;
     found

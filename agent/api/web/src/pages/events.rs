@@ -69,7 +69,8 @@ pub(super) fn lines(
         own_only: false,
     });
     let is_routine = |event: &Event| matches!(&event.body, Body::Member(event) if event.changes_only_tags());
-    let newest = newest.filter(|event| request.reader.may_read(event) && (kind.is_some() || !is_routine(event)));
+    let newest = newest.filter_map(|event| request.reader.readable(event));
+    let newest = newest.filter(|event| kind.is_some() || !is_routine(event));
     request.say(|| {
         let lines = newest.filter_map(|event| {
             let (mark, text) = event_text::line(&event.body)?;

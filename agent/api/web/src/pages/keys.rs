@@ -46,7 +46,9 @@ async fn names_to_search(request: &PageRequest, prefix: &str, filter: &RowFilter
     if !filter.fields().all(|field| matches!(field, None | Some("key" | "name"))) {
         return None;
     }
-    request.reader.read(KvKeys { prefix: prefix.to_owned(), separator: String::new() }).await.ok()
+    let mut names = request.reader.read(KvKeys { prefix: prefix.to_owned(), separator: String::new() }).await.ok()?;
+    names.retain(|key| !request.web.blocked.key(key));
+    Some(names)
 }
 
 /// Continues the list of a folder with the matching keys of its subfolders.
@@ -83,6 +85,7 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage,
             }
         }
         (elements::filter(scene, &[Resource::Key], address, page, &elements::FilterHelp { example: "", fields: "key name flags" }))
+        @if scene.reader.web.blocked.any_key_below(prefix) { p .faint { (marked(Mark::Unknown, t!("without the keys that block_endpoints hides"))) } }
         @if is_shallow { p { (marked(Mark::Unknown, t!("subfolders were not searched"))) } }
         (elements::table(COLUMNS, address, "key", rows.iter().map(|row| key_row(scene.links, prefix, row))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Key], page.total, t!("no keys"))) }

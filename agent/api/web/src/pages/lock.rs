@@ -21,7 +21,7 @@ use crate::request::{PageRequest, Scene};
 pub(super) fn log(request: &PageRequest) -> LockLog {
     let filter = Filter { kinds: ["session", "lock"].into(), level: Level::Info, node: None, own_only: false };
     let newest = request.web.agent.events.newest(&filter);
-    let mut events: Vec<_> = newest.filter(|event| request.reader.may_read(event)).collect();
+    let mut events: Vec<_> = newest.filter_map(|event| request.reader.readable(event)).collect();
     events.reverse();
     let mut log = LockLog::default();
     events.iter().for_each(|event| log.record(event.time, &event.node, &event.body));
@@ -30,7 +30,7 @@ pub(super) fn log(request: &PageRequest) -> LockLog {
 
 pub(super) struct Lock {
     holder: Option<Uuid>,
-    /// The session that holds the lock; `None` if that session has just ended.
+    /// The session that holds the lock; `None` if that session has just ended, or the user may not read it.
     session: Option<Arc<Session>>,
     since: Option<WallTime>,
     /// The last change of the lock; set only if no session holds the key.
@@ -42,7 +42,10 @@ pub(super) async fn load(request: &PageRequest, entry: &KvEntry) -> Result<Lock,
     let Some(id) = entry.session else {
         return Ok(Lock { holder: None, session: None, since: None, change: log.last(&entry.key).cloned() });
     };
-    let session = find_session(request, id).await?;
+    let session = match find_session(request, id).await {
+        Err(Failure::Blocked) => None,
+        found => found?,
+    };
     let since = log.held_since(&entry.key, &id.to_string());
     Ok(Lock { holder: Some(id), session, since, change: None })
 }

@@ -66,6 +66,11 @@ pub(super) static PAGES: &[Entry] = pages![
     ""  t!("Join"),      "join"      => join::page,
 ];
 
+/// Lists the path of each page below the datacenter, for tests that must cover all of them.
+pub fn paths() -> impl Iterator<Item = &'static str> {
+    PAGES.iter().map(|entry| entry.path)
+}
+
 async fn nodes(request: PageRequest) -> PageResult {
     if request.subject().is_none() {
         return nodes::page(request).await;

@@ -153,9 +153,10 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
 fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Markup {
     let fields = &check.fields;
     let history = history(&node.histories, check);
-    let line = first_line(&fields.output);
+    let shown = shared_cluster::wording::check_output::masked(&fields.output);
+    let line = first_line(&shown);
     // Output that does not fit on one line is folded away, except that of a failing check.
-    let is_long = line != fields.output.trim();
+    let is_long = line != shown.trim();
     let is_passing = fields.status == CheckStatus::Passing;
     html! {
         div .check data-key=(fields.id) {
@@ -167,7 +168,7 @@ fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Markup {
             @if is_long {
                 details open[!is_passing] {
                     summary { span .faint { (t!("output")) } }
-                    pre { (output(&fields.output)) }
+                    pre { (output(&shown)) }
                 }
             } @else if !line.is_empty() { " " span .faint[is_passing] { (line) } }
         }

@@ -79,6 +79,10 @@ struct Dialog {
 }
 
 pub(super) async fn page(request: PageRequest, node: Node, change: &'static Change) -> PageResult {
+    // Without the state of the servers, the dialog would call the loss of a voter harmless.
+    if change.kind != OperationKind::Maintain && node.member.as_ref().is_some_and(is_server) {
+        request.reader.require_servers()?;
+    }
     let fields = match &request.submission {
         Submission::Genuine(fields) | Submission::Stale(fields) => fields.clone(),
         Submission::None => Fields::default(),

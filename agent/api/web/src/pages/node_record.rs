@@ -34,6 +34,7 @@ pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
     let member = request.cluster.member(name).cloned();
     let page = match request.reader.list(ListOf::Node { node: name.to_owned() }, &ListAddress::default()).await {
         Ok(page) => page,
+        Err(Failure::Blocked) => return Err(Failure::Blocked),
         // If the state cannot be read, a member is still shown with what gossip knows about it.
         Err(_) if member.is_some() => Arc::default(),
         Err(failure) => return Err(failure),
@@ -48,10 +49,11 @@ pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
         }
     };
     let reports = request.web.agent.events.state(|key| matches!(key, Key::Member(Pool::Lan, it) if *it == name));
-    let report = reports.into_iter().find_map(|event| match event.body {
-        Body::Member(report) => Some((report.report().clone(), event.time)),
-        _ => None,
-    });
+    let report =
+        reports.into_iter().filter_map(|event| request.reader.readable(event)).find_map(|event| match event.body {
+            Body::Member(report) => Some((report.report().clone(), event.time)),
+            _ => None,
+        });
     Ok(Node { name, member, report, record, histories: page.histories.clone() })
 }
 

@@ -15,7 +15,7 @@ use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
 use shared_cluster::mark::Mark;
 use shared_cluster::registration::Unregistered;
 use shared_cluster::server::{ServerRole, ServerRow};
-use shared_cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
+use shared_cluster::wording::{check_output, consequence, lost, role_word, server_mark, vote_word};
 use shared_diagnosis::attention::{Concern, is_calm};
 use shared_diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_events::{Body, MemberStatus, Pool};
@@ -81,7 +81,8 @@ fn changed_members(request: &PageRequest) -> Vec<(String, WallTime, Option<Strin
         .agent
         .events
         .state(|key| matches!(key, Key::Member(Pool::Lan, name) if names.contains(name.as_str())));
-    let notes = reports.into_iter().filter_map(|event| match event.body {
+    let reports = reports.into_iter().filter_map(|event| request.reader.readable(event));
+    let notes = reports.filter_map(|event| match event.body {
         Body::Member(report) => {
             let by =
                 report.report().provenance.suspected_by.first().or(report.report().provenance.from.as_ref()).cloned();
@@ -294,5 +295,10 @@ fn own_facts(scene: &Scene<'_>) -> AgentFacts {
 
 /// Returns a check's output, or its notes for a maintenance check, which has the reason there and no output.
 fn output_or_reason(check: &Check) -> String {
-    first_line(if is_maintenance(&check.fields.id) { &check.fields.notes } else { &check.fields.output })
+    let fields = &check.fields;
+    if is_maintenance(&fields.id) {
+        first_line(&fields.notes)
+    } else {
+        first_line(&check_output::masked(&fields.output))
+    }
 }

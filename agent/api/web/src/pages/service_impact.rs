@@ -73,6 +73,7 @@ async fn locks(reader: &Reader, sessions: &[Session]) -> Result<Vec<LostLock>, F
         for lock in page.rows.locks() {
             query.skip += 1;
             let holder = by_id.get(&lock.session.fields.id.to_string());
+            let holder = holder.filter(|_| !reader.web.blocked.key(&lock.key));
             locks.extend(holder.map(|session| LostLock::new(lock.key.clone(), session)));
         }
         if query.skip >= page.matched {
@@ -83,7 +84,8 @@ async fn locks(reader: &Reader, sessions: &[Session]) -> Result<Vec<LostLock>, F
 }
 
 fn visibility(reader: &Reader, listed: &[Resource]) -> Visibility {
-    if listed.iter().all(|resource| reader.reads_all(*resource)) {
+    let has_blocked_keys = listed.contains(&Resource::Key) && reader.web.blocked.any_key_below("");
+    if !has_blocked_keys && listed.iter().all(|resource| reader.reads_all(*resource)) {
         Visibility::Complete
     } else {
         Visibility::MayBeFiltered

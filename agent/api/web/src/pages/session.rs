@@ -56,10 +56,10 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
 /// The reason why there is no such session, if this agent has the event of its end.
 fn ended(request: &PageRequest, id: &str) -> Failure {
     let filter = Filter { kinds: ["session"].into(), level: Level::Info, node: None, own_only: false };
-    let end = request.web.agent.events.newest(&filter).find(|event| {
-        request.reader.may_read(event)
-            && matches!(&event.body, Body::Session(SessionEvent::Ended { session, .. }) if session.session_id == id)
-    });
+    let mut events = request.web.agent.events.newest(&filter).filter_map(|event| request.reader.readable(event));
+    let end = events.find(
+        |event| matches!(&event.body, Body::Session(SessionEvent::Ended { session, .. }) if session.session_id == id),
+    );
     Failure::NotFound(request.say(|| match end.and_then(|event| event_text::line(&event.body)) {
         Some((_, text)) => text,
         None => t!("There is no session {id}: it may have ended.", id),

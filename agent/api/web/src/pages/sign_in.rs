@@ -73,7 +73,7 @@ fn draw(scene: &Scene<'_>, own: Option<&AclTokenRow>) -> Markup {
                 div .field {
                     label for="secret" { (if reader.is_signed_in() { t!("Another token") } else { t!("Token") }) }
                     input #secret type="password" name="secret" required autocomplete="current-password" spellcheck="false";
-                    span .faint { (t!("its SecretID; this browser keeps it until it is closed")) }
+                    span .faint { (t!("its SecretID; this browser keeps it until it is closed, for at most 12 hours")) }
                 }
                 div .actions { button { (t!("Sign in")) } }
             }

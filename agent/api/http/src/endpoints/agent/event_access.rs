@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::Backend;
+use bytes::Bytes;
 use shared_acl::{Access, Authorizer, Resource};
 use shared_events::{Body, Event, LockEvent, UserEvent};
 use tokio::time::Instant;
@@ -53,20 +54,39 @@ impl StreamAccess {
         self.next_check
     }
 
-    /// Whether the token may read the event in this frame. Frames that only structure the stream hold no cluster data,
+    /// Returns as much of a frame as the token may read. Frames that only structure the stream hold no cluster data,
     /// and are always allowed.
-    pub(super) fn may_read(&self, frame: &[u8]) -> bool {
+    pub(super) fn readable(&self, frame: Bytes) -> Option<Bytes> {
         let of_events = [Resource::Event, Resource::Key, Resource::Node, Resource::Service, Resource::Session];
         if of_events.into_iter().all(|resource| self.token.reads_all(resource)) {
-            return true;
+            return Some(frame);
         }
-        agent_stream::event_in(frame).is_none_or(|event| may_read(&event, &self.token))
+        let Some(event) = agent_stream::event_in(&frame) else { return Some(frame) };
+        readable(event, &self.token).as_ref().map(agent_stream::frame_of)
     }
 }
 
-/// Whether a token that may read the agent may read the event.
+/// Returns the event if the token may read it, without the names of other members that the token may not read.
+pub fn readable(mut event: Event, token: &Authorizer) -> Option<Event> {
+    if !may_read(&event, token) {
+        return None;
+    }
+    if let Body::Member(member) = &mut event.body
+        && !token.reads_all(Resource::Node)
+    {
+        let reads = |node: &str| token.allows(Resource::Node, node, Access::Read);
+        let provenance = &mut member.report_mut().provenance;
+        provenance.from.take_if(|from| !reads(from));
+        provenance.suspected_by.retain(|accuser| reads(accuser));
+        // The reason of a rejection is free text, and names the other member of a conflict.
+        provenance.reason = None;
+    }
+    Some(event)
+}
+
+/// Whether a token that may read the agent may read the subjects of the event.
 pub fn may_read(event: &Event, token: &Authorizer) -> bool {
-    let reads = |resource, name: &str| token.allows(resource, name, Access::Read);
+    let reads = |resource, name: &str| token.allows(resource, name, token.access_to_list(resource));
     match &event.body {
         Body::Member(_) => reads(Resource::Node, &event.node),
         Body::Service(service) => reads(Resource::Service, &service.state().service),
@@ -77,9 +97,11 @@ pub fn may_read(event: &Event, token: &Authorizer) -> bool {
         Body::Session(_) => reads(Resource::Session, &event.node),
         Body::Lock(
             LockEvent::Acquired { key, .. } | LockEvent::Released { key, .. } | LockEvent::Invalidated { key, .. },
-        ) => reads(Resource::Key, key),
-        Body::User(UserEvent::Fired { name, .. } | UserEvent::Asked { name, .. }) => reads(Resource::Event, name),
-        // These events describe the servers or the agent that is asked, so `agent:read` is enough for them.
+        ) => reads(Resource::Key, key) && reads(Resource::Session, &event.node),
+        Body::User(UserEvent::Fired { name, .. }) => reads(Resource::Event, name),
+        Body::User(UserEvent::Asked { name, from, .. }) => reads(Resource::Event, name) && reads(Resource::Node, from),
+        // These events describe the servers or the agent that is asked, so `agent:read` is enough for them. Consul: the
+        // names of servers are public, at `/v1/coordinate/datacenters`.
         Body::Raft(_) | Body::Election(_) | Body::Replication(_) | Body::Agent(_) | Body::Log(_) => true,
     }
 }
@@ -122,7 +144,7 @@ mod tests {
         };
         let session = SessionIdentity { session_id: "s".to_owned(), session: String::new() };
         let lock = LockEvent::Acquired { key: "k".to_owned(), session };
-        check(Body::Lock(lock), r#"key "k" { policy = "read" }"#);
+        check(Body::Lock(lock), r#"key "k" { policy = "read" } session "one" { policy = "read" }"#);
         check(fired("deploy"), r#"event "deploy" { policy = "read" }"#);
     }
 
@@ -135,12 +157,14 @@ mod tests {
                 let rules = Rules::parse(&format!(r#"{subject} {{ policy = "{policy}" }}"#)).expect("rules");
                 let token = Arc::new(Authorizer::new(&[rules], DefaultPolicy::Allow));
                 StreamAccess::new(server.api.context.backend.clone(), "one".to_owned(), token)
-                    .may_read(frame.as_bytes())
+                    .readable(frame.clone().into())
+                    .is_some()
             };
             assert_eq!([is_shown("read"), is_shown("deny")], [true, false], "{subject}");
         };
         let session = || SessionIdentity { session_id: "s".to_owned(), session: String::new() };
         check(Body::Lock(LockEvent::Acquired { key: "k".to_owned(), session: session() }), r#"key "k""#);
+        check(Body::Lock(LockEvent::Acquired { key: "k".to_owned(), session: session() }), r#"session "one""#);
         let created = SessionEvent::Created { session: session(), ttl: String::new(), lock_delay_ms: 0 };
         check(Body::Session(created), r#"session "one""#);
         let of_check = |service: &str| {
@@ -153,6 +177,8 @@ mod tests {
         check(of_check(""), r#"node "one""#);
         check(of_check("web"), r#"service "web""#);
         check(fired("deploy"), r#"event "deploy""#);
+        let asked = UserEvent::Asked { name: "q".to_owned(), payload: String::new(), ltime: 1, from: "two".to_owned() };
+        check(Body::User(asked), r#"node "two""#);
         server.shut_down().await;
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn open(
         Start::Snapshot => None,
         Start::After(id) => Some(id),
         Start::Past(count) => {
-            let frames = bus.past(&filter, count).into_iter().filter(move |frame| access.may_read(frame));
+            let frames = bus.past(&filter, count).into_iter().filter_map(move |frame| access.readable(frame));
             return response(Body::from_stream(stream::iter(frames.map(Ok::<_, Infallible>))));
         }
     };
@@ -86,7 +86,7 @@ struct EventStream {
 impl EventStream {
     async fn next(&mut self) -> Option<Bytes> {
         let access = &self.access;
-        if let Some(frame) = self.backlog.find(|frame| access.may_read(frame)) {
+        if let Some(frame) = self.backlog.find_map(|frame| access.readable(frame)) {
             return Some(frame);
         }
         // The deadline is set outside the loop, so that a keep-alive is also sent while the token may read none of the
@@ -99,8 +99,11 @@ impl EventStream {
             tokio::select! {
                 biased;
                 item = self.reader.next() => match item? {
-                    Item::Frame(frame) if self.access.may_read(&frame) => return Some(frame),
-                    Item::Frame(_) => {}
+                    Item::Frame(frame) => {
+                        if let Some(frame) = self.access.readable(frame) {
+                            return Some(frame);
+                        }
+                    }
                     Item::Lagged(missed) => return Some(self.bus.lagged_frame(missed)),
                 },
                 () = self.end.cancelled() => return None,
