@@ -196,7 +196,7 @@ impl Search {
 }
 
 /// All files and directories below a directory.
-fn files(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.expect("an entry").path());
     entries.flat_map(|path| [files(&path), vec![path]].concat()).collect()
 }

@@ -21,6 +21,7 @@ mod files;
 mod files_of_teams;
 mod first_line;
 mod guarded_changes;
+mod hidden_names;
 mod inquiries;
 mod key_history;
 mod key_values;
