@@ -54,7 +54,6 @@ impl AccessControl {
                     info!(target: "agent.leader", routine = "acl token reaping", "started routine");
                 }
             }
-            // `complete` is retried, because it is refused while servers of the previous release remain.
             is_complete = is_complete || complete(backend).await.is_ok();
             reap(backend).await;
         }
@@ -101,8 +100,8 @@ async fn adopt(backend: &Backend) -> Result<(), Error> {
     Ok(())
 }
 
-/// Adds the built-in read-only policy and activates the ACLs of a restored archive. This is a separate step because it
-/// is refused while servers of an older version remain.
+/// Adds the built-in read-only policy and activates the ACLs of a restored archive. This is a separate step, so that
+/// its failure does not hold up the expiry of tokens.
 async fn complete(backend: &Backend) -> Result<(), Error> {
     add(backend, AclBuiltin::ReadOnlyPolicy).await?;
     adopt(backend).await

@@ -8,7 +8,6 @@ use agent_runtime::clock;
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::{self, Program};
 use agent_runtime::tasks::Tasks;
-use agent_store::command::CLUSTER_ID_FORMAT;
 use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
@@ -83,8 +82,7 @@ impl Backups {
     /// Whether this server saves the backups. The first leader waits for the ID that it is about to assign, since that
     /// is part of each name.
     fn saves(&self) -> bool {
-        let awaits_id = self.cluster_id().is_none() && self.backend.all_servers_read(CLUSTER_ID_FORMAT);
-        self.backend.is_leader() && !awaits_id
+        self.backend.is_leader() && self.cluster_id().is_some()
     }
 
     fn cluster_id(&self) -> Option<Uuid> {

@@ -11,8 +11,7 @@ use agent_backend::operations::snapshot::{FindKeptState, Keeping, UploadSnapshot
 use agent_backend::{Backend, Error, RETRY_PAUSE};
 use agent_runtime::clock;
 use agent_state_file::StateError;
-use agent_store::command::{Command, FORMAT, RestoreCommand};
-use agent_store::restore::downgrade_piece;
+use agent_store::command::{Command, FORMAT_MIN, RestoreCommand};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_api::snapshot::{KeptState, Restored};
@@ -23,8 +22,6 @@ use uuid::Uuid;
 /// The size limit of the unpacked state. It protects the servers' memory, since a small archive can unpack to a huge
 /// state.
 pub const STATE_BYTES_MAX: u64 = 4 << 30;
-/// The format of the state that servers must read for the records of a restore.
-const PIECE_FORMAT: u32 = 4;
 /// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long the answer to a restore waits for the snapshot of the replaced state. Gigabytes are written in this time.
@@ -78,7 +75,7 @@ pub fn restore_steps(
     apply: &mut dyn FnMut(RestoreCommand),
 ) -> Result<(), StateError> {
     let id = Uuid::new_v4();
-    apply(RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) });
+    apply(begin(id));
     let mut pieces = 0;
     let mut checksum = crc32fast::Hasher::new();
     agent_archive::convert(state, contents, |records| {
@@ -91,24 +88,21 @@ pub fn restore_steps(
     Ok(())
 }
 
+/// The first step of a restore. No record of an archive needs a later format than all servers read.
+fn begin(id: Uuid) -> RestoreCommand {
+    RestoreCommand::BeginFormat { id, format: FORMAT_MIN }
+}
+
 async fn restore_by_log(backend: &Backend, archive: File) -> Result<Restored, RestoreError> {
-    let format = (PIECE_FORMAT..=FORMAT).rfind(|format| backend.all_servers_read(*format));
     // The first run only checks that the archive is intact and that all of its state can be restored.
     let (archive, contents) = blocking(move || {
-        let contents = read(&archive, &Contents::for_format(format.unwrap_or(PIECE_FORMAT)), |_| Ok(()))?;
+        let contents = read(&archive, &Contents::default(), |_| Ok(()))?;
         Ok((archive, contents))
     })
     .await?;
     let id = Uuid::new_v4();
-    let is_tagged = format.is_some();
-    let begin = match contents.access_control {
-        _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) },
-        // An archive without ACLs uses the old command, so that servers that read only format 2 can restore it.
-        0 => RestoreCommand::Begin { id },
-        _ => RestoreCommand::BeginFormat { id, format: 3 },
-    };
-    write_step(backend, begin).await?;
-    let restored = restore_pieces(backend, id, archive, contents.clone(), is_tagged).await;
+    write_step(backend, begin(id)).await?;
+    let restored = restore_pieces(backend, id, archive, contents.clone()).await;
     if restored.is_err() {
         // A failed abort is harmless, because the servers drop the pieces after some time anyway.
         let _ = backend.write(Command::Restore(RestoreCommand::Abort { id })).await;
@@ -134,27 +128,19 @@ async fn find_kept_state(backend: &Backend, restore: Uuid) -> Result<KeptState, 
     Err(NotKept::Unknown("the leader is still writing it".to_owned()))
 }
 
-async fn restore_pieces(
-    backend: &Backend,
-    id: Uuid,
-    archive: File,
-    contents: Contents,
-    is_tagged: bool,
-) -> Result<(), RestoreError> {
+async fn restore_pieces(backend: &Backend, id: Uuid, archive: File, contents: Contents) -> Result<(), RestoreError> {
     let (sender, mut pieces) = mpsc::channel::<Bytes>(1);
     let handle = Handle::current();
     let last_index = contents.last_index;
     let reading = blocking(move || {
         read(&archive, &contents, |piece| handle.block_on(sender.send(piece)).map_err(|_| StateError::Cancelled))
     });
-    let too_new = |error| Error::Refused(format!("upgrade all servers to restore this snapshot: {error}"));
     let writing = async {
         let mut number = 0;
         let mut written_bytes = 0;
         let mut report_at = clock::now();
         let mut checksum = crc32fast::Hasher::new();
         while let Some(records) = pieces.recv().await {
-            let records = if is_tagged { records } else { downgrade_piece(&records).map_err(too_new)? };
             checksum.update(&records);
             written_bytes += records.len();
             write_step(backend, RestoreCommand::Piece { id, number, records }).await?;
@@ -174,7 +160,7 @@ async fn restore_pieces(
 
 /// Writes a step, and repeats it until its outcome is known.
 async fn write_step(backend: &Backend, step: RestoreCommand) -> Result<(), Error> {
-    let is_first = matches!(step, RestoreCommand::Begin { .. } | RestoreCommand::BeginFormat { .. });
+    let is_first = matches!(step, RestoreCommand::BeginFormat { .. });
     let until = clock::now() + STEP_TIME_MAX;
     loop {
         let error = match backend.write(Command::Restore(step.clone())).await {

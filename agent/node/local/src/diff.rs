@@ -232,7 +232,7 @@ fn is_same_node(local: &NodeFields, remote: &NodeFields) -> bool {
 
 fn is_same_check(local: &CheckFields, remote: &CheckFields, ignores_output: bool) -> bool {
     let output = if ignores_output { &remote.output } else { &local.output }.clone();
-    // Compare the check's interval and timeout only if the catalog has them, because older servers do not store them.
+    // Compare the check's interval and timeout only if the catalog has them, because Consul 1.8 does not store them.
     let timing = remote.timing.as_ref().and(local.timing.clone());
     CheckFields { output, timing, ..local.clone() } == *remote
 }

@@ -7,10 +7,6 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use agent_state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
-use agent_store::command::{
-    COORDINATE_FORMAT, EMPTY_MAPS_FORMAT, EmptyMaps, HISTORY_FORMAT, OTHER_STATUS_FORMAT, TIMELINE_FORMAT,
-    WIDE_PORTS_FORMAT, WidePorts,
-};
 use agent_store::history::HistoryRecord;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
 use agent_store::{InvalidRecord, PieceWriter, SERF_HEALTH};
@@ -37,20 +33,8 @@ pub struct Contents {
     /// would ever end that session.
     sessions: HashSet<Uuid>,
     pub unused: Unused,
-    /// The number of ACL records in the archive. Only servers that read state format 3 or later can store them.
+    /// The number of ACL records in the archive.
     pub access_control: u64,
-    /// The format of the state that servers must read for the optional fields in the pieces; 0 without any.
-    pub format: u32,
-    /// The newest format that the servers read. Optional fields of a later one are left out.
-    format_max: Option<u32>,
-}
-
-impl Contents {
-    /// Returns the `known` argument for the first run of `convert`, for servers that read at most state format
-    /// `format`.
-    pub fn for_format(format: u32) -> Self {
-        Self { format_max: Some(format), ..Self::default() }
-    }
 }
 
 /// The numbers of records that this version keeps for Consul and does not use.
@@ -112,7 +96,7 @@ pub fn convert(
 ) -> Result<Contents, StateError> {
     let mut input = Counted { input, length: 0 };
     let mut reader = StateReader::new(&mut input)?;
-    let contents = Contents { last_index: reader.last_index(), format_max: known.format_max, ..Contents::default() };
+    let contents = Contents { last_index: reader.last_index(), ..Contents::default() };
     let mut import =
         Import { known, contents, nodes: HashSet::new(), members: HashSet::new(), pieces: PieceWriter::default() };
     while let Some(record) = reader.next_record()? {
@@ -170,18 +154,7 @@ impl Import<'_> {
             }
             Record::Registration(registration) => self.register(*registration)?,
             Record::Key(entry) => self.add_key(entry, value)?,
-            Record::History(encoded) => {
-                let record: HistoryRecord = agent_codec::decode(&encoded)?;
-                let record = match record.without_timeline() {
-                    Some(older) if !self.use_format(TIMELINE_FORMAT) => older,
-                    _ => record,
-                };
-                // Drop the key history if the servers cannot read its format. If it were kept for a later version, it
-                // would lack the writes made in the meantime.
-                if self.use_format(HISTORY_FORMAT) {
-                    self.pieces.history(record);
-                }
-            }
+            Record::History(encoded) => self.pieces.history(agent_codec::decode::<HistoryRecord>(&encoded)?),
             Record::Session(session) => {
                 let session = Session::try_from(session)?;
                 self.see(session.create_index, session.modify_index);
@@ -189,9 +162,6 @@ impl Import<'_> {
                 self.pieces.session(&session);
             }
             Record::PreparedQuery(query) if query.service.needs_peering() => self.keep(kind::PREPARED_QUERY, value),
-            Record::PreparedQuery(query) if !query.service.failover.targets.is_empty() && !self.use_format(5) => {
-                self.keep(kind::PREPARED_QUERY, value)
-            }
             Record::PreparedQuery(query) => {
                 let query = PreparedQuery::try_from(*query)?;
                 self.see(query.create_index, query.modify_index);
@@ -205,10 +175,7 @@ impl Import<'_> {
             }
             Record::TableIndex(index) if is_used(&index) => {}
             Record::AclToken(token) if access_control::is_known_kind(&token) => {
-                let mut token = access_control::to_token(*token)?;
-                if !token.fields.name.is_empty() && !self.use_format(5) {
-                    token.fields.name.clear();
-                }
+                let token = access_control::to_token(*token)?;
                 self.see_access_control(token.create_index, token.modify_index);
                 self.pieces.acl_token(&token);
             }
@@ -222,10 +189,7 @@ impl Import<'_> {
                 self.see_access_control(role.create_index, role.modify_index);
                 self.pieces.acl_role(&role);
             }
-            Record::AuthMethod(mut method) => {
-                if !method.token_name_format.is_empty() && !self.use_format(5) {
-                    method.token_name_format.clear();
-                }
+            Record::AuthMethod(method) => {
                 self.see_access_control(method.create_index, method.modify_index);
                 self.pieces.auth_method(&method);
             }
@@ -244,15 +208,6 @@ impl Import<'_> {
             Record::Other(kind, _) => self.keep(kind, value),
         }
         Ok(())
-    }
-
-    /// Returns whether the servers can read the state format `format`. If they can, records that the restore needs it.
-    fn use_format(&mut self, format: u32) -> bool {
-        let is_read = self.known.format_max.is_none_or(|max| format <= max);
-        if is_read {
-            self.contents.format = self.contents.format.max(format);
-        }
-        is_read
     }
 
     /// Notes the indexes of a record, since later entries of the log must have higher ones.
@@ -294,7 +249,7 @@ impl Import<'_> {
         for entry in agent_codec::decode::<Vec<CoordinateEntry>>(value).unwrap_or_default() {
             let node = entry.node.to_lowercase();
             let is_external = self.nodes.contains(&node) && !self.members.contains(&node);
-            if is_external && entry.segment.is_empty() && self.use_format(COORDINATE_FORMAT) {
+            if is_external && entry.segment.is_empty() {
                 self.pieces.coordinate(&entry);
             }
         }
@@ -307,30 +262,16 @@ impl Import<'_> {
             return Err(Refusal::UnnamedNode);
         }
         if self.nodes.insert(name.to_lowercase()) {
-            let mut node = Node::from(registration.to_node());
-            if node.fields.locality.is_some() && !self.use_format(5) {
-                node.fields.locality = None;
-            }
-            if node.fields.empty_maps.any() && !self.use_format(EMPTY_MAPS_FORMAT) {
-                node.fields.empty_maps = EmptyMaps::default();
-            }
-            self.pieces.node(&node);
+            self.pieces.node(&Node::from(registration.to_node()));
         }
         if let Some(service) = registration.service {
-            let mut service = Service::from_consul(service, name)?;
-            if !service.fields.wide_ports.is_empty() && !self.use_format(WIDE_PORTS_FORMAT) {
-                service.fields.wide_ports = WidePorts::default();
-            }
+            let service = Service::from_consul(service, name)?;
             self.see(service.create_index, service.modify_index);
             self.pieces.service(&service);
         }
         for check in registration.check.into_iter().chain(registration.checks.into_iter().flatten()) {
             self.see(check.create_index, check.modify_index);
-            let mut check = Check::from(HealthCheck { node: name.clone(), ..check });
-            check.fields.follows_session = check.fields.follows_session && self.use_format(5);
-            if check.fields.other_status.is_some() && !self.use_format(OTHER_STATUS_FORMAT) {
-                check.fields.other_status = None;
-            }
+            let check = Check::from(HealthCheck { node: name.clone(), ..check });
             if check.fields.id == SERF_HEALTH {
                 self.members.insert(name.to_lowercase());
             }

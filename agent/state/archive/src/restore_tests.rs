@@ -29,10 +29,6 @@ impl Server {
     }
 
     fn restore(&mut self, archive: &[u8]) -> Contents {
-        self.restore_for(agent_store::FORMAT, archive)
-    }
-
-    fn restore_for(&mut self, format: u32, archive: &[u8]) -> Contents {
         let id = Uuid::from_u128(self.index.into());
         let convert_all = |known: &Contents, pieces: &mut Vec<bytes::Bytes>| {
             read(archive, STATE_BYTES_MAX, |input| {
@@ -42,11 +38,12 @@ impl Server {
                 })
             })
         };
-        let (metadata, known) = convert_all(&Contents::for_format(format), &mut Vec::new()).expect("valid");
+        let (metadata, known) = convert_all(&Contents::default(), &mut Vec::new()).expect("valid");
         metadata.check_restorable(known.size).expect("restorable");
         let mut pieces = Vec::new();
         convert_all(&known, &mut pieces).expect("valid");
-        assert_eq!(self.apply(Command::Restore(RestoreCommand::BeginFormat { id, format: 3 })), Outcome::Done);
+        let begin = RestoreCommand::BeginFormat { id, format: command::FORMAT_MIN };
+        assert_eq!(self.apply(Command::Restore(begin)), Outcome::Done);
         let mut checksum = crc32fast::Hasher::new();
         for (number, records) in (0..).zip(&pieces) {
             checksum.update(records);
@@ -278,7 +275,7 @@ fn the_acl_bootstrap_outlasts_an_archive_without_one_also_if_the_commit_is_repea
 }
 
 #[test]
-fn fields_of_format_5_are_restored_only_for_servers_that_read_them() {
+fn localities_session_checks_and_failover_targets_are_restored() {
     let mut server = Server { store: Store::default(), index: 5 };
     let node = command::NodeFields { name: "n".into(), locality: Some(Box::default()), ..Default::default() };
     let check = command::CheckFields { id: "c".into(), kind: "session".into(), ..Default::default() };
@@ -287,17 +284,15 @@ fn fields_of_format_5_are_restored_only_for_servers_that_read_them() {
     query.service.failover.targets.push(Default::default());
     server.apply(Command::PreparedQuery(command::PreparedQueryCommand::Create(Box::new(query))));
     let archive = server.save();
-    for (read, needed) in [(5, 5), (4, 0)] {
-        assert_eq!(server.restore_for(read, &archive).format, needed);
-        let found = server.store.node_health("n").expect("the node");
-        let has_query = !server.store.prepared_queries().is_empty();
-        let kept = [found.node.fields.locality.is_some(), found.checks[0].fields.follows_session, has_query];
-        assert_eq!(kept, [read == 5; 3]);
-    }
+    server.restore(&archive);
+    let found = server.store.node_health("n").expect("the node");
+    assert!(found.node.fields.locality.is_some());
+    assert!(found.checks[0].fields.follows_session);
+    assert_eq!(server.store.prepared_queries().len(), 1);
 }
 
 #[test]
-fn any_status_and_the_coordinates_of_external_nodes_are_restored_for_servers_that_read_them() {
+fn any_status_and_the_coordinates_of_external_nodes_are_restored() {
     let mut server = Server { store: Store::default(), index: 5 };
     let coord = Coordinate { vec: [0.1; 8], error: 1.5, adjustment: 0.0, height: 0.001 };
     let entry = |node: &str| CoordinateEntry { node: node.into(), segment: String::new(), coord };
@@ -309,22 +304,18 @@ fn any_status_and_the_coordinates_of_external_nodes_are_restored_for_servers_tha
         server.apply(entry(name).into());
     }
     let archive = server.save();
-    for (read, needed, status, coordinates) in [(7, 7, "unknown", vec![entry("ext")]), (6, 0, "warning", Vec::new())] {
-        assert_eq!(server.restore_for(read, &archive).format, needed);
-        assert_eq!(server.store.node_checks("ext")[0].fields.status_text(), status);
-        assert_eq!(server.store.coordinates(), coordinates);
-    }
+    server.restore(&archive);
+    assert_eq!(server.store.node_checks("ext")[0].fields.status_text(), "unknown");
+    assert_eq!(server.store.coordinates(), [entry("ext")]);
 }
 
 #[test]
-fn the_empty_maps_of_a_node_are_restored_for_servers_that_read_them() {
+fn the_empty_maps_of_a_node_are_restored() {
     let mut server = Server { store: Store::default(), index: 5 };
     let empty_maps = command::EmptyMaps::of(None, Some(&Default::default()));
     let node = command::NodeFields { name: "n".into(), empty_maps, ..Default::default() };
     server.apply(command::Registration { node, ..Default::default() }.into());
     let archive = server.save();
-    for (read, needed, kept) in [(7, 7, empty_maps), (6, 0, command::EmptyMaps::default())] {
-        assert_eq!(server.restore_for(read, &archive).format, needed);
-        assert_eq!(server.store.node_health("n").expect("the node").node.fields.empty_maps, kept);
-    }
+    server.restore(&archive);
+    assert_eq!(server.store.node_health("n").expect("the node").node.fields.empty_maps, empty_maps);
 }

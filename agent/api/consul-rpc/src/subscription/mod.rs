@@ -78,11 +78,6 @@ impl Subscription {
         if request.datacenter != context.datacenter {
             return Err(Status::FailedPrecondition("this server belongs to another datacenter"));
         }
-        // Refuse a query for passing instances only: whether its result needs ACL filtering would reveal the health of
-        // hidden instances.
-        if matches!(&request.query, HealthQuery::Service(call) if call.passing_only) {
-            return Err(Status::InvalidArgument("a view has the instances of any status"));
-        }
         let backend = context.backend.with_sent_token(&request.token);
         Ok(Self {
             backend,

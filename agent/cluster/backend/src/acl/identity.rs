@@ -118,14 +118,8 @@ impl<'a> Permissions<'a> {
         if !fields.is_template() {
             return (fields.service.service == service).then(|| fields.clone());
         }
-        // Earlier versions do not send the name under which the template was executed. For most templates, one of two
-        // guesses derived from the service's name is that name.
-        let rest = fields.variable_part(service).unwrap_or(service);
-        let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
-        let is_its = |name: &String| view.resolve_prepared_query(name).is_some_and(|found| found.fields.id == *id);
-        let mut rendered =
-            names.into_iter().filter(is_its).filter_map(|name| agent_query_rules::render(fields, &name).ok());
-        rendered.find(|rendered| rendered.service.service == service)
+        view.resolve_prepared_query(name).filter(|found| found.fields.id == *id)?;
+        agent_query_rules::render(fields, name).ok().filter(|rendered| rendered.service.service == service)
     }
 
     /// Whether `acl.enable_key_list_policy` is set, so that reading the keys under a prefix needs `list` access.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use agent_gossip::{Distances, Gossip};
 use agent_rpc::msgpack::StructWriter;
-use agent_store::command::COORDINATE_FORMAT;
 use agent_store::{Topic, fold_name, is_same_name};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -124,15 +123,8 @@ impl Backend {
             let index = store.index_of(&Topic::Coordinates);
             return Ok(Reply { index, ..Reply::without_index(store.coordinates()) });
         }
-        if !self.servers_store_coordinates() {
-            return Ok(Reply::without_index(Vec::new()));
-        }
         let reply = timeout(self.widen(STORED_TIME_MAX), self.call(ListCoordinates, ReadOptions::STALE)).await;
         reply.unwrap_or_else(|_| Err(Error::Unreachable("no server has sent the coordinates in time".to_owned())))
-    }
-
-    fn servers_store_coordinates(&self) -> bool {
-        self.servers().asks_consul() || self.servers().common_format() >= COORDINATE_FORMAT
     }
 }
 

@@ -15,7 +15,6 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::acl::identity::Identity;
 use crate::backend::Backend;
-use crate::backend::released_reads::Reader;
 use crate::conditions::{ListConditions, Report};
 use crate::requests::operations::Operation;
 use crate::requests::operations::acl::{LogIn, ReplicationStatus};
@@ -118,10 +117,6 @@ impl Backend {
                 let requested = RequestedReuse { known, rows };
                 (RequestKind::Read(consistency), (row.serve)(self.router, origin, arguments, options, requested))
             }
-            Request::Read { query, consistency, min_index, wait_ms } => {
-                let options = crate::requests::wire::options(consistency, min_index, wait_ms);
-                (RequestKind::Read(consistency), Reader { router: self.router, origin, options }.answer(query))
-            }
             Request::Write(command) => self.sent_write(origin, None, command),
             Request::WriteOnce(id, command) => self.sent_write(origin, Some(id), command),
             Request::WithToken { .. } => refusal("the request has two tokens".to_owned()),
@@ -162,8 +157,8 @@ impl Backend {
         (!self.shared.sent_writes.is_closed()).then_some(running)
     }
 
-    /// Refuses the writes of other agents from now on, and waits for those in progress. Consul's agents and those of
-    /// earlier releases could not repeat them. False: some did not end within `limit`.
+    /// Refuses the writes of other agents from now on, and waits for those in progress. Consul's agents could not
+    /// repeat them. False: some did not end within `limit`.
     pub async fn end_sent_writes(&self, limit: Duration) -> bool {
         self.shared.sent_writes.close();
         timeout(limit, self.shared.sent_writes.wait()).await.is_ok()

@@ -13,7 +13,6 @@ mod observation;
 pub(crate) mod permission_watch;
 mod prepared_queries;
 mod raft;
-mod released_reads;
 mod requests;
 mod server_probe;
 mod token_clone;
@@ -142,11 +141,6 @@ impl Backend {
     pub fn for_waiter(mut self, waiter: Waiter) -> Self {
         self.router.waiter = waiter;
         self
-    }
-
-    /// Whether every server that gossip knows reads this format of the state.
-    pub fn all_servers_read(&self, format: u32) -> bool {
-        self.servers().all_read(format)
     }
 
     /// The index of the last restore that this server has applied. 0 without one, and on a client.

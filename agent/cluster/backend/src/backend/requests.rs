@@ -18,7 +18,7 @@ use crate::traffic;
 impl Backend {
     /// Reads the state, with the token and in the datacenter of this backend.
     pub async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
-        self.router.call_for(Origin::Client, call, options).await
+        self.router.call(call, options).await
     }
 
     /// Like [`Self::call`], but returns the answer unevaluated, so that the caller can skip computing or decoding it.

@@ -45,7 +45,7 @@ impl Backend {
         let server = self.servers().first().ok_or(Error::NoServers)?;
         let call = NodeInfo { node: self.access().node_name().to_owned() };
         let mut reading = Reading::new(&call, ReadOptions::STALE);
-        let request = if server.is_quorate { reading.request(server.format) } else { None };
+        let request = if server.is_quorate { reading.request() } else { None };
         let credentials = Some(self.router.credentials());
         let sending = self.servers().send(
             server.address,

@@ -15,9 +15,6 @@ use crate::requests::STATE_AGE_MAX;
 pub use crate::requests::calls::health::HealthQuery;
 pub use crate::requests::wire::views::{Edit, MessageError, SUBSCRIBE_VIEW, ViewRequest, ViewUpdate};
 
-/// Servers that read this format of the state serve [`SUBSCRIBE_VIEW`].
-const VIEW_FORMAT: u32 = 5;
-
 /// The greatest age that a view's state can have. A view does not learn the age of its server's state, but leaves a
 /// server before that state is this old.
 pub const VIEW_AGE_MAX: Duration = STATE_AGE_MAX.saturating_add(Duration::from_secs(2));
@@ -25,7 +22,7 @@ pub const VIEW_AGE_MAX: Duration = STATE_AGE_MAX.saturating_add(Duration::from_s
 impl Backend {
     /// The servers to subscribe at, in the order of the rotation.
     pub fn view_servers(&self) -> Vec<SocketAddr> {
-        self.servers().addresses_for(VIEW_FORMAT)
+        self.servers().quorate_addresses()
     }
 
     /// Returns once this agent is a follower that trails its leader. Views answer blocking queries that are not stale,

@@ -130,7 +130,7 @@ async fn call_with(servers: &ServerPool, report: &Report, server: &ConsulServer<
     let request = Request::call(Report::METHOD, payload::encode(report), ReadOptions::STALE);
     // The connection is closed afterwards: a fault that affects all clients would otherwise triple the connections
     // of each server.
-    let outcome = servers.call_unpooled(server, address, request, NETWORK_TIME_MAX).await;
+    let outcome = servers.call_unpooled(address, request, NETWORK_TIME_MAX).await;
     match &outcome {
         Ok(()) => conditions::clear(Kind::ServerUnreachable, &server.member.name),
         Err(error) => conditions::recur(Kind::ServerUnreachable, &server.member.name, || error.to_string()),

@@ -127,8 +127,7 @@ impl Collected {
 }
 
 impl ListConditions {
-    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
-    /// name.
+    /// The method name under which the operation travels as a call.
     pub(crate) const METHOD: &str = "Quorate.Conditions";
 
     pub(crate) fn response(collected: Collected) -> Response {

@@ -9,9 +9,6 @@ pub(crate) struct Credentials {
     /// The secret of the token. Empty: the anonymous token.
     pub(crate) secret: Arc<str>,
     pub(crate) execution: Option<Execution>,
-    /// Set if this agent has ACLs. The request then must not go to a server of an earlier version, which has no ACLs
-    /// and would ignore the token.
-    pub(crate) is_required: bool,
     pub(crate) is_of_console: bool,
     pub(crate) is_of_cache: bool,
 }

@@ -170,7 +170,7 @@ pub enum Throttled {
 }
 
 impl Throttled {
-    /// Recognises a refusal by its text, which is all that HashiCorp's servers and those of earlier releases send.
+    /// Recognises a refusal by its text, which is all that HashiCorp's servers send.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
     }

@@ -228,7 +228,7 @@ impl Router {
         let address = address.ok_or(AttemptError::NotApplied(Error::NoLeader))?;
         let kind = exchange.kind();
         let is_repeatable = exchange.is_repeatable();
-        let request = exchange.request(self.servers().format_of(id).unwrap_or(1));
+        let request = exchange.request();
         let sending =
             self.servers().send(address, Origin::Server, request, exchange, Some(self.credentials()), &self.options);
         // A paused or partitioned leader never answers; its successor does.
@@ -247,7 +247,7 @@ impl Router {
 
     async fn send_to_server(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
         let address = self.servers().address_of(id).ok_or(AttemptError::NotApplied(Error::NoServers))?;
-        let request = exchange.request(self.servers().format_of(id).unwrap_or(1));
+        let request = exchange.request();
         self.servers().send(address, Origin::Client, request, exchange, Some(self.credentials()), &self.options).await
     }
 }

@@ -99,9 +99,8 @@ pub(crate) trait Exchange: Send {
         permissions: Permissions<'a>,
     ) -> Attempting<'a>;
 
-    /// Encodes the request for a Quorate server that reads this format of the state. None: Quorate servers take this
-    /// request by Consul's RPC too.
-    fn request(&self, format: u32) -> Option<Request>;
+    /// Encodes the request for a Quorate server. None: Quorate servers take this request by Consul's RPC too.
+    fn request(&self) -> Option<Request>;
 
     /// Takes the reply from the response to [`Self::request`].
     fn accept(&mut self, response: Response) -> Result<(), Error>;

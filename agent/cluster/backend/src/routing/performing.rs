@@ -85,7 +85,7 @@ impl<O: Operation> Exchange for Performing<O> {
         })
     }
 
-    fn request(&self, _: u32) -> Option<Request> {
+    fn request(&self) -> Option<Request> {
         O::ENCODING.map(|encoding| (encoding.request)(&self.operation))
     }
 

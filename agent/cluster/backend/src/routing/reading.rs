@@ -14,7 +14,7 @@ use crate::requests::calls::lazy_answer::LazyAnswer;
 use crate::requests::consul::Server;
 use crate::requests::permission::Permission;
 use crate::requests::rows::KnownRows;
-use crate::requests::wire::{CALL_FORMAT, Request, Response, released, replies};
+use crate::requests::wire::{Request, Response, replies};
 use crate::requests::{AnsweredBy, Consistency, ETag, Error, Options, ReadOptions, Reply, RequestKind, Reuse};
 use crate::routing::call_table::Call;
 use crate::routing::exchange::{Attempting, Exchange};
@@ -24,7 +24,7 @@ use crate::server::LocalServer;
 
 impl Router {
     pub(crate) async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
-        self.call_for(Origin::Client, call, options).await
+        C::execute(self, Origin::Client, Reading::new(&call, options)).await?.evaluate().await
     }
 
     pub(crate) fn call_lazy<'a, C: Call>(
@@ -35,15 +35,6 @@ impl Router {
         replica: Replica,
     ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
         C::execute(self, Origin::Client, Reading { reuse, replica, ..Reading::new(call, options) })
-    }
-
-    pub(crate) async fn call_for<C: Call>(
-        &self,
-        origin: Origin,
-        call: C,
-        options: ReadOptions,
-    ) -> Result<Reply<C::Reply>, Error> {
-        C::execute(self, origin, Reading::new(&call, options)).await?.evaluate().await
     }
 
     /// Executes the call of another agent.
@@ -177,12 +168,8 @@ impl<C: Call> Exchange for Reading<'_, C> {
         })
     }
 
-    fn request(&self, format: u32) -> Option<Request> {
-        let query = if format < CALL_FORMAT { released::query(self.call) } else { None };
-        Some(match query {
-            Some(query) => Request::read(query, self.options),
-            None => Request::conditional_call(C::METHOD, payload::encode(self.call), self.options, self.reuse),
-        })
+    fn request(&self) -> Option<Request> {
+        Some(Request::conditional_call(C::METHOD, payload::encode(self.call), self.options, self.reuse))
     }
 
     fn accept(&mut self, response: Response) -> Result<(), Error> {

@@ -20,8 +20,8 @@ use crate::server::role::LocalRole;
 /// That is enough for a healthy follower to apply what the caller has already seen.
 const OLDER_STATE_WAIT: Duration = Duration::from_secs(1);
 
-/// The party that waits for a blocking query. Each has a limit of its own on the way to another datacenter, and at
-/// servers before 0.7.0, so that neither can starve the other.
+/// The party that waits for a blocking query. Each has a limit of its own on the way to another datacenter, so
+/// that neither can starve the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiter {
     /// The sender of a request, or one of the agent's own tasks.

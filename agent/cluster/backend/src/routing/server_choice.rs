@@ -17,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::acl::resolver::ANONYMOUS_SECRET;
 use crate::requests::calls::acl::ResolveToken;
-use crate::requests::wire::CALL_FORMAT;
 use crate::requests::{NETWORK_TIME_MAX, Options, ReadOptions, Reply};
 use crate::routing::exchange::Exchange;
 use crate::routing::reading::Reading;
@@ -91,11 +90,10 @@ pub(super) async fn is_current(servers: &ServerPool, address: SocketAddr) -> boo
 }
 
 async fn prefer_most_recent(servers: &ServerPool, own: SocketAddr) {
-    // The wait for the client's current server is limited: a server without a state refuses the read, but one of an
-    // earlier version holds it instead.
+    // The wait for the client's current server is limited, so that time remains to ask the others.
     let own_reply = timeout(SURVEY_INTERVAL / 2, ask(servers, own)).await.ok().flatten();
     let mut best = own_reply.as_ref().map_or(Duration::MAX, age);
-    let others = servers.addresses_for(CALL_FORMAT).into_iter().filter(|address| *address != own);
+    let others = servers.quorate_addresses().into_iter().filter(|address| *address != own);
     let mut replies: FuturesUnordered<_> =
         others.map(|address| async move { (address, ask(servers, address).await) }).collect();
     while let Some((address, reply)) = replies.next().await {
@@ -123,7 +121,7 @@ fn age(reply: &Reply<()>) -> Duration {
 pub(super) async fn ask(servers: &ServerPool, address: SocketAddr) -> Option<Reply<()>> {
     let call = ResolveToken { secret: ANONYMOUS_SECRET.into(), datacenter: servers.datacenter().to_owned() };
     let mut reading = Reading::new(&call, ReadOptions::STALE);
-    let request = reading.request(CALL_FORMAT);
+    let request = reading.request();
     servers.send(address, Origin::Client, request, &mut reading, None, &Options::default()).await.ok()?;
     Some(reading.into_reply().map(drop))
 }

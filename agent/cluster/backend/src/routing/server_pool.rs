@@ -14,8 +14,7 @@ use agent_rpc::{Priority, Service};
 use agent_runtime::limits::BLOCKING_QUERIES;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{bulk, clock, conditions};
-use agent_store::FORMAT;
-use agent_store::command::CLUSTER_ID_FORMAT;
+use agent_store::command::{FORMAT, FORMAT_MIN};
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
@@ -27,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::requests::consul::{self, Caller};
-use crate::requests::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
+use crate::requests::wire::{Envelope, Request, Response, compatibility};
 use crate::requests::{
     AttemptError, CallLimits, Consistency, Credentials, Error, NETWORK_TIME_MAX, Options, RateLimit, RequestKind,
     STATE_AGE_MAX, TokenBucket, WRITE_TIME_MAX, classify_remote_error, classify_rpc_error,
@@ -238,9 +237,14 @@ impl ServerPool {
         self.lock().order.iter().any(|server| server.address == address && server.is_quorate)
     }
 
-    /// The servers of Quorate that read this format of the state.
-    pub(crate) fn addresses_for(&self, format: u32) -> Vec<SocketAddr> {
-        self.lock().order.iter().filter(|it| it.is_quorate && it.format >= format).map(|it| it.address).collect()
+    /// Whether none of the servers is one of HashiCorp's.
+    pub(super) fn are_all_quorate(&self) -> bool {
+        self.lock().order.iter().all(|server| server.is_quorate)
+    }
+
+    /// The servers of Quorate, in the order of the rotation.
+    pub(crate) fn quorate_addresses(&self) -> Vec<SocketAddr> {
+        self.lock().order.iter().filter(|server| server.is_quorate).map(|server| server.address).collect()
     }
 
     pub(crate) fn has_recent_loss(&self) -> bool {
@@ -275,16 +279,6 @@ impl ServerPool {
         self.lock().known.iter().find(|server| server.id == id).map(|server| server.format)
     }
 
-    /// Whether every server that gossip knows reads this format of the state, be it alive or not.
-    pub(crate) fn all_read(&self, format: u32) -> bool {
-        self.lock().known.iter().all(|server| server.format >= format)
-    }
-
-    /// See [`Rotation::common_format`].
-    pub(crate) fn common_format(&self) -> u32 {
-        self.lock().common_format
-    }
-
     /// Sends the request to the first server of the rotation that understands it. Moves that server to the end if it
     /// does not answer, and searches for a better one if it has no leader or an outdated state.
     pub(crate) async fn send_to_any(
@@ -299,14 +293,14 @@ impl ServerPool {
         };
         self.check_rate_limit().map_err(AttemptError::Permanent)?;
         let kind = exchange.kind();
-        let request = if server.is_quorate { exchange.request(server.format) } else { None };
+        let request = if server.is_quorate { exchange.request() } else { None };
         let is_repeatable = exchange.is_repeatable();
         let wait = wait_max(exchange, options).unwrap_or_default();
         let sending = self.send(server.address, Origin::Client, request, exchange, credentials, options);
         let lost = async {
             tokio::select! {
                 () = self.removed(&server) => {}
-                () = self.0.probes.until_left(self, server.address, wait), if server.reports_age() => {}
+                () = self.0.probes.until_left(self, server.address, wait), if server.is_quorate => {}
             }
         };
         let response = response_unless_lost(sending, lost, kind, is_repeatable).await;
@@ -335,7 +329,7 @@ impl ServerPool {
             // A current server understands every request, which therefore need not be encoded twice.
             Some(server) if server.format >= FORMAT => Some(server),
             _ => {
-                let format_min = exchange.request(1).map_or(1, |request| request.format());
+                let format_min = exchange.request().map_or(FORMAT_MIN, |request| request.format());
                 self.lock().first_for(format_min).cloned()
             }
         }
@@ -368,12 +362,11 @@ impl ServerPool {
         }
     }
 
-    /// Leaves a server that answers but has no leader or no current state, if another one is better. Where not all
-    /// servers can be compared, the next one is tried.
+    /// Leaves a server that answers but has no leader or no current state, if another one is better. HashiCorp's
+    /// servers cannot be compared, so the next one is tried there.
     pub(crate) async fn leave_for_better(&self, address: SocketAddr) {
         self.record_loss();
-        let can_compare = self.lock().order.iter().all(ServerEntry::reports_age);
-        if can_compare {
+        if self.are_all_quorate() {
             self.0.surveys.find_better(self, address).await;
         } else {
             self.demote(address);
@@ -407,25 +400,14 @@ impl ServerPool {
             let server = consul::Server { transport, caller, is_for_cache: false };
             return exchange.execute_by_consul_rpc(&server, options).await.inspect(record_latency);
         };
-        let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
-        let is_of_console = credentials.as_ref().is_some_and(|credentials| credentials.is_of_console);
-        let is_of_cache = credentials.as_ref().is_some_and(|credentials| credentials.is_of_cache);
-        let format = self.check_format(address, &request, needs_token)?;
-        if format < request.format()
-            && let Some((wait, response)) = compatibility::empty_response(&request)
-        {
-            tokio::time::sleep(wait).await;
-            return exchange.accept(response).map_err(AttemptError::Permanent);
-        }
+        self.check_format(address, request.format())?;
+        let from_console = credentials.as_ref().is_some_and(|credentials| credentials.is_of_console);
+        let from_cache = credentials.as_ref().is_some_and(|credentials| credentials.is_of_cache);
         let request = match credentials {
-            Some(Credentials { secret, execution, .. }) if format >= TOKEN_FORMAT => {
-                request.with_token(&secret, execution, format)
-            }
-            _ => request,
+            Some(Credentials { secret, execution, .. }) => request.with_token(&secret, execution),
+            None => request,
         };
-        let cluster = if format >= CLUSTER_ID_FORMAT { connections.cluster_id() } else { None };
-        let from_console = is_of_console && cluster.is_some();
-        let from_cache = is_of_cache && cluster.is_some();
+        let cluster = connections.cluster_id();
         let from_server = origin == Origin::Server;
         let payload = Envelope { from_server, cluster, from_console, from_cache, request }.encode();
         let response = if is_blocking {
@@ -441,31 +423,21 @@ impl ServerPool {
             |error| AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {error}")));
         let bytes = response.map_err(classify_rpc_error)?;
         let response = bulk::run_now(bytes.len(), move || Response::decode(&bytes)).map_err(undecodable)?;
-        let response = response.into_result(format).map_err(classify_remote_error)?;
+        let response = response.into_result().map_err(classify_remote_error)?;
         exchange.accept(response).inspect(record_latency).map_err(AttemptError::Permanent)
     }
 
-    /// The newest format that the server at `address` reads. An error if the request needs a later one.
-    fn check_format(&self, address: SocketAddr, request: &Request, needs_token: bool) -> Result<u32, AttemptError> {
+    /// Fails unless the server at `address` reads this format of the state.
+    fn check_format(&self, address: SocketAddr, format: u32) -> Result<(), AttemptError> {
+        if format <= FORMAT_MIN {
+            return Ok(());
+        }
         let rotation = self.lock();
-        let Some(server) = rotation.at(address, needs_token) else {
-            // Gossip does not know this server, but any server decodes requests of format 1. Other requests are retried
-            // until gossip reports this server, or a successor.
-            return match request {
-                Request::WriteOnce(..) if !needs_token => Err(AttemptError::Permanent(Error::WriteIdRefused)),
-                _ if needs_token || request.depends_on_format() => Err(AttemptError::NotApplied(Error::NoLeader)),
-                _ => Ok(1),
-            };
-        };
-        let has_response = server.format >= request.format() || compatibility::empty_response(request).is_some();
-        // A server that reads no tokens would execute what the token may not do.
-        let has_response = has_response && (!needs_token || server.format >= TOKEN_FORMAT);
-        if has_response {
-            Ok(server.format)
-        } else if matches!(request, Request::WriteOnce(..)) {
-            Err(AttemptError::Permanent(Error::WriteIdRefused))
-        } else {
-            Err(AttemptError::Permanent(compatibility::unsupported(&server.name)))
+        match rotation.at(address) {
+            Some(server) if server.format >= format => Ok(()),
+            Some(server) => Err(AttemptError::Permanent(compatibility::unsupported(&server.name))),
+            // The request is retried until gossip reports this server, or a successor.
+            None => Err(AttemptError::NotApplied(Error::NoLeader)),
         }
     }
 
@@ -500,10 +472,8 @@ impl ServerPool {
     async fn rebalance(&self) {
         let candidates = self.lock().shuffled();
         for server in candidates {
-            let is_suitable = if server.reports_age() {
+            let is_suitable = if server.is_quorate {
                 server_choice::is_current(self, server.address).boxed().await
-            } else if server.is_quorate {
-                self.0.connections.open(server.address, Priority::Bulk).await.is_ok()
             } else {
                 self.0.connections.reach_consul(server.address).await.is_ok()
             };
@@ -568,7 +538,6 @@ mod tests {
     use shared_events::MemberStatus;
 
     use super::*;
-    use crate::requests::wire::released::Query;
     use crate::routing::server_rotation::tests::member;
 
     #[tokio::test(start_paused = true)]
@@ -602,7 +571,7 @@ mod tests {
         let mut server = member(&age_ms.to_string(), "consul", MemberStatus::Alive);
         server.address = "127.0.0.1".to_owned();
         server.tags.insert("port".to_owned(), port);
-        server.tags.insert("state".to_owned(), crate::requests::wire::CALL_FORMAT.to_string());
+        server.tags.insert("state".to_owned(), FORMAT.to_string());
         server
     }
 
@@ -628,23 +597,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_lock_of_a_key_is_not_asked_of_a_server_whose_version_is_unknown() {
+    async fn a_request_of_a_later_format_goes_only_to_a_server_that_announces_it() {
         let mut failed = member("failed", "consul", MemberStatus::Failed);
-        failed.tags.insert("state".to_owned(), "2".to_owned());
+        failed.tags.insert("state".to_owned(), (FORMAT_MIN + 1).to_string());
         let (_, members) = watch::channel(Arc::new(vec![failed]));
         let tasks = Tasks::new();
         let pool =
             ServerPool::start(agent_rpc::Pool::new(None, &tasks), members, "dc1".to_owned(), "x".to_owned(), &tasks);
-        let check = |address: &str, query: Query, expected: &str| {
-            let request = Request::read(query, crate::requests::ReadOptions::default());
-            let format = pool.check_format(address.parse().expect("an address"), &request, false);
-            let found = format.map_or_else(|error| error.error().to_string(), |format| format.to_string());
-            assert_eq!(found, expected, "{address}: {request:?}");
+        let check = |address: &str, format: u32, expected: &str| {
+            let checked = pool.check_format(address.parse().expect("an address"), format);
+            let found = checked.map_or_else(|error| error.error().to_string(), |()| "sent".to_owned());
+            assert_eq!(found, expected, "{address}: {format}");
         };
-        let key = || Query::KvGet { key: "k".into() };
-        check("10.0.0.1:8300", key(), "2");
-        check("10.0.0.2:8300", key(), &Error::NoLeader.to_string());
-        check("10.0.0.2:8300", Query::Sessions, &Error::NoLeader.to_string());
-        check("10.0.0.2:8300", Query::Nodes, "1");
+        check("10.0.0.1:8300", FORMAT_MIN + 1, "sent");
+        check("10.0.0.1:8300", FORMAT_MIN + 2, &compatibility::unsupported("failed").to_string());
+        check("10.0.0.2:8300", FORMAT_MIN, "sent");
+        check("10.0.0.2:8300", FORMAT_MIN + 1, &Error::NoLeader.to_string());
     }
 }

@@ -4,11 +4,8 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::net::SocketAddr;
 
-use agent_store::FORMAT;
+use shared_events::MemberState;
 use shared_events::consul_server::ConsulServer;
-use shared_events::{MemberState, MemberStatus};
-
-use crate::requests::wire::CALL_FORMAT;
 
 /// A server as gossip reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,13 +19,6 @@ pub(crate) struct ServerEntry {
     pub(crate) is_quorate: bool,
 }
 
-impl ServerEntry {
-    /// Whether a survey can ask this server for the age of its state.
-    pub(super) fn reports_age(&self) -> bool {
-        self.is_quorate && self.format >= CALL_FORMAT
-    }
-}
-
 /// The servers in the order in which they are tried. Requests go to the first until it fails.
 #[derive(Debug)]
 pub(crate) struct Rotation {
@@ -37,8 +27,6 @@ pub(crate) struct Rotation {
     pub(crate) order: Vec<ServerEntry>,
     /// All servers of Quorate that gossip knows, failed ones too.
     pub(crate) known: Vec<ServerEntry>,
-    /// The newest format that all servers read which may be Raft peers: a failed one may be, and one that left is not.
-    pub(crate) common_format: u32,
 }
 
 fn entry(server: &ConsulServer<'_>) -> Option<ServerEntry> {
@@ -57,15 +45,14 @@ fn servers(members: &[MemberState], datacenter: &str) -> Vec<ServerEntry> {
 
 impl Rotation {
     pub(crate) fn new(seed: String) -> Self {
-        Self { seed, round: 0, order: Vec::new(), known: Vec::new(), common_format: FORMAT }
+        Self { seed, round: 0, order: Vec::new(), known: Vec::new() }
     }
 
-    /// Finds the Quorate server at an address. Unless `is_alive` is set, failed servers count too, because gossip may
-    /// report the leader as failed while it still answers.
-    pub(crate) fn at(&self, address: SocketAddr, is_alive: bool) -> Option<&ServerEntry> {
-        let failed = if is_alive { &[] } else { self.known.as_slice() };
+    /// Finds the Quorate server at an address. Failed servers count too, because gossip may report the leader as failed
+    /// while it still answers.
+    pub(crate) fn at(&self, address: SocketAddr) -> Option<&ServerEntry> {
         let alive = self.order.iter().filter(|server| server.is_quorate);
-        alive.chain(failed).find(|server| server.address == address)
+        alive.chain(&self.known).find(|server| server.address == address)
     }
 
     /// The first server that understands requests of this format, or else the first one.
@@ -78,10 +65,6 @@ impl Rotation {
     pub(crate) fn follow(&mut self, members: &[MemberState], datacenter: &str) -> bool {
         let known = members.iter().filter_map(ConsulServer::from_member).filter_map(|server| entry(&server));
         self.known = known.filter(|server| server.is_quorate).collect();
-        let staying = members.iter().filter(|member| member.status != MemberStatus::Left);
-        // A Consul server that has failed was replaced in a migration, or its peers are alive.
-        let peers = staying.filter_map(ConsulServer::from_member).filter(|it| it.tags.is_quorate || it.is_alive());
-        self.common_format = peers.map(|server| server.tags.state_format).min().unwrap_or(FORMAT);
         self.update(servers(members, datacenter))
     }
 
@@ -196,7 +179,7 @@ pub(crate) mod tests {
         let mut rotation = Rotation::new("x".to_owned());
         assert!(rotation.follow(&[theirs], "dc1"));
         assert_eq!(rotation.first_for(9).map(|server| &*server.name), Some("theirs"));
-        assert_eq!(rotation.at("10.0.0.1:8300".parse().expect("an address"), true), None);
+        assert_eq!(rotation.at("10.0.0.1:8300".parse().expect("an address")), None);
         assert!(rotation.follow(&[member("ours", "consul", MemberStatus::Alive)], "dc1"));
         assert_eq!(names(&rotation), ["ours"]);
     }

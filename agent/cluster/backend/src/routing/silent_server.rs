@@ -16,7 +16,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::requests::NETWORK_TIME_MAX;
-use crate::requests::wire::CALL_FORMAT;
 use crate::routing::server_choice::{ask, has_current_state};
 use crate::routing::server_pool::ServerPool;
 
@@ -97,7 +96,7 @@ async fn much_quicker_server(servers: &ServerPool, own: SocketAddr) -> Option<So
     let pinged_at = clock::now();
     sleep(PATIENCE).await;
     let start = clock::now();
-    let others = servers.addresses_for(CALL_FORMAT).into_iter().filter(|address| *address != own);
+    let others = servers.quorate_addresses().into_iter().filter(|address| *address != own);
     let mut answers: FuturesUnordered<_> =
         others.map(|address| async move { ask(servers, address).await.map(|_| address) }).collect();
     while let Some(answer) = answers.next().await {

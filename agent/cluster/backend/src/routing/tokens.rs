@@ -35,7 +35,6 @@ impl Router {
     }
 
     pub(crate) fn credentials(&self) -> Credentials {
-        let is_required = self.access().settings().is_some();
         let execution = match &self.identity {
             Identity::Execution { execution, .. } => Some(execution.clone()),
             _ => None,
@@ -43,7 +42,6 @@ impl Router {
         Credentials {
             secret: self.secret(),
             execution,
-            is_required,
             is_of_console: self.serves_console,
             is_of_cache: self.waiter == Waiter::Cache,
         }

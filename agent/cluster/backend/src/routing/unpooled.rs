@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use agent_rpc::{Service, Unsent};
 use agent_runtime::clock;
-use agent_store::command::CLUSTER_ID_FORMAT;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_events::consul_server::ConsulServer;
@@ -19,7 +18,6 @@ impl ServerPool {
     /// Sends a request to a Quorate server over a connection that is closed afterwards, and drops the response.
     pub(crate) async fn call_unpooled(
         &self,
-        server: &ConsulServer<'_>,
         address: SocketAddr,
         request: Request,
         limit: Duration,
@@ -28,7 +26,7 @@ impl ServerPool {
         let call = async move {
             let never_sent = |why| agent_rpc::Error::NeverSent { address, reason: Unsent::Dial(why) };
             let connection = connections.open_unpooled(address).await.map_err(never_sent)?;
-            let cluster = if server.tags.state_format >= CLUSTER_ID_FORMAT { connections.cluster_id() } else { None };
+            let cluster = connections.cluster_id();
             let payload =
                 Envelope { from_server: true, cluster, from_console: false, from_cache: false, request }.encode();
             connection.call(Service::Backend, payload, clock::now() + limit).await.map(drop)
@@ -44,7 +42,7 @@ impl ServerPool {
         limit: Duration,
     ) -> BoxFuture<'a, Result<(), agent_rpc::Error>> {
         if server.tags.is_quorate {
-            return self.call_unpooled(server, address, Request::RaftPeers { stale: true }, limit).boxed();
+            return self.call_unpooled(address, Request::RaftPeers { stale: true }, limit).boxed();
         }
         within(limit, address, self.connections().ping_consul_unpooled(address)).boxed()
     }

@@ -3,7 +3,7 @@
 //! The first of our agents that sees a write gives it an ID, with which every agent on its way may repeat it. No server
 //! executes it without that ID: one that cannot keep the ID refuses it, and the first agent then sends the write without.
 
-use agent_store::command::{AclCommand, Command, EncodedCommand, WRITE_ID_FORMAT, WriteId};
+use agent_store::command::{AclCommand, Command, EncodedCommand, WriteId};
 use futures_util::FutureExt;
 use shared_time::Moment;
 
@@ -44,7 +44,7 @@ impl Router {
     /// command by Consul's RPC, which has none.
     fn servers_take_id(&self, command: &Command) -> bool {
         let is_for_this_datacenter = matches!(self.remote_datacenter(AnsweredBy::of_command(command)), Ok(None));
-        is_for_this_datacenter && self.servers().common_format() >= WRITE_ID_FORMAT
+        is_for_this_datacenter && self.servers().are_all_quorate()
     }
 
     async fn write_with(&self, origin: Origin, id: Option<WriteId>, command: EncodedCommand) -> Result<Written, Error> {
@@ -133,18 +133,12 @@ impl Exchange for Writing {
         })
     }
 
-    fn request(&self, format: u32) -> Option<Request> {
-        if let Some(id) = self.id {
-            return Some(Request::WriteOnce(id, self.command.clone()));
-        }
-        let has_later_fields =
-            matches!(*self.command, Command::Register(_) | Command::Txn(_)) && self.command.format() > format;
-        if !has_later_fields {
-            return Some(Request::Write(self.command.clone()));
-        }
-        let mut command = Command::clone(&self.command);
-        command.drop_optional_fields(format);
-        Some(Request::Write(command.into()))
+    fn request(&self) -> Option<Request> {
+        let command = self.command.clone();
+        Some(match self.id {
+            Some(id) => Request::WriteOnce(id, command),
+            None => Request::Write(command),
+        })
     }
 
     fn accept(&mut self, response: Response) -> Result<(), Error> {

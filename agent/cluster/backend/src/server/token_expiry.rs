@@ -9,7 +9,7 @@ const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 
 /// Puts the wall clock's time into a command that writes an expiring token, if the log's time is ahead because a clock
 /// was wrong. The state otherwise counts the token's lifetime from the log's time, while agents compare the expiry with
-/// their wall clocks. Tokens that do not expire get no such time, since servers of the last release cannot read it.
+/// their wall clocks. Tokens that do not expire need no such time.
 pub(crate) fn date_tokens(command: &mut Command, store: &Store, wall: WallTime) {
     if let Command::Acl(acl) = command
         && let AclCommand::CreateToken(draft)
@@ -47,10 +47,8 @@ mod tests {
                 secret: Uuid::from_u128(3 << 126).to_string().as_str().into(),
                 ..draft.clone()
             };
-            let mut lasting = Command::from(AclCommand::CreateToken(lasting));
-            store.apply(1, log, lasting.clone());
-            date_tokens(&mut lasting, &store, wall);
-            assert_eq!(lasting.format(), 3, "the last release reads a token that does not expire");
+            let lasting = Command::from(AclCommand::CreateToken(lasting));
+            store.apply(1, log, lasting);
             for (index, command) in [(2, create), (3, AclCommand::UpdateToken(draft))] {
                 let mut command = Command::from(command);
                 date_tokens(&mut command, &store, wall);

@@ -5,10 +5,9 @@ use std::time::Duration;
 use agent_raft::WriteError;
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::{bulk, clock};
-use agent_store::Store;
 use agent_store::command::{
-    AclCommand, Command, EncodedCommand, HISTORY_FORMAT, KvCommand, LoginCommand, Outcome, RestoreCommand,
-    SessionCommand, WRITE_ID_FORMAT, WriteId,
+    AclCommand, Command, EncodedCommand, FORMAT_MIN, KvCommand, LoginCommand, Outcome, RestoreCommand, SessionCommand,
+    WriteId,
 };
 use futures_util::FutureExt;
 use shared_acl::TokenInfo;
@@ -38,9 +37,6 @@ impl LocalServer {
         if matches!(command, Command::Authored(_) | Command::Once(..)) {
             return Err(AttemptError::refused("only the leader adds an author or an ID to a command"));
         }
-        if id.is_some() && self.check_servers(WRITE_ID_FORMAT).is_err() {
-            return Err(AttemptError::Permanent(Error::WriteIdRefused));
-        }
         let is_secondary = permissions.is_secondary();
         if let Command::Acl(acl) = command
             && let AclCommand::Bootstrap { accessor, secret, .. } = &**acl
@@ -59,11 +55,9 @@ impl LocalServer {
         }
         let starts_trash = view.trash_limit().is_none() && command.deletes_tree();
         let is_recorded = view.may_record(command);
-        let is_listed = |author: &TokenInfo| {
-            view.format() >= HISTORY_FORMAT && self.author_quota.lock().admits(&author.accessor, command, clock::now())
-        };
+        let is_listed = |author: &TokenInfo| self.author_quota.lock().admits(&author.accessor, command, clock::now());
         let author = token.as_ref().and_then(|token| token.token()).filter(|author| is_recorded || is_listed(author));
-        let adapted = if is_secondary { keeping_replicated_acls(command, &view) } else { None };
+        let adapted = if is_secondary { keeping_replicated_acls(command) } else { None };
         drop(view);
         if starts_trash {
             self.size_trash().boxed().await;
@@ -123,11 +117,7 @@ impl LocalServer {
             }
             other => other,
         };
-        if self.check_servers(command.format()).is_err() {
-            let common = (1..command.format()).rfind(|format| self.check_servers(*format).is_ok());
-            command.drop_optional_fields(common.unwrap_or(1));
-            self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
-        }
+        self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
         let start = clock::now();
         let latency = self.latencies.of(&command);
         let key = match &command {
@@ -204,10 +194,10 @@ impl LocalServer {
         })
     }
 
-    /// Refuses a command that not every server of the cluster can read. No check is needed once a command of this
-    /// format has been applied, since all servers read the format then.
+    /// Refuses a command that not every server of the cluster can read. All servers read [`FORMAT_MIN`], whatever
+    /// format the state has, and the format of any command that has been applied.
     pub(super) fn check_servers(&self, format: u32) -> Result<(), Error> {
-        if format <= self.store().format() {
+        if format <= FORMAT_MIN || format <= self.store().format() {
             return Ok(());
         }
         let peers = &self.state.borrow().peers;
@@ -217,17 +207,14 @@ impl LocalServer {
 
 /// Returns the command that the leader of a secondary datacenter proposes in place of `command`, if `command` would
 /// change the replicated copy of the primary's ACLs.
-fn keeping_replicated_acls(command: &Command, view: &Store) -> Option<Command> {
+fn keeping_replicated_acls(command: &Command) -> Option<Command> {
     match command {
         &Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index }) => {
             Some(Command::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index }))
         }
         Command::Acl(command) => {
             let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
-            // If the auth method has no global tokens, the plain command is kept, which servers of format 4 can apply
-            // too.
-            let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
-            has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() }.into())
+            Some(LoginCommand::DeleteMethodInSecondary { name: name.clone() }.into())
         }
         _ => None,
     }

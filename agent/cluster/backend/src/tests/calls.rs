@@ -38,7 +38,7 @@ use crate::requests::calls::operator::{AutopilotGet, Usage};
 use crate::requests::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
 use crate::requests::calls::session::{NodeSessions, SessionGet, SessionList};
 use crate::requests::calls::txn::ReadOnlyTxn;
-use crate::requests::wire::{CALL_FORMAT, Request, TOKEN_FORMAT};
+use crate::requests::wire::Request;
 use crate::routing::call_table::Call;
 use crate::routing::exchange::Exchange;
 use crate::routing::reading::Reading;
@@ -176,29 +176,22 @@ fn a_changed_reply_has_a_higher_index_and_wakes_its_topic() {
 }
 
 #[tokio::test]
-async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form() {
+async fn another_agent_gets_the_same_reply() {
     async fn check<C: Call<Reply: Debug + PartialEq>>(backend: &Backend, call: &C) {
         let expected = backend.call(call.clone(), ReadOptions::default()).await.expect("read");
         assert_ne!(expected.answer, call.run(&Store::default()), "{call:?} finds nothing");
-        for format in [TOKEN_FORMAT, CALL_FORMAT] {
-            let mut reading = Reading::new(call, ReadOptions::default());
-            let request = reading.request(format).expect("a request");
-            // The released formats lack these calls, so they may need a newer format than the one under test.
-            let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
-                || matches!(call.topic(), Topic::KvHistory | Topic::Coordinates)
-                || ["ACL.AuthMethod", "ACL.BindingRule", "ConnectCA."].iter().any(|it| C::METHOD.starts_with(it));
-            assert!(request.format() <= format || is_new, "{call:?}");
-            let request: Request = payload::decode(&payload::encode(&request)).expect("a request");
-            let response = backend.clone().dispatch(Origin::Client, request).1.await.expect("a response");
-            let response = payload::decode(&payload::encode(&response)).expect("a response");
-            reading.accept(response).expect("its type");
-            let reply = reading.into_reply();
-            assert_eq!(
-                (reply.index, &reply.answer.evaluate().expect("decoded")),
-                (expected.index, &expected.answer),
-                "{call:?}"
-            );
-        }
+        let mut reading = Reading::new(call, ReadOptions::default());
+        let request = reading.request().expect("a request");
+        let request: Request = payload::decode(&payload::encode(&request)).expect("a request");
+        let response = backend.clone().dispatch(Origin::Client, request).1.await.expect("a response");
+        let response = payload::decode(&payload::encode(&response)).expect("a response");
+        reading.accept(response).expect("its type");
+        let reply = reading.into_reply();
+        assert_eq!(
+            (reply.index, &reply.answer.evaluate().expect("decoded")),
+            (expected.index, &expected.answer),
+            "{call:?}"
+        );
     }
     let server = Server::alone().await;
     server.backend.raft_peers(crate::requests::Consistency::Default).await.expect("a leader");

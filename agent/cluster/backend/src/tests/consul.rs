@@ -113,7 +113,7 @@ fn queries_have_the_arguments_of_a_genuine_client() {
         NodeChecks { node: text("n") } => "Health.NodeChecks",
         ServiceChecks { service: service(), ..Default::default() } => "Health.ServiceChecks",
         ChecksInState::default() => "Health.ChecksInState",
-        ServiceHealth { passing_only: true, ..ServiceHealth::of("web") } => "Health.ServiceNodes",
+        ServiceHealth::of("web") => "Health.ServiceNodes",
         NodeInfo { node: text("n") } => "Internal.NodeInfo",
         NodeDump => "Internal.NodeDump",
         KvGet { key: text("k") } => "KVS.Get",

@@ -85,7 +85,7 @@ impl Cluster {
         let handlers = [(agent_rpc::Service::Backend, handler)].into_iter().collect();
         agent_rpc::serve(listener, handlers, None, limits, Default::default(), &server.tasks);
         let tags =
-            [("role", "consul"), ("dc", "dc1"), ("port", &port), ("id", "s"), ("impl", "quorate"), ("state", "3")];
+            [("role", "consul"), ("dc", "dc1"), ("port", &port), ("id", "s"), ("impl", "quorate"), ("state", "7")];
         let member = MemberState {
             pool: Pool::Lan,
             name: "one".to_owned(),
@@ -254,10 +254,9 @@ async fn a_template_delegates_its_token_only_for_what_it_selects() {
     write(Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(query.clone())))).await;
     let client = cluster.client(DownPolicy::Deny);
     cluster.set_reachable(true, &client).await;
-    // Earlier versions send their token in place of the query's name. The empty name stands for their anonymous token.
     for (name, service, expected) in [
         ("open-all-web", "web", vec!["w1"]),
-        ("", "web", vec!["w1"]),
+        ("", "web", vec![]),
         ("", "vault", vec![]),
         ("open-web", "vault", vec![]),
         ("open-vault", "vault", vec![]),

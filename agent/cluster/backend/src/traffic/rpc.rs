@@ -34,7 +34,6 @@ impl SentRead {
         let method = match request {
             Request::Call { method, .. } if method == ListChanges::METHOD => ListChanges::METHOD,
             Request::Call { method, .. } => call_table::find(method)?.method,
-            Request::Read { .. } => "Quorate.Read",
             Request::RaftPeers { .. } => "Operator.RaftGetConfiguration",
             Request::Health => "Operator.ServerHealth",
             Request::RenewSession(_) => RENEW,

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::requests::consul::{Server, unsupported};
 use crate::requests::operations::{Attempted, Encoding, Operation};
-use crate::requests::wire::{CALL_FORMAT, Request, Response};
+use crate::requests::wire::{Request, Response};
 use crate::requests::{AttemptError, Consistency, Error, ReadOptions, RequestKind, expected};
 use crate::routing::route::Origin;
 use crate::traffic::{Selection, Traffic};
@@ -40,8 +40,7 @@ impl<'a> Traffic<'a> {
         without_sender: bool,
     ) -> BoxFuture<'a, Option<Top>> {
         async move {
-            let reads_calls = server.is_quorate && server.state_format >= CALL_FORMAT;
-            if !reads_calls {
+            if !server.is_quorate {
                 return None;
             }
             let server = server.id.parse().ok()?;
@@ -53,8 +52,7 @@ impl<'a> Traffic<'a> {
 }
 
 impl ListCallers {
-    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
-    /// name.
+    /// The method name under which the operation travels as a call.
     pub(crate) const METHOD: &str = "Quorate.Top";
 
     pub(crate) async fn serve(traffic: Traffic<'_>, sender: IpAddr, arguments: Bytes) -> Result<Response, Error> {

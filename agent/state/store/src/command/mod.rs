@@ -97,35 +97,39 @@ impl From<WriteId> for (u64, u64) {
 /// 8. The trash.
 pub const FORMAT: u32 = 8;
 
+/// The format of the previous release, which every server of a running cluster reads. A stored state may have any
+/// earlier one, and its log is replayed by the rules of that format.
+pub const FORMAT_MIN: u32 = 7;
+
 /// The format with the trash, which keeps the keys of recursive deletes.
 pub const TRASH_FORMAT: u32 = 8;
 
 /// The format with the IDs of writes.
-pub const WRITE_ID_FORMAT: u32 = 7;
+pub(crate) const WRITE_ID_FORMAT: u32 = 7;
 
 /// The format with [`CheckFields::other_status`].
-pub const OTHER_STATUS_FORMAT: u32 = 7;
+pub(crate) const OTHER_STATUS_FORMAT: u32 = 7;
 
 /// The format with [`WidePorts`].
-pub const WIDE_PORTS_FORMAT: u32 = 7;
+pub(crate) const WIDE_PORTS_FORMAT: u32 = 7;
 
 /// The format with [`EmptyMaps`].
-pub const EMPTY_MAPS_FORMAT: u32 = 7;
+pub(crate) const EMPTY_MAPS_FORMAT: u32 = 7;
 
 /// The format with the coordinates of external nodes.
-pub const COORDINATE_FORMAT: u32 = 7;
+pub(crate) const COORDINATE_FORMAT: u32 = 7;
 
 /// The format from which on a changed instance raises the indexes of its checks and of the list of services.
 pub(crate) const REDEFINITION_FORMAT: u32 = 7;
 
 /// The format with the cluster ID.
-pub const CLUSTER_ID_FORMAT: u32 = 6;
+pub(crate) const CLUSTER_ID_FORMAT: u32 = 6;
 
 /// The format with the history of keys.
-pub const HISTORY_FORMAT: u32 = 5;
+pub(crate) const HISTORY_FORMAT: u32 = 5;
 
 /// The format in which a history knows the periods that it can answer for.
-pub const TIMELINE_FORMAT: u32 = 6;
+pub(crate) const TIMELINE_FORMAT: u32 = 6;
 
 /// The format from which on the deletion of a large tree leaves no tombstones.
 pub(crate) const RANGE_DELETION_FORMAT: u32 = 6;
@@ -187,61 +191,6 @@ impl Command {
             Self::Txn(ops) => ops.iter().any(|op| matches!(op, TxnOp::Kv(KvCommand::DeleteTree { .. }))),
             _ => false,
         }
-    }
-
-    /// Removes the optional fields of the command that servers which read only `format` cannot store.
-    pub fn drop_optional_fields(&mut self, format: u32) {
-        match self {
-            Self::Register(registration) => {
-                drop_from_node(&mut registration.node, format);
-                registration.service.iter_mut().for_each(|service| drop_from_service(service, format));
-                registration.checks.iter_mut().for_each(|check| drop_from_check(check, format));
-            }
-            Self::Txn(ops) => ops.iter_mut().for_each(|op| match op {
-                TxnOp::Node { node, .. } => drop_from_node(node, format),
-                TxnOp::Service { service, .. } => drop_from_service(service, format),
-                TxnOp::Check { check, .. } => drop_from_check(check, format),
-                _ => {}
-            }),
-            Self::Acl(command) if format < 5 => {
-                if let AclCommand::Replicate(Replicated::Tokens(tokens)) = &mut **command {
-                    tokens.iter_mut().for_each(|token| token.name.clear());
-                }
-            }
-            &mut Self::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index })
-                if format < 5 =>
-            {
-                *self = Self::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index });
-            }
-            _ => {}
-        }
-    }
-}
-
-fn drop_from_node(node: &mut NodeFields, format: u32) {
-    if format < EMPTY_MAPS_FORMAT {
-        node.empty_maps = EmptyMaps::default();
-    }
-    if format < 5 {
-        node.locality = None;
-    }
-}
-
-fn drop_from_service(service: &mut ServiceFields, format: u32) {
-    if format < WIDE_PORTS_FORMAT {
-        service.wide_ports = WidePorts::default();
-    }
-}
-
-fn drop_from_check(check: &mut CheckFields, format: u32) {
-    if format < OTHER_STATUS_FORMAT {
-        check.other_status = None;
-    }
-    if format < 5 {
-        check.follows_session = false;
-    }
-    if format < 4 {
-        check.timing = None;
     }
 }
 

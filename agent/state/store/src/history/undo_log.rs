@@ -35,15 +35,6 @@ pub struct Head {
     pub(super) timeline: Option<Timeline>,
 }
 
-impl HistoryRecord {
-    /// Returns this record without its timeline, for servers whose format has no timelines. `None` if the record has
-    /// none anyway.
-    pub fn without_timeline(&self) -> Option<Self> {
-        let Self::Head(head @ Head { timeline: Some(_), .. }) = self else { return None };
-        Some(Self::Head(Head { timeline: None, ..head.clone() }))
-    }
-}
-
 /// The size of a version, for the limits.
 pub(super) fn version_bytes(key: &str, replaced: Option<&Arc<KvEntry>>, author: Option<&Author>) -> u64 {
     let value = replaced.map_or(0, |entry| entry.value.len());

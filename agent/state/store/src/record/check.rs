@@ -55,8 +55,7 @@ pub struct CheckFields {
     /// The JSON of Consul's `Definition`, for clients that run the check. Empty when none was given.
     #[serde(default, skip_serializing_if = "is_default")]
     pub definition: String,
-    /// The check's interval and timeout. They are only displayed, so a registration drops them while a server of 0.1.0
-    /// is in the cluster.
+    /// The check's interval and timeout. They are only displayed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timing: Option<Box<CheckTiming>>,
     /// Whether this check's status is set by sessions. The flag is not derived from `kind`, because before format 5
@@ -64,7 +63,7 @@ pub struct CheckFields {
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_session: bool,
     /// The status as it was registered, if it is none of the three, such as `unknown`. `status` then is `Warning`,
-    /// which neither passes nor takes an instance out of DNS, as in Consul. Earlier releases see only that.
+    /// which neither passes nor takes an instance out of DNS, as in Consul.
     #[serde(default, skip_serializing_if = "is_default")]
     pub other_status: Option<Box<str>>,
 }

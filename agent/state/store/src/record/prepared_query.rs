@@ -31,13 +31,6 @@ impl PreparedQueryFields {
         !self.template.kind.is_empty()
     }
 
-    /// Returns the part of the service name `service` that the `${…}` expressions in this template's service name stand
-    /// for. `None` if the fixed text before or after the expressions does not match.
-    pub fn variable_part<'a>(&self, service: &'a str) -> Option<&'a str> {
-        let (before, rest) = self.service.service.split_once('$')?;
-        service.strip_prefix(before)?.strip_suffix(rest.rsplit('}').next()?)
-    }
-
     /// The name to which ACL rules for queries apply. `None` for a query that is known only by its ID, since knowing
     /// that ID is permission enough. A template without a name answers for every name, so it needs the permissions for
     /// the empty one.
@@ -78,25 +71,5 @@ impl TryFrom<api::PreparedQuery> for PreparedQuery {
         let id = uuid(&query.id, "prepared query")?;
         let session = (!query.session.is_empty()).then(|| uuid(&query.session, "session")).transpose()?;
         Ok(Self { fields: PreparedQueryFields::new(id, session, query), create_index, modify_index })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_variable_part_of_a_service_lacks_the_texts_around_the_expressions() {
-        for (own, service, expected) in [
-            ("web", "web", None),
-            ("${name.suffix}", "vault", Some("vault")),
-            ("db-${match(1)}-ro", "db-shop-ro", Some("shop")),
-            ("db-${match(1)}-ro", "db-shop", None),
-            ("db-${match(1)}-ro", "vault-ro", None),
-        ] {
-            let mut query = PreparedQueryFields::default();
-            query.service.service = own.to_owned();
-            assert_eq!(query.variable_part(service), expected, "{own} and {service}");
-        }
     }
 }

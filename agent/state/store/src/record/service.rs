@@ -47,7 +47,7 @@ pub struct ServiceFields {
 }
 
 /// A service's ports outside 0 to 65535, such as -1, which Consul stores and returns. `port` and `tagged_addresses`
-/// have their low 16 bits, as Consul's SRV records do. Earlier releases see only those.
+/// have their low 16 bits, as Consul's SRV records do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WidePorts(BTreeSet<i64>);

@@ -211,9 +211,10 @@ fn an_expired_session_fails_its_check_which_ends_any_number_of_others() {
 
 #[test]
 fn a_session_check_of_an_earlier_format_is_an_ordinary_check() {
-    let mut command = lease();
-    assert_eq!(command.format(), 5);
-    command.drop_optional_fields(4);
+    assert_eq!(lease().format(), 5);
+    let kind = CheckFields::SESSION_KIND.to_owned();
+    let ordinary = CheckFields { kind, ..check("lease", "", CheckStatus::Critical) };
+    let command = Command::from(Registration { checks: vec![ordinary], ..node("n", "1") });
     assert_eq!(command.format(), 1);
     let mut replica = with_sessions();
     replica.apply(command);

@@ -241,7 +241,8 @@ fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {
 pub struct ServiceHealth {
     pub service: String,
     pub tag: Option<String>,
-    /// Only clients before 0.6.0 set this. Later ones share the rows with the queries for all instances.
+    /// Always false, and sent only because servers of 0.7.0 need the field.
+    #[serde(default)]
     pub passing_only: bool,
     pub node_meta: NodeMeta,
 }
@@ -250,10 +251,6 @@ impl ServiceHealth {
     /// All instances of a service.
     pub fn of(service: impl Into<String>) -> Self {
         Self { service: service.into(), ..Self::default() }
-    }
-
-    fn wanted(&self, instances: Vec<InstanceHealth>) -> Vec<InstanceHealth> {
-        retained(instances, |instance| !self.passing_only || instance.is_passing())
     }
 }
 
@@ -278,14 +275,11 @@ impl Read for ServiceHealth {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        self.wanted(store.service_health(&self.service, self.tag.as_deref(), &self.node_meta))
+        store.service_health(&self.service, self.tag.as_deref(), &self.node_meta)
     }
 
-    /// Applies the token before `passing_only`. In the other order, the flag that rows were left out would reveal the
-    /// health of hidden instances.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        let instances = store.service_health(&self.service, self.tag.as_deref(), &self.node_meta);
-        Ok(self.wanted(readable_instances(instances, token)))
+        Ok(readable_instances(self.run(store), token))
     }
 
     fn select(instances: &mut Self::Reply, query: &ServiceQuery) {
@@ -299,8 +293,7 @@ impl ConsulMethod for ServiceHealth {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        Ok(reply::rows::<ServiceEntry, _>(body, "Nodes", InstanceHealth::try_from)?
-            .map(|instances| self.wanted(instances)))
+        reply::rows::<ServiceEntry, _>(body, "Nodes", InstanceHealth::try_from)
     }
 }
 

@@ -17,8 +17,7 @@ pub struct ListChanges {
 }
 
 impl ListChanges {
-    /// The method name under which the operation travels as a call. Servers of earlier versions refuse the unknown
-    /// name.
+    /// The method name under which the operation travels as a call.
     pub(crate) const METHOD: &str = "Quorate.Changes";
 
     pub(crate) fn response(changes: RecentChanges) -> Response {

@@ -7,7 +7,7 @@ use crate::requests::consul::{Server, unsupported};
 use crate::requests::wire::{Request, Response};
 use crate::requests::{AttemptError, Consistency, Error, ReadOptions, RequestKind, expected};
 
-/// Asks for the read index of reads with this consistency. A leader before 0.6.0 refuses the unknown method.
+/// Asks for the read index of reads with this consistency.
 pub(crate) struct ReadIndex(pub(crate) Consistency);
 
 impl ReadIndex {

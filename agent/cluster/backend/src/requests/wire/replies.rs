@@ -11,22 +11,15 @@ use shared_api::operator::OperatorHealth;
 use crate::requests::calls::Read;
 use crate::requests::calls::lazy_answer::LazyAnswer;
 use crate::requests::expected::{carried_by, mismatch};
-use crate::requests::wire::{Response, released};
+use crate::requests::wire::Response;
 use crate::requests::{Error, RaftPeers, Reply};
 
 /// The reply to a call.
 pub(crate) fn of_call<R: Read>(response: Response) -> Result<Reply<LazyAnswer<R>>, Error> {
-    match response {
-        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } => {
-            let answer = LazyAnswer::Encoded(answer);
-            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag })
-        }
-        Response::Read { index, answer, known_leader, last_contact_ms } => {
-            let answer = LazyAnswer::Ready { answer: released::reply(answer).ok_or_else(mismatch)?, weight: 0 };
-            Ok(Reply { index, known_leader, last_contact_ms, ..Reply::without_index(answer) })
-        }
-        _ => Err(mismatch()),
-    }
+    let Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered, etag } = response else {
+        return Err(mismatch());
+    };
+    Ok(Reply { index, answer: LazyAnswer::Encoded(answer), known_leader, last_contact_ms, is_filtered, etag })
 }
 
 carried_by!(Response {

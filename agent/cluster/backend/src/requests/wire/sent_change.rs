@@ -3,7 +3,6 @@
 use agent_raft::Operation;
 use agent_rpc::msgpack::StructWriter;
 use agent_rpc::payload;
-use agent_store::FORMAT;
 use agent_store::command::{Command, Outcome, RestoreCommand, Secret};
 use agent_store::history::HistoryCommand;
 use uuid::Uuid;
@@ -40,7 +39,6 @@ impl SentChange {
             | Request::Call { .. }
             | Request::Health
             | Request::RaftPeers { .. }
-            | Request::Read { .. }
             | Request::ReadSnapshot { .. }
             | Request::RenewSession(_)
             | Request::Replication
@@ -52,9 +50,7 @@ impl SentChange {
     /// Decodes this server's response to a change, and returns whether it was a transaction that failed.
     pub fn is_rolled_back(response: &[u8]) -> Result<bool, Error> {
         let response = Response::decode(response).map_err(|error| Error::Unreachable(error.to_string()))?;
-        Ok(
-            matches!(response.into_result(FORMAT)?, Response::Written { outcome: Outcome::Txn(txn), .. } if txn.is_err()),
-        )
+        Ok(matches!(response.into_result()?, Response::Written { outcome: Outcome::Txn(txn), .. } if txn.is_err()))
     }
 }
 
