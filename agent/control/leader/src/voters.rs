@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use agent_store::command::FORMAT_MIN;
 use shared_events::consul_server::{AclMode, CLUSTER_TAG, ConsulServer, DEV_TAG, JOINS_LOST, JOINS_NONE, JOINS_TAG};
 use shared_events::{MemberState, MemberStatus, RaftPeer};
 use shared_time::Moment;
@@ -415,6 +416,12 @@ fn refusal(leader: &LeaderView<'_>, servers: &[Server<'_>], server: &Server<'_>)
     if !server.is_quorate {
         return Some(format!(
             "not adding {name} to Raft: it is HashiCorp's Consul, which speaks another Raft protocol"
+        ));
+    }
+    if server.state_format < FORMAT_MIN {
+        return Some(format!(
+            "not adding {name} to Raft: it runs a release before 0.7.0; upgrade {name} to the release of this server, \
+             and take a running cluster through 0.7.0 first"
         ));
     }
     if server.state_format < leader.state_format {

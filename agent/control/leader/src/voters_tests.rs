@@ -18,7 +18,8 @@ fn member(n: u8, status: MemberStatus) -> MemberState {
         ("vsn", "2".to_owned()),
         ("build", "1.8.7:".to_owned()),
         ("id", id(n)),
-        ("impl", "quorate-0.1.0".to_owned()),
+        ("impl", "quorate-0.7.0".to_owned()),
+        ("state", FORMAT_MIN.to_string()),
     ];
     MemberState {
         pool: Pool::Lan,
@@ -293,8 +294,10 @@ fn a_replaced_server_is_removed_before_its_successor_is_added() {
 }
 
 #[test]
-fn hashicorps_servers_and_dev_servers_are_refused() {
-    for (tag, value, words) in [("impl", "", "HashiCorp's Consul"), (DEV_TAG, "1", "runs with -dev")] {
+fn hashicorps_servers_and_old_releases_and_dev_servers_are_refused() {
+    for (tag, value, words) in
+        [("impl", "", "HashiCorp's Consul"), ("state", "6", "through 0.7.0"), (DEV_TAG, "1", "runs with -dev")]
+    {
         let mut world = World::of(&[1]);
         let mut other = member(2, MemberStatus::Alive);
         other.tags.insert(tag.into(), value.into());
@@ -324,12 +327,12 @@ fn a_new_server_is_refused_while_its_join_addresses_belong_to_another_cluster() 
 #[test]
 fn a_server_that_cannot_read_the_state_is_refused_until_it_is_upgraded() {
     let mut world = World::of(&[1]);
-    world.state_format = 2;
+    world.state_format = FORMAT_MIN + 1;
     world.members.push(member(2, MemberStatus::Alive));
     let plan = world.plan(0);
     assert_eq!(plan.change, None);
     assert!(plan.warnings[0].ends_with("upgrade n2"), "{:?}", plan.warnings);
-    world.members[1].tags.insert("state".into(), "2".into());
+    world.members[1].tags.insert("state".into(), world.state_format.to_string());
     world.check(1, Some(Change::AddLearner { id: id(2), name: "n2".into(), address: "10.0.0.2:8300".into() }));
 }
 
