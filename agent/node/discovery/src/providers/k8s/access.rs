@@ -49,7 +49,7 @@ async fn from_pod(context: &Context<'_>) -> Result<Access, Error> {
     let [Some(host), Some(port)] = variables else {
         return Err(Error::K8sNoConfig);
     };
-    let port = port.parse().map_err(|_| Error::K8sInvalidPort(port.to_owned()))?;
+    let port: u16 = port.parse().map_err(|_| Error::K8sInvalidPort(port.to_owned()))?;
     let folder = Path::new(SERVICE_ACCOUNT);
     let token = file::read(folder.join("token")).await?;
     let ca_certificates = Some(file::read(folder.join("ca.crt")).await?.into_bytes());
