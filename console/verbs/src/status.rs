@@ -13,6 +13,7 @@ use shared_cluster::member::status_word;
 use shared_cluster::quorum::{Quorum, Verdict, lone_voter};
 use shared_cluster::server::ServerRole;
 use shared_cluster::wording::{self, verdict_line};
+use shared_go::addr::host_optional_port;
 use shared_text::format;
 
 /// The output of a verb and its exit code.
@@ -125,8 +126,8 @@ fn to_text(model: &Model) -> String {
         let status = status_word(state.status);
         let kind = member.kind();
         // The catalog of another datacenter has no gossip ports.
-        let port = if state.port == 0 { String::new() } else { format!(":{}", state.port) };
-        let _ = writeln!(text, "member  {name:name_width$}  {status:7}  {kind:6}  {}{port}", state.address);
+        let address = host_optional_port(&state.address, state.port);
+        let _ = writeln!(text, "member  {name:name_width$}  {status:7}  {kind:6}  {address}");
     }
     text
 }
@@ -158,4 +159,18 @@ fn to_json(model: &Model, verdict: Verdict) -> Value {
         "CanLose": if matches!(verdict, Verdict::Unseen { .. }) { None } else { known(quorum.spare()) },
         "Members": (!model.cluster.sees_no_members()).then(|| members.collect::<Vec<_>>()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_events::{Body, MemberEvent, MemberStatus};
+
+    #[test]
+    fn an_ipv6_address_has_brackets() {
+        let mut scenario = console_fixture::healthy();
+        let member = console_fixture::member("web-9", "fd00:5::1", "", MemberStatus::Alive);
+        scenario.event(61_000, "srv-1", Body::Member(MemberEvent::Joined(member.into())));
+        let text = super::to_text(&scenario.model);
+        assert!(text.contains("  [fd00:5::1]:8301\n"), "{text}");
+    }
 }

@@ -11,6 +11,7 @@ use console_ui::subjects::metrics::state::Sample;
 use console_ui::update::update;
 use serde_json::json;
 use shared_cluster::election::OutageDuration;
+use shared_cluster::wording::member_text;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::screens::working_day;
@@ -70,6 +71,25 @@ fn help_and_footer_begin_with_the_actions_of_the_pane_in_focus() {
         let first = screen.lines().skip_while(|line| !line.contains("CHANGE (asks first)")).nth(1);
         assert!(first.is_some_and(|line| line.contains(help)), "{screen}");
         assert_hides(&mut scenario, &["delete the object"]);
+    }
+}
+
+#[test]
+fn events_and_details_have_brackets_around_an_ipv6_address() {
+    let mut state = fixture::member("srv-9", "fd00:5::1", "id-9", MemberStatus::Alive);
+    state.tags.insert("wan_join_port".to_owned(), "8302".to_owned());
+    let joined = MemberEvent::Joined(state.into());
+    let change = member_text::change(&joined).expect("a change");
+    assert_eq!(member_text::line(&joined, &change), "server joined: srv-9 [fd00:5::1]:8301");
+
+    let mut scenario = fixture::healthy();
+    scenario.event(61_000, "srv-1", Body::Member(joined));
+    scenario.press("2 /");
+    scenario.type_text("srv-9");
+    scenario.press("enter enter");
+    let screen = scenario.screen(120, 36);
+    for field in ["Raft and RPC  [fd00:5::1]:8300", "WAN gossip    [fd00:5::1]:8302"] {
+        assert!(screen.contains(field), "{screen}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! Membership events in words: who reported what, why, and after how long.
 
 use shared_events::{Cause, MemberEvent, MemberReport, MemberState, Pool, Provenance};
+use shared_go::addr::host_port;
 use shared_i18n::{t, translate};
 use shared_text::format;
 
@@ -106,7 +107,7 @@ fn cause(provenance: &Provenance) -> Option<String> {
 }
 
 fn updated(state: &MemberState, provenance: &Provenance) -> Option<String> {
-    let place = shared_go::addr::host_port(&state.address, state.port);
+    let place = host_port(&state.address, state.port);
     let moved = provenance.address_before.as_deref();
     let moved = moved.map(|before| t!("moved from {before} to {place}", before, place));
     let tags = match provenance.tags_changed.as_slice() {
@@ -134,7 +135,7 @@ pub fn line(event: &MemberEvent, change: &MemberChangeText) -> String {
     let pool = pool_suffix(state.pool);
     let place = match event {
         MemberEvent::Joined(_) | MemberEvent::Rejoined(_) | MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => {
-            format!(" {address}:{port}")
+            format!(" {}", host_port(address, port))
         }
         _ => String::new(),
     };

@@ -6,6 +6,7 @@ use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings};
 use agent_runtime::atomic_file::sync_parent;
 use agent_tls::pki::{self, Pair, Role, Validity};
 use shared_files::Access;
+use shared_go::addr::host_port;
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 
@@ -177,14 +178,13 @@ impl Plan<'_> {
     fn environment(&self) -> String {
         format!(
             "# Use it in this folder: . ./{ENVIRONMENT_FILE}
-export CONSUL_HTTP_ADDR=https://{}:{}
+export CONSUL_HTTP_ADDR=https://{}
 export CONSUL_CACERT=\"$PWD/{CA_FILE}\"
 export CONSUL_CLIENT_CERT=\"$PWD/{CLI_FILE}\"
 export CONSUL_CLIENT_KEY=\"$PWD/{CLI_KEY_FILE}\"
 {SERVER_NAME_LINE}{}.{}
 ",
-            self.address,
-            https_port(self.existing),
+            host_port(self.address, https_port(self.existing)),
             self.authority.dc,
             self.authority.domain
         )

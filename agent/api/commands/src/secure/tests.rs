@@ -54,6 +54,14 @@ fn the_settings_of_the_host_are_kept() {
 }
 
 #[test]
+fn the_operators_ipv6_address_has_brackets() {
+    for flag in ["-address=fd00:5::1", "-address=[fd00:5::1]"] {
+        let (_, _, environment) = init_beside("agent.hcl", "", flag);
+        assert!(environment.contains("CONSUL_HTTP_ADDR=https://[fd00:5::1]:8501\n"), "{environment}");
+    }
+}
+
+#[test]
 fn the_datacenter_is_written_only_if_it_was_asked_for() {
     for (name, text, flag, expected) in [
         ("agent.hcl", "", "-days=1", None),

@@ -4,6 +4,7 @@ use shared_cluster::health::Health;
 use shared_cluster::member::status_word;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
+use shared_go::addr::host_port;
 use shared_i18n::{t, translate};
 use shared_text::format;
 
@@ -83,16 +84,16 @@ fn add_agent_fields(detail: &mut Detail, model: &Model, member: &Member) {
     detail.extend([
         Field::new(t!("type"), member.kind()),
         Field::new("agent", member.program().unwrap_or_else(|| "?".to_owned())),
-        Field::new("gossip", shared_go::addr::host_port(&state.address, state.port)),
+        Field::new("gossip", host_port(&state.address, state.port)),
     ]);
     if model.cluster.members.late.names.contains(&state.name) {
         detail.push(Field::new("catalog", t!("has not registered with the servers")));
     }
     if let Some(port) = member.tag("port") {
-        detail.push(Field::new(t!("Raft and RPC"), format!("{}:{port}", state.address)));
+        detail.push(Field::new(t!("Raft and RPC"), host_port(&state.address, port)));
     }
     if let Some(port) = member.tag("wan_join_port") {
-        detail.push(Field::new("WAN gossip", format!("{}:{port}", state.address)));
+        detail.push(Field::new("WAN gossip", host_port(&state.address, port)));
     }
     let is_own = |agent: &&Agent| agent.identity.as_ref().is_some_and(|it| member.id() == Some(&it.node_id));
     if let Some(RetryJoin { lan, wan }) = model.cluster.agents.iter().find(is_own).map(|agent| &agent.retry_join) {
