@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use shared_events::{MemberState, MemberStatus, Role};
+use shared_go::addr::host_port;
 use shared_time::WallTime;
 
 use super::election::{ElectionLog, Outcome};
@@ -112,11 +113,7 @@ impl LanMember<'_> {
     /// The server as its tags describe it.
     pub fn to_peer(self) -> Peer {
         let MemberState { name, address, tags, .. } = self.state;
-        let address = match tags.get("port") {
-            Some(port) if address.contains(':') => format!("[{address}]:{port}"),
-            Some(port) => format!("{address}:{port}"),
-            None => address.clone(),
-        };
+        let address = tags.get("port").map_or_else(|| address.clone(), |port| host_port(address, port));
         Peer { id: self.id().unwrap_or(name).to_owned(), node: name.clone(), address, voter: None }
     }
 }

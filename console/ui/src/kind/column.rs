@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
+use shared_go::addr::host_port;
 use shared_text::format;
 use shared_time::WallTime;
 
@@ -130,13 +131,6 @@ impl<'a> Value<'a> {
             },
         }
     }
-}
-
-pub fn host_port(host: &str, port: u64) -> String {
-    if port == 0 {
-        return host.to_owned();
-    }
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Place of a value in the sort order: addresses numerically, large numbers and new times first.

@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 
 use serde_json::{Map, Number, Value as Json};
+use shared_go::addr::host_optional_port;
 use shared_text::format;
 
 use super::Model;
 use crate::kind::ObjectKind;
-use crate::kind::column::{self, Value};
+use crate::kind::column::Value;
 use crate::kind::lists::List;
 use crate::text_width;
 
@@ -172,7 +173,7 @@ fn to_json(value: Value<'_>) -> Json {
         Value::Texts(texts) => texts.iter().cloned().map(Json::String).collect(),
         Value::Count(n) | Value::Millis(n) | Value::Bar(n, _) => n.into(),
         Value::Micros(us) => Number::from_f64(us as f64 / 1_000.0).map_or(Json::Null, Json::Number),
-        Value::Address(host, port) => Json::String(column::host_port(host, port)),
+        Value::Address(host, port) => Json::String(host_optional_port(host, port)),
         Value::Age(at) | Value::Clock(at) | Value::DateTime(at) => Json::String(at.to_string()),
         Value::History(cells) => {
             cells.into_iter().map(|cell| cell.map_or(Json::Null, |health| health.word().into())).collect()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::{Health, is_maintenance};
+use shared_go::addr::host_optional_port;
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -134,16 +135,7 @@ impl Instance {
     }
 
     pub fn host_port(&self) -> String {
-        match self.port {
-            0 => self.address.clone(),
-            port => {
-                if self.address.contains(':') {
-                    format!("[{}]:{port}", self.address)
-                } else {
-                    format!("{}:{port}", self.address)
-                }
-            }
-        }
+        host_optional_port(&self.address, self.port)
     }
 
     /// Time of the last status change, if observed.

@@ -7,6 +7,7 @@ use shared_cluster::operation::OperationKind;
 use shared_cluster::shell::Shell;
 use shared_cluster::wording::consequences::{Sentence, marked};
 use shared_events::{MemberStatus, Pool};
+use shared_go::addr::host_port;
 use shared_i18n::t;
 use shared_text::format;
 
@@ -215,11 +216,5 @@ fn gossip_address(address: &str, pool: Pool) -> String {
     let port = if pool == Pool::Wan { 8302 } else { 8301 };
     let is_bare_v6 = address.matches(':').count() > 1 && !address.starts_with('[');
     let is_portless = if address.starts_with('[') { address.ends_with(']') } else { !address.contains(':') };
-    if is_bare_v6 {
-        format!("[{address}]:{port}")
-    } else if is_portless {
-        format!("{address}:{port}")
-    } else {
-        address.to_owned()
-    }
+    if is_bare_v6 || is_portless { host_port(address, port) } else { address.to_owned() }
 }
