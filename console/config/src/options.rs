@@ -11,6 +11,7 @@ use console_ui::model::Colors;
 use console_ui::model::discovery::Discover;
 use console_ui::model::rollout::RestartOptions;
 use shared_client::Settings;
+use shared_go::addr::host_port;
 use shared_go::flags;
 use shared_go::url;
 use shared_i18n::Language;
@@ -250,10 +251,8 @@ pub(crate) fn with_port(address: &str) -> String {
     let has_no_port = if host.starts_with('[') { host.ends_with(']') } else { !host.contains(':') };
     if is_bare_v6 && ends_in_port(host) {
         url::with_brackets(address)
-    } else if is_bare_v6 {
-        format!("{scheme}[{host}]:8500{rest}")
-    } else if has_no_port && scheme.is_empty() {
-        format!("{host}:8500{rest}")
+    } else if is_bare_v6 || (has_no_port && scheme.is_empty()) {
+        format!("{scheme}{}{rest}", host_port(host, 8500))
     } else {
         address.to_owned()
     }

@@ -38,6 +38,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use settings::{Settings, without_port};
 use shared_api::{address, query};
+use shared_go::addr::host_port;
 use shared_go::url;
 use transport::Transport;
 pub use transport::set_user_agent;
@@ -97,7 +98,9 @@ impl Client {
         let transport = Arc::new(Transport::new(settings, &url, token.as_deref(), peer)?);
         let prefix = url.path().trim_end_matches('/').to_owned();
         let target = match &transport.alias {
-            Some((name, _)) if *name != transport.host => format!("https://{name}:{}{prefix}", transport.port),
+            Some((name, _)) if *name != transport.host => {
+                format!("https://{}{prefix}", host_port(name, transport.port))
+            }
             _ => base.clone(),
         };
         let is_tcp = settings.unix_socket().is_none() && transport.tunnel.is_none();
