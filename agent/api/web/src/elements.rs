@@ -234,11 +234,6 @@ pub(super) fn first_line(output: &str) -> String {
     text(&short).into_owned()
 }
 
-/// `10.0.0.1:80`, `[fd00::1]:80`, or the address alone without a port.
-pub(super) fn host_port(address: &str, port: u16) -> String {
-    if port == 0 { address.to_owned() } else { shared_go::addr::host_port(address, port) }
-}
-
 /// The folders of a path as links, each with a slash behind it: `Keys / config / web /`.
 pub(super) fn folders(links: &Links, path: &str) -> Markup {
     let ends = path.match_indices('/').map(|(at, _)| at);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use shared_events::{MemberState, MemberStatus};
+use shared_go::addr::host_port;
 
 /// Limit on remembered members.
 const MEMBERS_MAX: usize = 1 << 17;
@@ -141,7 +142,7 @@ impl PoolSnapshot {
                 }
                 continue;
             }
-            let address = address(member);
+            let address = host_port(&member.address, member.port);
             let known = self.alive.get(name).is_some_and(|known| *known == address);
             if !known && (self.alive.len() < MEMBERS_MAX || self.alive.contains_key(name)) {
                 put(&mut lines, format_args!("alive: {name} {address}\n"));
@@ -186,14 +187,6 @@ impl PoolSnapshot {
     /// Whether a file of this length should be compacted.
     pub(super) fn is_too_long(&self, length: usize) -> bool {
         length > LENGTH_MIN.max((self.alive.len() + self.before_leave.len()) * BYTES_PER_MEMBER * 2)
-    }
-}
-
-fn address(member: &MemberState) -> String {
-    if member.address.contains(':') {
-        format!("[{}]:{}", member.address, member.port)
-    } else {
-        format!("{}:{}", member.address, member.port)
     }
 }
 

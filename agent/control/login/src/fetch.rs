@@ -10,6 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 use shared_client::Failure;
+use shared_go::addr::host_port;
 use shared_x509::verifier::Verifier;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -132,7 +133,7 @@ pub(super) async fn bytes(request: RequestBuilder) -> Result<Vec<u8>, FetchError
     let failed = |error: reqwest::Error| {
         let host = error.url().and_then(Url::host_str).unwrap_or_default();
         let port = error.url().and_then(Url::port_or_known_default).unwrap_or_default();
-        FetchError::Unreachable(Failure::from_chain(&error, &format!("{host}:{port}"), host).to_string())
+        FetchError::Unreachable(Failure::from_chain(&error, &host_port(host, port), host).to_string())
     };
     let exchange = async {
         let mut response = request.send().await.map_err(failed)?;

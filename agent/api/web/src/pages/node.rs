@@ -10,13 +10,14 @@ use agent_store::query::{Check, NodeHealth, Service, Session};
 use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_cluster::member;
+use shared_go::addr::host_optional_port;
 use shared_i18n::t;
 use shared_text::format;
 
 use super::node_record::{Node, maintenance, program, status};
 use super::service::{anchor, check_status, flapping, history, since};
 use super::{lock, node_changes};
-use crate::elements::{self, Age, first_line, host_port, text};
+use crate::elements::{self, Age, first_line, text};
 use crate::links::query;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -109,7 +110,7 @@ fn facts(node: &Node) -> Markup {
             @if let Some(member) = member {
                 dt { (t!("Gossip")) }
                 dd {
-                    (member::kind(member)) ", " (text(&host_port(&member.address, member.port))) ", "
+                    (member::kind(member)) ", " (text(&host_optional_port(&member.address, member.port))) ", "
                     (t!("protocol {version}", version = member.protocol)) ", " (t!("incarnation {number}", number = member.incarnation))
                 }
                 dt { (t!("Version")) } dd { (text(&program(member))) }
@@ -139,7 +140,7 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
     html! {
         article .check #(anchor(&fields.id)) {
             a href=(scene.links.service(&fields.name)) { strong { (text(&fields.name)) } } " "
-            (text(&host_port(address, fields.port)))
+            (text(&host_optional_port(address, fields.port)))
             @for check in checks_of(record, service) { (check_panel(scene, node, check)) }
             div .identity {
                 @if fields.id != fields.name { (text(&fields.id)) " " }

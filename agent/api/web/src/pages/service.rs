@@ -8,11 +8,12 @@ use maud::{Markup, html};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
+use shared_go::addr::host_optional_port;
 use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::services::SHOWN;
-use crate::elements::{self, Age, Column, column, first_line, health, host_port, marked, text};
+use crate::elements::{self, Age, Column, column, first_line, health, marked, text};
 use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
@@ -73,7 +74,7 @@ fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory])
     html! {
         tr data-key={ (node.name) "/" (service.id) } {
             th .name scope="row" { a href=(link) { (text(&node.name)) } }
-            td .tight { (text(&host_port(at, service.port))) }
+            td .tight { (text(&host_optional_port(at, service.port))) }
             td .tight { (instance_status(&row.checks)) }
             td .wide {
                 @if let Some(check) = deciding {

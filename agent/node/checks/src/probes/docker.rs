@@ -18,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use shared_go::addr::host_port;
 use shared_go::{os, url};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -61,7 +62,7 @@ impl<'a> Endpoint<'a> {
                 // Consul ignores a path, and the default port is HTTP's.
                 let address = rest.split_once('/').map_or(rest, |(address, _)| address);
                 let has_port = address.contains(':') && !address.ends_with(']');
-                Some(Self::Tcp(if has_port { address.to_owned() } else { format!("{address}:80") }))
+                Some(Self::Tcp(if has_port { address.to_owned() } else { host_port(address, 80) }))
             }
             None if host.starts_with('/') => Some(Self::Socket(host)),
             _ => None,

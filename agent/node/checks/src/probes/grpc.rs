@@ -10,6 +10,7 @@ use h2::client::SendRequest;
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Request};
 use percent_encoding::percent_decode;
+use shared_go::addr::host_port;
 
 use super::clients::Clients;
 use super::go_errors::deadline_exceeded;
@@ -75,8 +76,7 @@ async fn call(clients: &Clients, target: &str, tls: Option<&Tls>) -> Result<u64,
     let (server, service) = split(target).await;
     let host = if connect::socket_path(server).is_some() { "localhost" } else { server };
     let has_port = server.rsplit(']').next().is_some_and(|end| end.contains(':'));
-    let address =
-        if has_port { server.to_owned() } else { format!("{server}:{}", if tls.is_some() { 443 } else { 80 }) };
+    let address = if has_port { server.to_owned() } else { host_port(server, if tls.is_some() { 443 } else { 80 }) };
     let stream = http2::dial(clients, &address, tls).await.map_err(unavailable)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let authority = tls.map(|tls| tls.server_name.as_str()).filter(|name| !name.is_empty()).unwrap_or(host);

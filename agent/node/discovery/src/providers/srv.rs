@@ -6,6 +6,7 @@ use agent_runtime::resolver::{self, NameServers};
 use hickory_proto::op::Message;
 use hickory_proto::rr::rdata::SRV;
 use hickory_proto::rr::{Name, RData, RecordType};
+use shared_go::addr::host_port;
 
 use super::context::Context;
 use super::error::Error;
@@ -34,7 +35,7 @@ fn targets(response: &Message) -> Vec<String> {
     };
     let target = |srv: &SRV| match address_of(&srv.target) {
         Some(address) => SocketAddr::new(address, srv.port).to_string(),
-        None => format!("{}:{}", srv.target.to_ascii().trim_end_matches('.'), srv.port),
+        None => host_port(srv.target.to_ascii().trim_end_matches('.'), srv.port),
     };
     records.map(target).collect()
 }
