@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use percent_encoding::percent_encode_byte;
 use sha2::{Digest, Sha256};
 use unicode_normalization::UnicodeNormalization;
 
@@ -53,18 +54,8 @@ pub(crate) fn encode_all<'a>(paths: impl Iterator<Item = &'a str> + Clone) -> BT
 
 /// The inverse of [`encode_all`] for all but long names. It also accepts characters that should have been escaped.
 pub(crate) fn decode(path: &str) -> Option<String> {
-    let mut parts = path.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        if let Some(rest) = part.strip_prefix('_') {
-            bytes.extend(rest.bytes());
-            continue;
-        }
-        let (digits, rest) = part.split_at_checked(2).filter(|(digits, _)| !digits.starts_with('+'))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8(bytes).ok()
+    let parts: Result<Vec<_>, _> = path.split(NOTHING).map(shared_go::url::unescape).collect();
+    String::from_utf8(parts.ok()?.concat()).ok()
 }
 
 /// The file of a path that is too long, directly in the folder of its kind.
@@ -119,9 +110,7 @@ fn escape(segment: &str, has_twin: bool) -> String {
         let is_bad_end = escapes_end && at + 1 == segment.len();
         let is_bad_dot = is_backup && last_dot == Some(at);
         if is_special || is_ambiguous || is_bad_start || is_bad_end || is_bad_dot {
-            for byte in letter.encode_utf8(&mut [0; 4]).bytes() {
-                let _ = write!(escaped, "%{byte:02X}");
-            }
+            escaped.extend(letter.encode_utf8(&mut [0; 4]).bytes().map(percent_encode_byte));
         } else {
             escaped.push(letter);
         }

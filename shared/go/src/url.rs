@@ -1,10 +1,28 @@
-//! PURE: escapes parts of a URL, and finds its host and port, as Go does; masks its secrets, of which Go knows only the
-//! password.
+//! PURE: escapes and unescapes parts of a URL, and finds its host and port, as Go does; masks its secrets, of which Go
+//! knows only the password.
 
 use std::net::Ipv6Addr;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
+
 /// Stands for a secret, as in the errors of Go's HTTP client.
 const MASK: &str = "***";
+const ESCAPED_IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED_IN_QUERY
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b'/')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
+
+/// A `%` that two hexadecimal digits do not follow.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid URL escape {0:?}")]
+pub struct EscapeError(String);
 
 /// Splits `HOST[:PORT]`, and keeps brackets. Go: the last colon begins the port, also after an IPv6 address without
 /// brackets, as Registrator and templates write it.
@@ -58,24 +76,23 @@ pub fn path(text: &str) -> String {
 
 /// As [`path`], for a path that need not be UTF-8.
 pub fn path_bytes(bytes: &[u8]) -> String {
-    escape(bytes, b"-_.~$&+,/:;=@", "%20")
+    percent_encode(bytes, ESCAPED_IN_PATH).to_string()
 }
 
 /// Escapes a name or value of the query string. A space becomes a plus.
 pub fn query(text: &str) -> String {
-    escape(text.as_bytes(), b"-_.~", "+")
+    percent_encode(text.as_bytes(), ESCAPED_IN_QUERY).to_string().replace("%20", "+")
 }
 
-fn escape(bytes: &[u8], unescaped: &[u8], space: &str) -> String {
-    let mut escaped = String::with_capacity(bytes.len());
-    for &byte in bytes {
-        match byte {
-            b' ' => escaped += space,
-            _ if byte.is_ascii_alphanumeric() || unescaped.contains(&byte) => escaped.push(char::from(byte)),
-            _ => escaped += &format!("%{byte:02X}"),
-        }
+/// Decodes percent escapes. A plus stays. Go refuses an invalid escape, which browsers keep.
+pub fn unescape(text: &str) -> Result<Vec<u8>, EscapeError> {
+    let bytes = text.as_bytes();
+    let is_valid = |escape: &[u8]| escape.len() == 3 && escape[1..].iter().all(u8::is_ascii_hexdigit);
+    let mut escapes = text.match_indices('%').map(|(at, _)| &bytes[at..bytes.len().min(at + 3)]);
+    match escapes.find(|escape| !is_valid(escape)) {
+        Some(invalid) => Err(EscapeError(String::from_utf8_lossy(invalid).into_owned())),
+        None => Ok(percent_decode(bytes).collect()),
     }
-    escaped
 }
 
 #[cfg(test)]
@@ -130,5 +147,15 @@ mod tests {
         let expected = "we%20ird/%C3%A9%3F%23%25;a:b@c&d=e+f,g$h%21i%2Aj%28k%29l%22m%3Cn%3E%27";
         assert_eq!(super::path(text), expected);
         assert_eq!(super::query("a:b /é~*"), "a%3Ab+%2F%C3%A9~%2A");
+        assert_eq!(super::query("%20+"), "%2520%2B");
+    }
+
+    #[test]
+    fn an_invalid_escape_is_refused_with_gos_text() {
+        assert_eq!(super::unescape("a+%2f%FF%25").expect("valid"), b"a+/\xff%");
+        for (text, quoted) in [("100%", "%"), ("%41%4", "%4"), ("%zzz", "%zz"), ("%+1", "%+1"), ("%é", "%é")] {
+            let error = super::unescape(text).expect_err(text);
+            assert_eq!(error.to_string(), format!("invalid URL escape {quoted:?}"));
+        }
     }
 }

@@ -116,7 +116,11 @@ impl Params {
 
 /// Decodes the percent escapes of a path. None for an invalid escape; an error with the bytes if they are not UTF-8.
 pub(crate) fn unescape_path(path: &str) -> Option<Result<String, Vec<u8>>> {
-    if path.contains('%') { unescape_bytes(path, false) } else { Some(Ok(path.to_owned())) }
+    if !path.contains('%') {
+        return Some(Ok(path.to_owned()));
+    }
+    let bytes = shared_go::url::unescape(path).ok()?;
+    Some(String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes))
 }
 
 pub(crate) fn parent_segments(path: &str) -> usize {
@@ -125,29 +129,8 @@ pub(crate) fn parent_segments(path: &str) -> usize {
 
 /// Decodes a query component. None for an invalid escape. Invalid UTF-8 becomes U+FFFD.
 fn unescape(text: &str) -> Option<String> {
-    Some(match unescape_bytes(text, true)? {
-        Ok(text) => text,
-        Err(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-    })
-}
-
-fn unescape_bytes(text: &str, plus_is_space: bool) -> Option<Result<String, Vec<u8>>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        rest = tail;
-        match first {
-            b'%' => {
-                let [high, low, tail @ ..] = rest else { return None };
-                let digit = |byte: &u8| char::from(*byte).to_digit(16);
-                bytes.push(u8::try_from(digit(high)? * 16 + digit(low)?).ok()?);
-                rest = tail;
-            }
-            b'+' if plus_is_space => bytes.push(b' '),
-            byte => bytes.push(*byte),
-        }
-    }
-    Some(String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes))
+    let decoded = if text.contains('+') { unescape_path(&text.replace('+', " ")) } else { unescape_path(text) };
+    Some(decoded?.unwrap_or_else(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 #[cfg(test)]
