@@ -5,6 +5,9 @@
 
 use std::fmt;
 
+use shared_go::addr::host_port;
+use shared_go::url::{EscapeError, unescape};
+
 /// Bytes that need no escaping in a path, beside letters, digits and `-_.~`.
 const PATH: &[u8] = b"$&+,/:;=@";
 /// Further bytes that an escaped path may contain.
@@ -40,8 +43,8 @@ pub(super) enum UrlError {
     InvalidPort(String),
     #[error("invalid character {:?} in host name", .0.to_string())]
     InvalidHost(char),
-    #[error("invalid URL escape {0:?}")]
-    InvalidEscape(String),
+    #[error(transparent)]
+    InvalidEscape(#[from] EscapeError),
     #[error("invalid character or escape in the masked part: write it as %XX")]
     InMaskedPart,
 }
@@ -76,7 +79,7 @@ impl Url {
             None => (None, authority),
         };
         if let Some(user) = &user {
-            unescaped(user)?;
+            unescape(user)?;
         }
         Ok(Self { user, host: checked_host(host)?, path: escaped(path)?, ..url })
     }
@@ -108,7 +111,7 @@ impl Url {
         match self.host.rfind(':').filter(|at| !self.host[*at..].contains(']')) {
             Some(at) if at + 1 == self.host.len() => format!("{}{port}", self.host),
             Some(_) => self.host.clone(),
-            None => format!("{}:{port}", self.host),
+            None => host_port(&self.host, port),
         }
     }
 
@@ -124,7 +127,7 @@ impl Url {
     pub(super) fn credentials(&self) -> Option<Vec<u8>> {
         let user = self.user.as_ref()?;
         let user = if user.contains(':') { user.clone() } else { format!("{user}:") };
-        unescaped(&user).ok()
+        unescape(&user).ok()
     }
 
     pub(super) fn without_user(&self) -> Self {
@@ -189,33 +192,12 @@ fn is_plain(byte: u8) -> bool {
 
 /// The path to be sent: as given if it is validly escaped, otherwise escaped here.
 fn escaped(path: &str) -> Result<String, UrlError> {
-    let plain = unescaped(path)?;
+    let plain = unescape(path)?;
     let is_valid = |byte: u8| is_plain(byte) || PATH.contains(&byte) || ESCAPED_PATH.contains(&byte);
     if path.bytes().all(is_valid) {
         return Ok(path.to_owned());
     }
     Ok(shared_go::url::path_bytes(&plain))
-}
-
-fn unescaped(text: &str) -> Result<Vec<u8>, UrlError> {
-    let digit = |byte: Option<&u8>| byte.and_then(|byte| char::from(*byte).to_digit(16));
-    let bytes = text.as_bytes();
-    let mut plain = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while let Some(&byte) = bytes.get(at) {
-        if byte != b'%' {
-            plain.push(byte);
-            at += 1;
-            continue;
-        }
-        let (Some(high), Some(low)) = (digit(bytes.get(at + 1)), digit(bytes.get(at + 2))) else {
-            let wrong = String::from_utf8_lossy(&bytes[at..bytes.len().min(at + 3)]);
-            return Err(UrlError::InvalidEscape(wrong.into_owned()));
-        };
-        plain.push((high << 4 | low) as u8);
-        at += 3;
-    }
-    Ok(plain)
 }
 
 /// Resolves the segments `.` and `..` of a path, by RFC 3986, section 5.2.4.
