@@ -59,6 +59,11 @@ pub fn rate(per_second: f64) -> String {
     if per_second < 1_000.0 { format!("{per_second:.1}") } else { count(per_second.round() as u64) }
 }
 
+/// A fingerprint or serial number: `0a:1b`.
+pub fn hex_with_colons(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
+}
+
 /// Local time: `10:55:17`
 pub fn clock(at: WallTime, utc_offset_s: i32) -> String {
     let (_, s, _) = local(at, utc_offset_s);

@@ -4,6 +4,7 @@ use agent_state_file::{Record, decode_record, kind};
 use agent_store::Store;
 use sha2::{Digest, Sha256};
 use shared_api::ca::{Authority, BUILT_IN, PRIVATE_KEY, ProviderState};
+use shared_text::format::hex_with_colons;
 
 /// The CA of the last restored archive. Its private key is empty if another provider or another datacenter holds it.
 pub fn restored_authority(view: &Store) -> Option<Authority> {
@@ -35,7 +36,7 @@ pub(super) fn records(authority: &Authority) -> impl Iterator<Item = Record> {
     // Consul finds the CA's key by this hash. Later releases hash more fields, but fall back to this form.
     let hash = Sha256::digest(format!("{},{},true", option(PRIVATE_KEY), option("RootCert")));
     let key = authority.active_root().map(|root| ProviderState {
-        id: hash.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":"),
+        id: hex_with_colons(&hash),
         private_key: authority.key.clone(),
         root_cert: root.root_cert.clone(),
         intermediate_cert: String::new(),

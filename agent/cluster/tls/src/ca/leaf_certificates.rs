@@ -10,12 +10,13 @@ use rustls::sign::CertifiedKey;
 use shared_api::ca::{Authority, IssuedCert, PrivateKey};
 use shared_api::encoding::Time;
 use shared_go::url::path;
+use shared_text::format::hex_with_colons;
 use shared_time::WallTime;
 use shared_x509::identity::{self, IdentityError};
 use shared_x509::{AlternativeName, Certificate, SigningRequest};
 
 use super::roots::identifier_of;
-use super::{CLOCK_SKEW, Error, Settings, hex};
+use super::{CLOCK_SKEW, Error, Settings};
 use crate::pki::{self, authority_key_identifier, draft, issue, key_pem, pem};
 
 /// The size limit of a signing request: far above one with hundreds of names.
@@ -208,7 +209,11 @@ impl Signer {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         let time = |seconds: i64| Time::from_micros(seconds * 1_000_000);
         let issued = IssuedCert {
-            serial_number: params.serial_number.as_ref().map(|serial| hex(serial.as_ref())).unwrap_or_default(),
+            serial_number: params
+                .serial_number
+                .as_ref()
+                .map(|serial| hex_with_colons(serial.as_ref()))
+                .unwrap_or_default(),
             valid_after: time(params.not_before.unix_timestamp()),
             valid_before: time(params.not_after.unix_timestamp()),
             cert_pem: pem("CERTIFICATE", &self.issue(params, None, public_key)?) + &self.intermediates,

@@ -92,8 +92,3 @@ pub enum Error {
     #[error("{0}")]
     Encode(#[from] rcgen::Error),
 }
-
-/// Formats bytes as `0a:1b`.
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
-}

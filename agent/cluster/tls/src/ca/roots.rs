@@ -10,15 +10,16 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyIdMethod, KeyPair, Key
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use shared_api::ca::{Authority, Configuration, HIDDEN, PRIVATE_KEY, PrivateKey, Root};
 use shared_api::encoding::Time;
+use shared_text::format::hex_with_colons;
 use shared_time::WallTime;
 use shared_x509::Certificate;
 use shared_x509::identity::{self, IdentityError};
 use shared_x509::key::{self, KeyType};
 use uuid::Uuid;
 
+use super::Error;
 use super::leaf_certificates::{Signer, backdated};
 use super::settings::{Settings, Source, normalize};
-use super::{Error, hex};
 use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, key_pem, pem};
 
 /// The most roots of a CA. Each rotation adds one, which stays for twice the lifetime of a leaf certificate.
@@ -194,10 +195,10 @@ fn describe(der: &[u8], root: &Certificate<'_>, text: String, cluster_id: &str) 
         _ => return Err(IdentityError::UnsupportedKey.into()),
     };
     Ok(Root {
-        id: hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
+        id: hex_with_colons(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
         name: "Consul CA Primary Cert".to_owned(),
         serial_number: root.serial().iter().fold(0, |low, digit| low << 8 | u64::from(*digit)),
-        signing_key_id: hex(&identifier_of(root)),
+        signing_key_id: hex_with_colons(&identifier_of(root)),
         external_trust_domain: cluster_id.to_owned(),
         not_before: Time::from_micros(from.micros()),
         not_after: Time::from_micros(until.micros()),

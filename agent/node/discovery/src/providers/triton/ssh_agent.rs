@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use md5::{Digest, Md5};
 use sha2::Sha256;
+use shared_text::format::hex_with_colons;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -109,7 +110,7 @@ fn read_signature(answer: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn md5(key: &[u8]) -> String {
-    Md5::digest(key).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
+    hex_with_colons(&Md5::digest(key))
 }
 
 fn has_fingerprint(key: &[u8], id: &str) -> bool {
