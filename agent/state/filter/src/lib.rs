@@ -9,7 +9,6 @@ pub mod regex;
 mod schema;
 #[cfg(test)]
 mod tests;
-mod unquote;
 
 use regex_lite::Regex;
 use serde_json::Value;

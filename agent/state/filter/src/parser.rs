@@ -6,13 +6,14 @@
 
 use std::collections::BTreeSet;
 
+use shared_go::quote::unquote;
 use winnow::Parser;
 use winnow::combinator::{alt, opt, preceded, repeat};
 use winnow::error::EmptyError;
 use winnow::stream::{LocatingSlice, Location, Stateful, Stream};
 use winnow::token::{literal, one_of, take_till};
 
-use super::{BYTES_MAX, Comparison, DEPTH_MAX, Error, Expression, Operator, unquote};
+use super::{BYTES_MAX, Comparison, DEPTH_MAX, Error, Expression, Operator};
 
 type Input<'a> = Stateful<LocatingSlice<&'a str>, ParseState>;
 type Parsed<O> = Result<O, EmptyError>;
@@ -283,7 +284,7 @@ fn string(input: &mut Input<'_>) -> Parsed<String> {
         return Err(input.state.fail(at, "string", "Unterminated string literal"));
     }
     one_of(quote).parse_next(input)?;
-    Ok(unquote::unquote(quote, inside).unwrap_or_else(|| {
+    Ok(unquote(quote, inside).unwrap_or_else(|| {
         input.state.fail(start, "string", "invalid syntax");
         String::new()
     }))

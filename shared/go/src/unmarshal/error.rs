@@ -34,11 +34,7 @@ pub enum JsonError {
 
 /// Formats a byte for a syntax error as Go does: as the character with that code, escaped.
 fn shown(byte: u8) -> String {
-    match byte {
-        b'\'' => "\\'".to_owned(),
-        b'"' => "\"".to_owned(),
-        byte => Quoted(char::from(byte).encode_utf8(&mut [0; 4])).to_string().trim_matches('"').to_owned(),
-    }
+    crate::quote::character(char::from(byte))
 }
 
 fn with_sign(text: &str, cause: &crate::duration::ParseError) -> String {
