@@ -164,11 +164,7 @@ fn json_error(text: &str, error: &serde_json::Error) -> String {
     let message = message.split(" at line ").next().unwrap_or("");
     // serde_json counts bytes and points at the unexpected character or the one before it.
     let found = line.get(error.column().saturating_sub(1)..).and_then(|rest| rest.chars().next()).unwrap_or('\n');
-    let shown = match found {
-        '\n' | '\r' | '\t' => found.escape_default().to_string(),
-        _ if found.is_control() => format!("\\x{:02x}", u32::from(found)),
-        _ => found.to_string(),
-    };
+    let shown = shared_go::quote::character(found);
     if let Some(wanted) = expected_in_literal(line, error, message) {
         return format!("invalid character '{shown}' {wanted} (line {}, column {})", error.line(), error.column());
     }
