@@ -10,6 +10,11 @@ pub fn of(text: &str) -> usize {
     text.width()
 }
 
+/// Formats rows as lines with aligned columns, and without spaces at their ends.
+pub fn table<Row: AsRef<[String]>>(rows: &[Row]) -> String {
+    shared_text::table::lines(rows, of).map(|line| line.trim_end().to_owned() + "\n").collect()
+}
+
 /// The longest prefix of `text` that fits into `columns`, and its width.
 pub fn head(text: &str, columns: usize) -> (&str, usize) {
     let mut taken = 0;
@@ -110,6 +115,12 @@ pub fn wrap_command(command: &str, columns: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_table_with_wide_characters_is_aligned() {
+        let rows = [["NODE", "DC"], ["服务器", "dc1"], ["b", ""]].map(|row| row.map(String::from));
+        assert_eq!(table(&rows), "NODE    DC\n服务器  dc1\nb\n");
+    }
 
     #[test]
     fn wide_characters_count_two_columns() {

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use color_eyre::eyre::Result;
 use console_client::headless::Target;
 use console_doctor::survey::{self, Load};
+use console_ui::text_width;
 use serde_json::json;
 use shared_api::top::{Caller, Top};
 use shared_cluster::wording::names;
@@ -43,7 +44,7 @@ fn to_text(top: &Top, omissions: &[Finding]) -> String {
         let mut rows = vec![[title, "OPERATION", "SUBJECT", "AGENT", "FROM", "TOKEN"].map(String::from)];
         rows.extend(top.rows.iter().filter(|caller| caller.is_write == is_write).take(PRINTED_MAX).map(cells));
         text.push('\n');
-        text.push_str(&aligned(&rows));
+        text.push_str(&text_width::table(&rows));
     }
     for Finding { subject, evidence, fix, .. } in omissions {
         let _ = writeln!(text, "\nnot checked: {subject}: {}\n  {fix}", clean(evidence));
@@ -55,13 +56,4 @@ fn cells(caller: &Caller) -> [String; 6] {
     let token = if caller.token_description.is_empty() { &caller.accessor_id } else { &caller.token_description };
     [&rate_text(caller.rate), &caller.operation, &caller.subject, &caller.agent, &caller.address, token]
         .map(|cell| if cell.is_empty() { "-".to_owned() } else { clean(cell).into_owned() })
-}
-
-fn aligned(rows: &[[String; 6]]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let line = |row: &[String; 6]| {
-        let cells: Vec<String> = row.iter().enumerate().map(|(at, cell)| format!("{cell:0$}", width(at))).collect();
-        format!("{}\n", cells.join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
 }

@@ -6,3 +6,4 @@ pub mod error;
 pub mod format;
 pub mod row_filter;
 pub mod stray_tokens;
+pub mod table;

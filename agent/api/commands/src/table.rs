@@ -2,24 +2,7 @@
 
 /// Pads each column to its widest cell.
 pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
-    let mut widths = [0; N];
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
-    }
-    let mut text = String::new();
-    for row in rows {
-        for (at, (cell, width)) in row.iter().zip(widths).enumerate() {
-            if at + 1 < N {
-                text += &format!("{cell:width$}  ");
-            } else {
-                text += cell;
-            }
-        }
-        text.push('\n');
-    }
-    text
+    shared_text::table::lines(rows, |cell| cell.chars().count()).map(|line| line + "\n").collect()
 }
 
 pub(super) fn row<const N: usize>(cells: [&str; N]) -> [String; N] {

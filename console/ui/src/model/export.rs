@@ -69,7 +69,7 @@ fn sheet((names, rows): Sheet, format: Format) -> String {
         Format::Text => {
             let head = names.iter().map(|name| name.to_uppercase()).collect();
             let cells = |row: Vec<String>| row.iter().map(|cell| clean(cell)).collect();
-            aligned(&std::iter::once(head).chain(rows.into_iter().map(cells)).collect::<Vec<_>>())
+            text_width::table(&std::iter::once(head).chain(rows.into_iter().map(cells)).collect::<Vec<_>>())
         }
         Format::Csv => {
             std::iter::once(head()).chain(rows).map(|row| csv_line(row.iter().map(String::as_str))).collect()
@@ -128,26 +128,9 @@ fn of_list(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<S
 
 fn plain(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     let cell = |at: usize, column: usize| clean(&list.value(model, at, column).text(model));
-    let head = columns.iter().map(|column| list.name(model, *column).to_uppercase()).collect();
+    let head: Vec<String> = columns.iter().map(|column| list.name(model, *column).to_uppercase()).collect();
     let rows = positions(model, list).map(|at| columns.iter().map(|column| cell(at, *column)).collect());
-    aligned(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
-}
-
-/// Formats rows as text with aligned columns. The first row is the header.
-fn aligned(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| rows.iter().map(|row| text_width::of(&row[column])).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
-    let mut text = String::new();
-    for row in rows {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(cell);
-            line.push_str(&" ".repeat(width + 2 - text_width::of(cell)));
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
+    text_width::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
 fn json(model: &Model, list: &dyn List, columns: &[usize]) -> String {
