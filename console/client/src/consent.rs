@@ -10,7 +10,7 @@ use console_ui::model::consent::{Answer, Store};
 use serde::{Deserialize, Serialize};
 use shared_api::address;
 use shared_client::Settings;
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_text};
 use shared_files::{Access, IfExists};
 
 /// The most entries of the file. The oldest answer is forgotten first, and its question is then asked again.
@@ -68,8 +68,8 @@ pub(crate) fn save(store: &Store, datacenter: String, answer: Answer) -> io::Res
 }
 
 fn read(file: &Path) -> io::Result<Vec<Entry>> {
-    match read_file(file, SETTINGS_BYTES_MAX) {
-        Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
+    match read_text(file, SETTINGS_BYTES_MAX) {
+        Ok(text) => Ok(serde_json::from_str(&text)?),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
     }

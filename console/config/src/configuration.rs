@@ -172,16 +172,20 @@ impl Configuration {
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let is_optional = path.is_none() && !place.is_symlink();
-        let text = match read_file(&place, SETTINGS_BYTES_MAX) {
-            Ok(bytes) => memory::require_for_tree(&bytes)
-                .map_err(FileError::Read)
-                .and_then(|()| encoding::decode(bytes).map_err(FileError::Encoding)),
+        let parsed = match read_file(&place, SETTINGS_BYTES_MAX) {
+            Ok(bytes) => Self::from_bytes(&bytes),
             Err(error) if error.kind() == ErrorKind::NotFound && is_optional => return Ok(Self::default()),
             Err(_) if is_optional && is_in_foreign_home(&place) => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),
             Err(error) => Err(FileError::Read(error)),
         };
-        text.and_then(|text| Self::parse(&text)).wrap_err_with(|| place.display().to_string())
+        parsed.wrap_err_with(|| place.display().to_string())
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, FileError> {
+        let text = encoding::decode(bytes).map_err(FileError::Encoding)?;
+        memory::require_for_tree(text.as_bytes()).map_err(FileError::Read)?;
+        Self::parse(&text)
     }
 
     /// Reads the configuration for the screen. A faulty file gives the defaults in read-only mode, and the screen shows
@@ -400,12 +404,12 @@ mod tests {
             Configuration::load_or_default(Some(&path)).expect("it is there")
         };
         let wide: Vec<u8> = "\u{feff}mouse = true".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let refused = load(&wide);
-        let marked = load("\u{feff}mouse = true\r\n".as_bytes());
+        let refused = load(b"# caf\xe9");
+        let marked = load(&wide);
         std::fs::remove_file(&path).expect("remove it");
         assert!(refused.read_only);
         let fault = refused.fault.unwrap_or_default();
-        assert!(fault.contains("it is UTF-16 text: save it as UTF-8; the defaults are used, read-only"), "{fault}");
+        assert!(fault.contains("(line 1): save it as UTF-8; the defaults are used, read-only"), "{fault}");
         assert!(marked.preferences.mouse && !marked.read_only, "{:?}", marked.fault);
         assert!(Configuration::load_or_default(Some(&path)).is_err(), "a file that was named must exist");
     }

@@ -283,6 +283,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
+/// Also drops the byte-order mark with which the rules in a cluster may begin, since those of a file never have one.
 fn with_unix_line_ends(text: &str) -> String {
     text.trim_start_matches('\u{feff}').lines().flat_map(|line| [line.trim_end_matches('\r'), "\n"]).collect()
 }

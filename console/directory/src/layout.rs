@@ -85,8 +85,9 @@ pub(crate) fn json_file(value: &Value) -> Bytes {
 }
 
 pub(crate) fn parse_text(bytes: &[u8]) -> Result<String, FileError> {
-    shared_files::memory::require_for_tree(bytes)?;
-    Ok(shared_text::encoding::decode(bytes.to_vec())?)
+    let text = shared_text::encoding::decode(bytes)?;
+    shared_files::memory::require_for_tree(text.as_bytes())?;
+    Ok(text.into_owned())
 }
 
 pub(crate) fn parse_json(bytes: &[u8]) -> Result<Value, FileError> {

@@ -54,7 +54,7 @@ impl Manifest {
     /// Reads the manifest of a directory. Returns `None` if the directory has none.
     pub(crate) fn read(root: &Path) -> Result<Option<Self>, Error> {
         let path = root.join(MANIFEST);
-        tree::read_plain(&path).and_then(|bytes| bytes.map(Self::parse).transpose()).at(&path)
+        tree::read_plain(&path).and_then(|bytes| bytes.as_deref().map(Self::parse).transpose()).at(&path)
     }
 
     pub(crate) fn write(&self, root: &Path) -> Result<(), Error> {
@@ -74,9 +74,8 @@ impl Manifest {
         tree::write_plain(&root.join(MANIFEST), &layout::json_file(&serde_json::json!(fields)))
     }
 
-    fn parse(bytes: Vec<u8>) -> Result<Self, FileError> {
-        shared_files::memory::require_for_tree(&bytes)?;
-        let text = shared_text::encoding::decode(bytes)?;
+    fn parse(bytes: &[u8]) -> Result<Self, FileError> {
+        let text = layout::parse_text(bytes)?;
         let Version { format } = serde_json::from_str(&text)?;
         if format > FORMAT {
             return Err(FileError::LaterFormat(format));

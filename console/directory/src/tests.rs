@@ -214,7 +214,6 @@ fn mistakes_are_refused_with_place_and_cause() {
         ("roles/ops.json", r#"{"Policies": ["wbe"]}"#, "role ops: it links to the policy \"wbe\""),
         ("roles/ops.json", "{\n,}", "roles/ops.json: invalid JSON: key must be a string at line 2"),
         ("roles/ops.json", "[]", "the content must be an object"),
-        ("roles/ops.json", "{\0}\0", "it is UTF-16 text"),
         ("roles/dev.json", r#"{"Name": "ops"}"#, "the name of the file says \"dev\""),
         ("roles/%4Fps.json", "{}", "it names the same object as"),
         ("roles/dev.yaml", "", "end with .json"),

@@ -11,7 +11,7 @@ use regex_lite::{Captures, Regex};
 use serde_json::Value;
 use shared_client::Settings;
 use shared_events::{Body, LockEvent, UserEvent};
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_text};
 
 const HIDDEN: &str = "<hidden>";
 /// The shortest known secret that is replaced. A shorter one would also match within ordinary words.
@@ -28,8 +28,8 @@ impl Redactor {
     pub fn new(agents: &[Settings]) -> Self {
         let mut known: Vec<String> = Vec::new();
         for agent in agents {
-            let file = agent.token_file.as_ref().and_then(|path| read_file(path, SETTINGS_BYTES_MAX).ok());
-            known.extend(file.map(|content| String::from_utf8_lossy(&content).trim().to_owned()));
+            let file = agent.token_file.as_ref().and_then(|path| read_text(path, SETTINGS_BYTES_MAX).ok());
+            known.extend(file.map(|text| text.trim().to_owned()));
             known.extend(agent.token.clone());
             known.extend(agent.basic_auth.clone().map(|(_, password)| password));
         }

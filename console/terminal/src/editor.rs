@@ -3,7 +3,6 @@
 use std::io;
 
 use shared_files::{Access, IfExists};
-use shared_text::encoding;
 
 /// Why nothing was edited.
 #[derive(Debug, thiserror::Error)]
@@ -20,9 +19,7 @@ pub(crate) enum EditError {
     Failed { editor: String, code: i32 },
     #[error("read the edited file: {0}")]
     Read(io::Error),
-    #[error("the edited text was not accepted: {0}")]
-    Encoding(encoding::Error),
-    #[error("the edited text was not accepted: it is not UTF-8")]
+    #[error("the edited text was not accepted: save it as UTF-8")]
     NotUtf8,
 }
 
@@ -42,9 +39,9 @@ pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> 
         127 => return Err(EditError::NoEditor(editor)),
         code => return Err(EditError::Failed { editor, code }),
     }
-    let edited = String::from_utf8(std::fs::read(&path).map_err(EditError::Read)?).map_err(|fault| {
-        encoding::decode(fault.into_bytes()).map_or_else(EditError::Encoding, |_| EditError::NotUtf8)
-    })?;
+    // The bytes are not decoded, since a byte-order mark is part of the value of a key.
+    let bytes = std::fs::read(&path).map_err(EditError::Read)?;
+    let edited = String::from_utf8(bytes).map_err(|_| EditError::NotUtf8)?;
     Ok(Some(edited).filter(|edited| edited != text))
 }
 

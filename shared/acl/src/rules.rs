@@ -74,6 +74,7 @@ impl Rules {
     }
 
     fn parse_with(text: &str, is_stored: bool) -> Result<Self, RulesError> {
+        // Stored rules may begin with the byte-order mark of the file that they came from.
         let json = text.trim_start_matches('\u{feff}');
         let is_json = json.trim_start().starts_with('{');
         let object = if is_json && is_stored {

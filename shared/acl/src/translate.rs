@@ -7,7 +7,6 @@ use super::{Resource, SyntaxError};
 
 /// Returns the rules in the present syntax. Comments are dropped.
 pub fn translate(text: &str) -> Result<String, SyntaxError> {
-    let text = text.trim_start_matches('\u{feff}');
     let rules: Map<String, Value> =
         if text.trim_start().starts_with('{') { parse_json(text)? } else { shared_hcl::parse(text)? };
     let mut blocks = Vec::new();

@@ -7,7 +7,6 @@ use std::fmt;
 use std::path::PathBuf;
 
 use shared_go::os::{self, OpenError};
-use shared_text::encoding;
 use shared_x509::{explain_alert, explain_certificate};
 
 /// A failed request, or invalid settings.
@@ -55,11 +54,8 @@ pub enum Error {
 pub enum FileError {
     #[error(transparent)]
     Open(#[from] OpenError),
-    #[error("{path}: {fault}")]
-    Encoding { path: PathBuf, fault: encoding::Error },
-    /// Consul's text, followed by the file's encoding if that is the problem.
-    #[error("Couldn't parse PEM in: {path}{}", .fault.map(|fault| format!(": {fault}")).unwrap_or_default())]
-    NoPem { path: PathBuf, fault: Option<encoding::Error> },
+    #[error("Couldn't parse PEM in: {0}")]
+    NoPem(PathBuf),
 }
 
 impl Error {

@@ -7,11 +7,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use shared_api::address::{self, ADDRESS_DEFAULT};
-use shared_files::input::{SETTINGS_BYTES_MAX, ca_files, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, ca_files, read_pem, read_text};
 use shared_go::os::OpenError;
 use shared_go::strconv::to_bool;
 use shared_go::url;
-use shared_text::encoding;
 
 use super::{Error, FileError, Recipients, ssh};
 
@@ -155,9 +154,7 @@ impl Settings {
     /// The token to send: from the token file if that has one.
     pub(super) fn effective_token(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
-        let text =
-            |content| encoding::decode(content).map_err(|fault| FileError::Encoding { path: path.clone(), fault });
-        let content = read(path).and_then(text);
+        let content = read_text(path, SETTINGS_BYTES_MAX).map_err(|e| FileError::Open(OpenError::new(path, e)));
         let content = content.map_err(|cause| Error::File { what: "Error loading token file: ", cause })?;
         let token = content.trim().to_owned();
         Ok(if token.is_empty() { self.token.clone() } else { Some(token) })
@@ -205,9 +202,8 @@ pub fn without_port(name: &str) -> &str {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, FileError> {
-    let mut content = read_file(path, SETTINGS_BYTES_MAX).map_err(|e| OpenError::new(path, e))?;
-    encoding::strip_mark(&mut content);
-    Ok(content)
+    let pem = read_pem(path, SETTINGS_BYTES_MAX).map_err(|e| OpenError::new(path, e))?;
+    Ok(pem.into_bytes())
 }
 
 #[cfg(test)]
@@ -303,7 +299,13 @@ mod tests {
     #[test]
     fn a_token_file_overrides_the_token_unless_it_is_empty() {
         let path = std::env::temp_dir().join(format!("token-{}", std::process::id()));
-        for (content, expected) in [(" secret\n", "secret"), ("\n", "given"), ("\u{feff}edited\r\n", "edited")] {
+        let cases: [(&[u8], &str); 4] = [
+            (b" secret\n", "secret"),
+            (b"\n", "given"),
+            (b"\xef\xbb\xbfedited\r\n", "edited"),
+            (b"\xff\xfeo\0k\0\r\0\n\0", "ok"),
+        ];
+        for (content, expected) in cases {
             std::fs::write(&path, content).expect("a file");
             let token_file = Some(path.clone());
             let settings = Settings { token: Some("given".into()), token_file, ..Settings::default() };

@@ -83,15 +83,14 @@ fn a_large_list_is_decoded_while_it_arrives_or_refused_with_its_fault() {
 }
 
 #[test]
-fn a_file_without_certificates_is_refused_with_its_encoding() {
+fn a_file_without_certificates_is_refused_by_name() {
     let path = std::env::temp_dir().join(format!("authorities-{}", std::process::id()));
     let shown = path.display();
-    let wide = "-----BEGIN".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-    for (content, encoding) in [(b"README".to_vec(), ""), (wide, ": it is UTF-16 text: save it as UTF-8")] {
+    for content in [&b"README"[..], b"0\x82\x01"] {
         std::fs::write(&path, content).expect("a file");
         let settings = Settings { ca_file: Some(path.clone()), ..Settings::default() };
         let error = Client::new(&settings).expect_err("no certificate").to_string();
-        assert_eq!(error, format!("Error loading CA File: Couldn't parse PEM in: {shown}{encoding}"));
+        assert_eq!(error, format!("Error loading CA File: Couldn't parse PEM in: {shown}"));
         let client_cert = Some(path.clone());
         let client_key = Some(path.clone());
         let settings = Settings { is_tls: true, client_cert, client_key, ..Settings::default() };

@@ -1,7 +1,7 @@
 //! The connections of a client: TCP, a Unix socket or an ssh tunnel, with or without TLS; and why one has failed.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -13,7 +13,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::CertifiedKey;
 use shared_api::query;
-use shared_text::encoding;
 use shared_x509::identity::{self, IdentityError};
 use shared_x509::verifier::Verifier;
 
@@ -231,7 +230,7 @@ fn trust(settings: &Settings, is_tls: bool) -> Result<Verifier, Error> {
     for (path, pem) in settings.ca_certificates()? {
         let found: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
         if found.is_empty() {
-            return Err(Error::File { what: settings.ca_error_prefix(), cause: no_pem(&path, pem) });
+            return Err(Error::File { what: settings.ca_error_prefix(), cause: FileError::NoPem(path) });
         }
         cas.extend(found);
     }
@@ -257,7 +256,7 @@ fn client_key(settings: &Settings, is_tls: bool) -> Result<Option<Arc<CertifiedK
         let [key, certificate] =
             [&settings.client_key, &settings.client_cert].map(|file| file.clone().unwrap_or_default());
         let cause = match error {
-            IdentityError::NoCertificate => no_pem(&certificate, pem.clone()).to_string(),
+            IdentityError::NoCertificate => FileError::NoPem(certificate).to_string(),
             IdentityError::NoKey => format!("{error} in: {}", key.display()),
             IdentityError::OtherKey => format!("{} is not the key of {}", key.display(), certificate.display()),
             _ => format!("{} with the key {}: {error}", certificate.display(), key.display()),
@@ -265,10 +264,6 @@ fn client_key(settings: &Settings, is_tls: bool) -> Result<Option<Arc<CertifiedK
         Error::Settings(format!("load client certificate: {cause}"))
     })?;
     Ok(Some(identity.into()))
-}
-
-fn no_pem(path: &Path, content: Vec<u8>) -> FileError {
-    FileError::NoPem { path: path.to_owned(), fault: encoding::decode(content).err() }
 }
 
 /// Resolves a host name. Blocks.

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
+use shared_text::encoding;
+
 /// The size limit of a file of settings: far above a token, a configuration, or the bundle of all public CAs.
 pub const SETTINGS_BYTES_MAX: u64 = 16 << 20;
 /// The most entries of a directory of CA certificates, with those of its subdirectories.
@@ -18,6 +20,18 @@ pub fn read_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
         return Err(too_large(bytes_max));
     }
     read_stream(file, bytes_max)
+}
+
+/// Reads a text file of at most `bytes_max` bytes, and refuses malformed bytes.
+pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
+    let bytes = read_file(path, bytes_max)?;
+    Ok(encoding::decode(&bytes).map_err(io::Error::other)?.into_owned())
+}
+
+/// Reads a file of certificates or keys. Consul: any bytes may stand between the PEM blocks.
+pub fn read_pem(path: &Path, bytes_max: u64) -> io::Result<String> {
+    let bytes = read_file(path, bytes_max)?;
+    Ok(encoding::decode_lossy(&bytes).text.into_owned())
 }
 
 pub fn read_stream(stream: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
@@ -36,10 +50,8 @@ pub fn ca_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     if directory.is_file() {
         return Ok(vec![directory.to_owned()]);
     }
-    let has_certificate = |path: &Path| {
-        read_file(path, CA_BYTES_MAX)
-            .is_ok_and(|pem| memchr::memmem::find(&pem, b"-----BEGIN CERTIFICATE-----").is_some())
-    };
+    let has_certificate =
+        |path: &Path| read_pem(path, CA_BYTES_MAX).is_ok_and(|pem| pem.contains("-----BEGIN CERTIFICATE-----"));
     let mut open = vec![std::fs::read_dir(directory)?];
     let mut files = Vec::new();
     for _ in 0..CA_ENTRIES_MAX {

@@ -6,15 +6,14 @@ use std::fmt;
 
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use shared_text::encoding;
 
 /// The size limit of a file: twice the largest response that `kv export` reads.
 pub const BYTES_MAX: u64 = 1 << 30;
 
 /// A JSON list of objects.
 #[derive(Debug)]
-pub struct Export {
-    text: String,
+pub struct Export<'a> {
+    text: &'a str,
     count: usize,
 }
 
@@ -30,10 +29,6 @@ pub struct Entry {
 /// Why the input is not a valid export. Entries are counted from 1. The texts may quote the file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("invalid UTF-16 text")]
-    Utf16,
-    #[error(transparent)]
-    Encoding(#[from] encoding::Error),
     #[error("{}", if .0.is_eof() { "unexpected end of JSON input".to_owned() } else { .0.to_string() })]
     NoList(serde_json::Error),
     #[error("entry {number}: {cause}")]
@@ -43,13 +38,12 @@ pub enum Error {
     Enterprise { number: usize, key: String, kind: &'static str, name: String },
 }
 
-impl Export {
-    /// Checks the encoding and the syntax, but not yet the fields of the entries.
-    pub fn parse(data: Vec<u8>) -> Result<Self, Error> {
-        let text = text(data)?;
+impl<'a> Export<'a> {
+    /// Checks the syntax, but not yet the fields of the entries.
+    pub fn parse(text: &'a str) -> Result<Self, Error> {
         // Like Go, check the syntax of the whole text before the types.
-        serde_json::from_str::<IgnoredAny>(&text).map_err(Error::NoList)?;
-        let count = serde_json::from_str::<Vec<AnyObject>>(&text).map_err(Error::NoList)?.len();
+        serde_json::from_str::<IgnoredAny>(text).map_err(Error::NoList)?;
+        let count = serde_json::from_str::<Vec<AnyObject>>(text).map_err(Error::NoList)?.len();
         Ok(Self { text, count })
     }
 
@@ -59,7 +53,7 @@ impl Export {
 
     /// The entries in their order. An error is the last item.
     pub fn entries(&self) -> impl Iterator<Item = Result<Entry, Error>> {
-        let mut rest = self.text.as_str();
+        let mut rest = self.text;
         (1..=self.count).map_while(move |number| {
             // Only white space, a bracket and a comma can precede an entry.
             let start = &rest[rest.find('{')?..];
@@ -77,19 +71,6 @@ impl Export {
 fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.rsplit_once(" at line ").map_or(text.as_str(), |(cause, _)| cause).to_owned()
-}
-
-/// Decodes UTF-8, and UTF-16 with a byte order mark, which PowerShell writes when it redirects output.
-fn text(data: Vec<u8>) -> Result<String, Error> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let characters = char::decode_utf16(rest.as_chunks().0.iter().copied().map(unit));
-        characters.collect::<Result<String, _>>().map_err(|_| Error::Utf16)
-    };
-    match data.as_slice() {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => Ok(encoding::decode(data)?),
-    }
 }
 
 /// An object whose fields are skipped. It has no size, so a list of them takes no memory.
@@ -164,36 +145,31 @@ impl<'de> Visitor<'de> for Fields {
 mod tests {
     use super::*;
 
-    fn entries(data: Vec<u8>) -> Result<Vec<Entry>, Error> {
-        Export::parse(data)?.entries().collect()
+    fn entries(text: &str) -> Result<Vec<Entry>, Error> {
+        Export::parse(text)?.entries().collect()
     }
 
     #[test]
-    fn exports_are_read_in_utf_8_and_utf_16() {
+    fn entries_are_read_in_their_order() {
         let json = r#" [ {"key":"é{","flags":3,"value":"aGk="} , {"Key":"b","Flags":null,"Value":null,"x":[{}]} ]"#;
-        let wide = |unit: fn(u16) -> [u8; 2]| format!("\u{feff}{json}\r\n").encode_utf16().flat_map(unit).collect();
-        let files = [json.into(), format!("\u{feff}{json}").into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)];
-        for file in files {
-            let read = entries(file).expect("read");
-            let [first, second] = read.as_slice() else { panic!("{} entries", read.len()) };
-            assert_eq!((&*first.key, first.flags, first.value.as_deref()), ("é{", Some(3), Some("aGk=")));
-            assert_eq!((&*second.key, second.flags, &second.value), ("b", None, &None));
-        }
+        let read = entries(json).expect("read");
+        let [first, second] = read.as_slice() else { panic!("{} entries", read.len()) };
+        assert_eq!((&*first.key, first.flags, first.value.as_deref()), ("é{", Some(3), Some("aGk=")));
+        assert_eq!((&*second.key, second.flags, &second.value), ("b", None, &None));
     }
 
     #[track_caller]
-    fn refused(data: &[u8], reason: &str) {
-        assert_eq!(entries(data.to_vec()).map(|read| read.len()).expect_err(reason).to_string(), reason);
+    fn refused(text: &str, reason: &str) {
+        assert_eq!(entries(text).map(|read| read.len()).expect_err(reason).to_string(), reason);
     }
 
     #[test]
     fn an_invalid_export_is_refused_with_the_position() {
-        refused(b"[", "unexpected end of JSON input");
-        refused(b"[{\"key\":\"\xe9\"}]", "it is Latin-1 or another encoding (byte 0xE9 in line 1): save it as UTF-8");
-        refused(b"[{\"flags\":\"x\"}]", "entry 1: invalid type: string \"x\", expected u64");
-        refused(br#"[["app/env",0,"prod"]]"#, "invalid type: sequence, expected a map at line 1 column 1");
+        refused("[", "unexpected end of JSON input");
+        refused("[{\"flags\":\"x\"}]", "entry 1: invalid type: string \"x\", expected u64");
+        refused(r#"[["app/env",0,"prod"]]"#, "invalid type: sequence, expected a map at line 1 column 1");
         refused(
-            br#"[{"key":"a","namespace":"default"},{"KEY":"a","Namespace":"x"}]"#,
+            r#"[{"key":"a","namespace":"default"},{"KEY":"a","Namespace":"x"}]"#,
             "entry 2: key a is in the namespace x, a feature of Consul Enterprise: remove that field",
         );
     }

@@ -1,79 +1,86 @@
-//! Decodes text files that people write with their editors and shells.
+//! Decodes text files that people write with their editors and shells: UTF-8, or what a byte-order mark declares.
 
-const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
+use std::borrow::Cow;
 
-/// Why a file is not UTF-8. The message is written to follow the name of the file.
+/// A file has malformed bytes. The message is written to follow the name of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// The file is in this wide encoding: `UTF-16` or `UTF-32`.
-    #[error("it is {0} text: save it as UTF-8")]
-    Wide(&'static str),
-    #[error("it is Latin-1 or another encoding (byte 0x{byte:02X} in line {line}): save it as UTF-8")]
-    InvalidByte { byte: u8, line: usize },
-    #[error("it is not a text file")]
-    Binary,
+#[error("it is not valid {encoding} (line {line}): save it as UTF-8")]
+pub struct Error {
+    encoding: &'static str,
+    /// The first line with U+FFFD.
+    line: usize,
 }
 
-/// Removes the invisible byte-order mark of UTF-8 that some editors write.
-pub fn strip_mark(bytes: &mut Vec<u8>) {
-    if bytes.starts_with(UTF_8_MARK) {
-        bytes.drain(..UTF_8_MARK.len());
-    }
+/// A text with U+FFFD in place of malformed bytes.
+#[derive(Debug)]
+pub struct Lossy<'a> {
+    pub text: Cow<'a, str>,
+    /// Set if any bytes were malformed.
+    pub error: Option<Error>,
 }
 
-/// Decodes UTF-8 with or without a byte-order mark.
-pub fn decode(mut bytes: Vec<u8>) -> Result<String, Error> {
-    strip_mark(&mut bytes);
-    let wide = match bytes.as_slice() {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Some("UTF-32"),
-        // Without a mark: the first character is ASCII, so one of its two bytes is zero.
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=0xff, ..] | [1..=0xff, 0, ..] => Some("UTF-16"),
-        _ => None,
-    };
-    if let Some(encoding) = wide {
-        return Err(Error::Wide(encoding));
-    }
-    let text = String::from_utf8(bytes).map_err(|fault| {
-        let (good, rest) = fault.as_bytes().split_at(fault.utf8_error().valid_up_to());
-        if fault.as_bytes().iter().any(|byte| matches!(byte, 0..=8 | 14..=26)) {
-            return Error::Binary;
-        }
-        let line = good.iter().filter(|byte| **byte == b'\n').count() + 1;
-        let byte = rest.first().copied().unwrap_or_default();
-        Error::InvalidByte { byte, line }
-    })?;
-    // Some old programs end lines with CR alone. Unconverted, a comment would reach to the end of the file.
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+/// Decodes a file, and refuses malformed bytes. UTF-8 is not copied.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
+    let Lossy { text, error } = decode_lossy(bytes);
+    error.map_or(Ok(text), Err)
+}
+
+/// Decodes a file of a kind that Consul accepts with malformed bytes.
+pub fn decode_lossy(bytes: &[u8]) -> Lossy<'_> {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = with_line_feeds(text);
+    let error = is_malformed.then(|| {
+        let valid_lines = text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER));
+        Error { encoding: encoding.name(), line: valid_lines.count() + 1 }
+    });
+    Lossy { text, error }
+}
+
+/// Converts a text whose lines end with CR alone. Unconverted, a comment would hide all settings after it.
+fn with_line_feeds(text: Cow<'_, str>) -> Cow<'_, str> {
+    if !text.contains('\n') && text.contains('\r') { text.replace('\r', "\n").into() } else { text }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[track_caller]
-    fn check(bytes: &[u8], expected: Result<&str, &str>) {
-        assert_eq!(
-            decode(bytes.to_vec()).map_err(|error| error.to_string()),
-            expected.map(str::to_owned).map_err(str::to_owned)
-        );
+    #[test]
+    fn utf_8_and_marked_utf_16_are_read() {
+        let cases: [(&[u8], &str); 8] = [
+            (b"", ""),
+            (b"caf\xc3\xa9\r\n", "café\r\n"),
+            (b"\xef\xbb\xbfcaf\xc3\xa9", "café"),
+            (b"\xff\xfea\0\xe9\0", "aé"),
+            (b"\xfe\xff\0a\0\xe9", "aé"),
+            (b"\xff\xfe\x3d\xd8\x00\xde", "\u{1f600}"),
+            (b"\xef\xbf\xbd", "\u{fffd}"),
+            (b"# a\rb = 1\r", "# a\nb = 1\n"),
+        ];
+        for (bytes, expected) in cases {
+            assert_eq!(decode(bytes).expect(expected), expected);
+        }
     }
 
     #[test]
-    fn utf_8_is_read_with_and_without_its_mark() {
-        check(b"\xef\xbb\xbf{}", Ok("{}"));
-        check("a = \"é\"\r\n".as_bytes(), Ok("a = \"é\"\r\n"));
-        check(b"# a\rb = 1\r", Ok("# a\nb = 1\n"));
-        check(b"", Ok(""));
+    fn malformed_bytes_are_refused_with_their_line_or_replaced() {
+        let cases: [(&[u8], &str, &str); 4] = [
+            (b"a\ncaf\xe9\nb", "UTF-8 (line 2)", "a\ncaf\u{fffd}\nb"),
+            (b"\xef\xbb\xbf\xe9", "UTF-8 (line 1)", "\u{fffd}"),
+            (b"\xff\xfea\0b", "UTF-16LE (line 1)", "a\u{fffd}"),
+            (b"\xfe\xff\0\n\xdc\x00", "UTF-16BE (line 2)", "\n\u{fffd}"),
+        ];
+        for (bytes, place, replaced) in cases {
+            let error = decode(bytes).expect_err(place);
+            assert_eq!(error.to_string(), format!("it is not valid {place}: save it as UTF-8"));
+            assert_eq!(decode_lossy(bytes).text, replaced);
+        }
     }
 
     #[test]
-    fn other_encodings_are_refused_by_name() {
-        let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-        check(&wide("\u{feff}{}"), Err("it is UTF-16 text: save it as UTF-8"));
-        check(&wide("a = 1"), Err("it is UTF-16 text: save it as UTF-8"));
-        check(b"\xff\xfe\0\0{\0\0\0", Err("it is UTF-32 text: save it as UTF-8"));
-        let latin = "it is Latin-1 or another encoding (byte 0xE9 in line 2): save it as UTF-8";
-        check(b"a = 1\nb = \"caf\xe9\"", Err(latin));
-        check(b"\x1f\x8b\x08\x02\xff", Err("it is not a text file"));
+    fn utf_8_is_not_copied() {
+        for text in ["[]", "\u{feff}[\"é\"]\r\n"] {
+            assert!(matches!(decode(text.as_bytes()), Ok(Cow::Borrowed(_))), "{text:?}");
+        }
     }
 }

@@ -8,7 +8,7 @@ use agent_archive::Contents;
 use agent_state_file::{Record, StateError, StateReader};
 use serde::Serialize;
 use serde_json::json;
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_text};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
@@ -59,9 +59,9 @@ fn describe(path: &Path) -> Result<(Metadata, Contents), Output> {
         return verify(file);
     }
     let beside = path.with_file_name("meta.json");
-    let text = read_file(&beside, SETTINGS_BYTES_MAX).map_err(|cause| unreadable(OpenError::new(&beside, cause)))?;
+    let text = read_text(&beside, SETTINGS_BYTES_MAX).map_err(|cause| unreadable(OpenError::new(&beside, cause)))?;
     let meta: Metadata =
-        serde_json::from_slice(&text).map_err(|error| unreadable(format!("{}: {error}", beside.display())))?;
+        serde_json::from_str(&text).map_err(|error| unreadable(format!("{}: {error}", beside.display())))?;
     let contents = convert(&mut BufReader::new(file)).map_err(unreadable)?;
     if contents.size != meta.size {
         return Err(unreadable(format!("state.bin has {} bytes, and meta.json says {}", contents.size, meta.size)));

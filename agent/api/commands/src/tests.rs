@@ -43,6 +43,20 @@ pub(crate) fn run(command: &'static Command, line: &str) -> Output {
     runtime.block_on(command.run("agent", &words, |_, _, _| unreachable!("no test unpacks")))
 }
 
+/// Runs the command of this path without an agent. `FILE` in the arguments stands for the file.
+fn run_on_file(path: &str, arguments: &str, file: &std::path::Path) -> Output {
+    let mut output = Output::default();
+    visit_all(COMMANDS, &mut |entry, _| {
+        if let Entry::Command(command) = entry
+            && command.path == path
+        {
+            let address = if command.target == Target::Offline { "" } else { "-http-addr=127.0.0.1:1" };
+            output = run(command, &format!("{address} {arguments}").replace("FILE", &file.to_string_lossy()));
+        }
+    });
+    output
+}
+
 #[track_caller]
 fn refused(command: &'static Command, line: &str, first: &str) {
     let output = run(command, line);
@@ -102,18 +116,44 @@ fn a_huge_file_is_refused_by_its_size() {
         ("info", "-ca-file=FILE"),
         ("info", "-ca-path=FILE"),
     ] {
-        let mut output = Output::default();
-        visit_all(COMMANDS, &mut |entry, _| {
-            if let Entry::Command(command) = entry
-                && command.path == path
-            {
-                let address = if command.target == Target::Offline { "" } else { "-http-addr=127.0.0.1:1" };
-                output =
-                    run(command, &format!("{address} {arguments}").replace("FILE", &file.path().to_string_lossy()));
-            }
-        });
+        let output = run_on_file(path, arguments, file.path());
         let reason = if path == "snapshot restore" { "3221225472 bytes" } else { "it is larger than the limit of" };
         assert!(output.stderr.contains(reason), "{path}: {output:?}");
+    }
+}
+
+#[test]
+fn rules_are_read_with_each_byte_order_mark() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let rules = r#"{"key": {"café": {"policy": "read"}}}"#;
+    let marked = format!("\u{feff}{rules}\r\n");
+    let wide = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<_>>();
+    for content in [rules.into(), marked.clone().into_bytes(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {
+        std::fs::write(&file, content).expect("written");
+        let output = run_on_file("acl translate-rules", "@FILE", file.path());
+        assert_eq!(output, Output::success("key_prefix \"café\" {\n  policy = \"read\"\n}\n"));
+    }
+}
+
+#[test]
+fn a_file_with_malformed_bytes_is_refused_by_name() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, b"\ncaf\xe9").expect("written");
+    let reason = format!("{}: it is not valid UTF-8 (line 2): save it as UTF-8", file.path().display());
+    for (path, arguments) in [
+        ("acl bootstrap", "FILE"),
+        ("acl policy create", "-name=p -rules=@FILE"),
+        ("acl set-agent-token", "agent @FILE"),
+        ("acl translate-rules", "@FILE"),
+        ("catalog nodes", "-filter=@FILE"),
+        ("connect ca set-config", "-config-file=FILE"),
+        ("info", "-token-file=FILE"),
+        ("kv import", "@FILE"),
+        ("login", "-method=m -token-sink-file=t -bearer-token-file=FILE"),
+    ] {
+        let output = run_on_file(path, arguments, file.path());
+        assert!(output.stderr.contains(&reason), "{path}: {output:?}");
+        assert_eq!(output.code, 1, "{path}");
     }
 }
 

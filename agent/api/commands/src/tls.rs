@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use agent_tls::pki::{self, CaOptions, Pair, Request, Role, Validity};
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_pem};
 use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
@@ -179,7 +179,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     };
     let ca = or_default("ca", format!("{domain}-agent-ca.pem"));
     let ca_key = or_default("key", format!("{domain}-agent-ca-key.pem"));
-    let read = |path: &str| read_file(Path::new(path), SETTINGS_BYTES_MAX).map_err(|cause| OpenError::new(path, cause));
+    let read = |path: &str| read_pem(Path::new(path), SETTINGS_BYTES_MAX).map_err(|cause| OpenError::new(path, cause));
     let ca_pem = read(&ca).map_err(|error| Output::failure(format!("Error reading CA: {error}")))?;
     let ca_key_pem = read(&ca_key).map_err(|error| Output::failure(format!("Error reading CA key: {error}")))?;
     if role == Role::Server {
@@ -190,7 +190,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     let mut dns_names = filled(call, "additional-dnsname").map(str::to_owned).collect::<Vec<_>>();
     dns_names.extend(node.map(|node| format!("{node}.{name}")));
     let request = Request { role, name, dns_names, addresses: addresses(call)? };
-    let pair = pki::sign(&ca_pem, &ca_key_pem, &request, validity(call)?)
+    let pair = pki::sign(ca_pem.as_bytes(), ca_key_pem.as_bytes(), &request, validity(call)?)
         .map_err(|error| Output::failure(format!("Error signing with {ca} and {ca_key}: {error}")))?;
     let (certificate, key) = free_names(&format!("{dc}-{kind}-{domain}"))?;
     let key_file = save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;

@@ -35,7 +35,7 @@ pub enum ContentError {
 /// may have been changed since.
 pub fn open(path: &Path, given: Option<Key>) -> Result<Vec<Key>, KeyringError> {
     match std::fs::read(path) {
-        Ok(bytes) => from_json(bytes).map_err(|reason| KeyringError::Damaged { path: path.to_path_buf(), reason }),
+        Ok(bytes) => from_json(&bytes).map_err(|reason| KeyringError::Damaged { path: path.to_path_buf(), reason }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let keys: Vec<Key> = given.into_iter().collect();
             if !keys.is_empty() {
@@ -65,7 +65,7 @@ fn to_json(keys: &[Key]) -> String {
 }
 
 /// Parses the file. As in Consul, it may have a key twice, and more keys than can be installed here.
-fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, ContentError> {
+fn from_json(bytes: &[u8]) -> Result<Vec<Key>, ContentError> {
     let text = shared_text::encoding::decode(bytes)?;
     let texts: Vec<String> = serde_json::from_str(&text).map_err(|_| ContentError::NotKeys)?;
     let mut keys = Vec::new();
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_files_of_consul_are_read() {
-        let read = |json: &str| from_json(json.into()).expect("a keyring");
+        let read = |json: &str| from_json(json.as_bytes()).expect("a keyring");
         let keys = read(r#"["OurOwnGossipKeyForTest==\n", "OurOwnGossipKeyForTesg=="]"#);
         assert_eq!(to_json(&keys), r#"["OurOwnGossipKeyForTesg=="]"#);
         let many: Vec<Key> = (0..20).map(|byte| Key::new(&[byte; 16]).expect("a key's size")).collect();

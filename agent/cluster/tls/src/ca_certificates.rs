@@ -35,7 +35,7 @@ pub(super) fn load(from: &TlsInterface) -> Result<Loaded, LoadError> {
 /// Adds the certificates of one file. Consul: one valid certificate in a file is enough.
 fn add(file: &Path, loaded: &mut Loaded) -> Result<(), FileError> {
     let content = read(file)?;
-    let found: Vec<_> = CertificateDer::pem_slice_iter(&content).flatten().collect();
+    let found: Vec<_> = CertificateDer::pem_slice_iter(content.as_bytes()).flatten().collect();
     if found.is_empty() {
         return Err(FileError::missing(file, &content, Wanted::Certificate));
     }

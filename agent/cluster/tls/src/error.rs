@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use shared_go::os::{self, OpenError};
-use shared_text::encoding;
 use shared_x509::identity::IdentityError;
 
 /// Why certificates were not loaded. Those in use stay as they are.
@@ -75,8 +74,6 @@ pub enum Content {
     OtherPem,
     #[error("it is DER: convert it to PEM with openssl {command} -inform der -in {path}")]
     Der { command: &'static str, path: PathBuf },
-    #[error(transparent)]
-    Encoding(encoding::Error),
     #[error("it is not PEM")]
     Text,
 }
@@ -90,19 +87,19 @@ pub(super) enum Wanted {
 
 impl FileError {
     /// Finds out why the content of a file has no such block.
-    pub(super) fn missing(path: &Path, content: &[u8], wanted: Wanted) -> Self {
-        let has = |label: &str| content.windows(label.len()).any(|window| window == label.as_bytes());
+    pub(super) fn missing(path: &Path, content: &str, wanted: Wanted) -> Self {
+        let has = |label: &str| content.contains(label);
         let command = if wanted == Wanted::Certificate { "x509" } else { "pkey" };
         let found = match content {
-            [] => Content::Empty,
+            "" => Content::Empty,
             _ if has("-----BEGIN ENCRYPTED PRIVATE KEY-----") || has("Proc-Type: 4,ENCRYPTED") => Content::EncryptedKey,
             _ if has("-----BEGIN OPENSSH PRIVATE KEY-----") => Content::SshKey,
             _ if wanted == Wanted::Certificate && has("PRIVATE KEY-----") => Content::Key,
             _ if wanted == Wanted::Key && has("-----BEGIN CERTIFICATE-----") => Content::Certificate,
             _ if has("-----BEGIN ") => Content::OtherPem,
-            // These are the first bytes of a DER sequence with a long length.
-            [0x30, 0x81..=0x84, ..] => Content::Der { command, path: path.to_owned() },
-            _ => encoding::decode(content.to_vec()).map_or_else(Content::Encoding, |_| Content::Text),
+            // A DER sequence begins with 0x30, and its long length with a byte that is malformed as text.
+            _ if content.starts_with("0\u{fffd}") => Content::Der { command, path: path.to_owned() },
+            _ => Content::Text,
         };
         match wanted {
             Wanted::Certificate => Self::NoCertificate { path: path.to_owned(), found },

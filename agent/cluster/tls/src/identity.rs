@@ -33,7 +33,7 @@ impl Identity {
     fn read(cert_file: &Path, key_file: &Path) -> Result<Self, FileError> {
         let chain = read(cert_file)?;
         let key = read(key_file)?;
-        let key = identity::load(&chain, &key).map_err(|cause| match cause {
+        let key = identity::load(chain.as_bytes(), key.as_bytes()).map_err(|cause| match cause {
             IdentityError::NoCertificate => FileError::missing(cert_file, &chain, Wanted::Certificate),
             IdentityError::NoKey => FileError::missing(key_file, &key, Wanted::Key),
             IdentityError::OtherKey => FileError::OtherKey { key: key_file.into(), certificate: cert_file.into() },

@@ -348,14 +348,12 @@ fn decode<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<CertificateDer
 /// The most bytes of a file with certificates. Larger ones are refused, since they are something else.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Reads a file with certificates or a key, without a byte-order mark.
-fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+/// Reads a file with certificates or a key.
+fn read(path: &Path) -> Result<String, FileError> {
     let failed = |error| OpenError::new(path, error);
     let metadata = std::fs::metadata(path).map_err(failed)?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Err(FileError::SpecialOrTooLarge(path.to_owned()));
     }
-    let mut content = std::fs::read(path).map_err(failed)?;
-    shared_text::encoding::strip_mark(&mut content);
-    Ok(content)
+    Ok(shared_files::input::read_pem(path, FILE_BYTES_MAX).map_err(failed)?)
 }

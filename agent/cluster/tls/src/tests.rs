@@ -34,7 +34,7 @@ fn a_file_that_does_not_fit_is_refused_by_name_and_cause() {
     let pair = files.sign("other", 0);
     let der = rustls::pki_types::pem::PemObject::from_pem_slice(pair.certificate.as_bytes());
     let der: rustls::pki_types::CertificateDer<'_> = der.expect("a certificate");
-    let cases: [(&TlsInterface, &[u8], &str); 11] = [
+    let cases: [(&TlsInterface, &[u8], &str); 10] = [
         (&cert, b"", "no certificate in this file: it is empty"),
         (&cert, b"SECRET", "no certificate in this file: it is not PEM"),
         (&cert, &der, "it is DER: convert it to PEM with openssl x509 -inform der"),
@@ -45,7 +45,6 @@ fn a_file_that_does_not_fit_is_refused_by_name_and_cause() {
         (&key, pair.key.as_bytes(), "tls: private key does not match public key"),
         (&ca, b"SECRET", "no certificate in this file: it is not PEM"),
         (&ca, pair.key.as_bytes(), "it has a private key"),
-        (&ca, b"\xff\xfes\0", "it is UTF-16 text"),
     ];
     for (interface, content, expected) in cases {
         files.write("bad", content);
@@ -90,6 +89,12 @@ fn editors_and_other_tools_may_have_written_the_files() {
         ..TlsInterface::default()
     };
     open(&interface).expect("loaded");
+    let wide: Vec<u8> = format!("\u{feff}{}", files.ca.certificate).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let latin = [b"friendlyName: caf\xe9\n", files.ca.certificate.as_bytes()].concat();
+    for content in [wide, latin] {
+        files.write("ca", &content);
+        open(&interface).expect("loaded");
+    }
     for (key, certificate) in [
         (
             include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs1.key"),

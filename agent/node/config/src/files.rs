@@ -121,29 +121,26 @@ fn read_entry(path: &Path, format: Option<Format>, files: &mut Files) {
 
 fn read_file(path: &Path, format: Format, files: &mut Files) {
     let name = path.display().to_string();
-    let bytes = match read_bytes(path) {
-        Ok(bytes) => bytes,
-        Err(error) => return files.errors.push(format!("config: failed to read {name}: {error}")),
-    };
-    match encoding::decode(bytes.clone()) {
-        Ok(text) => files.documents.push(Document { name, format, text }),
-        Err(error @ encoding::Error::InvalidByte { .. }) if format == Format::Json => {
-            files.repaired.push(format!("{name} is read with U+FFFD for each invalid byte: {error}"));
-            files.documents.push(Document { name, format, text: with_replacements(bytes) });
+    match read_text(path, format) {
+        Ok((text, malformed)) => {
+            files
+                .repaired
+                .extend(malformed.map(|error| format!("{name} is read with U+FFFD for invalid bytes: {error}")));
+            files.documents.push(Document { name, format, text });
         }
         Err(error) => files.errors.push(format!("config: failed to read {name}: {error}")),
     }
 }
 
-/// Decodes UTF-8 and replaces each invalid byte with U+FFFD, as Consul does for JSON.
-fn with_replacements(mut bytes: Vec<u8>) -> String {
-    encoding::strip_mark(&mut bytes);
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        text += chunk.valid();
-        text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+/// Returns the text, and the error of malformed bytes that were replaced. Consul: they are accepted only in JSON.
+fn read_text(path: &Path, format: Format) -> Result<(String, Option<encoding::Error>), ReadError> {
+    let bytes = read_bytes(path)?;
+    let encoding::Lossy { text, error } = encoding::decode_lossy(&bytes);
+    if let Some(error) = error.filter(|_| format != Format::Json) {
+        return Err(ReadError::Encoding(error));
     }
-    text
+    memory::require_for_tree(text.as_bytes()).map_err(ReadError::Memory)?;
+    Ok((text.into_owned(), error))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -156,6 +153,8 @@ enum ReadError {
     PipeTooLong,
     #[error(transparent)]
     Memory(std::io::Error),
+    #[error(transparent)]
+    Encoding(encoding::Error),
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
@@ -169,7 +168,6 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
     if read.map_err(ReadError::Io)? as u64 > FILE_BYTES_MAX {
         return Err(ReadError::PipeTooLong);
     }
-    memory::require_for_tree(&bytes).map_err(ReadError::Memory)?;
     Ok(bytes)
 }
 
@@ -213,14 +211,23 @@ mod tests {
     }
 
     #[test]
-    fn latin_1_is_read_in_json_and_refused_in_hcl() {
+    fn malformed_bytes_are_replaced_in_json_and_refused_in_hcl() {
         let dir = tempfile::tempdir().expect("a directory");
-        for name in ["a.json", "b.hcl"] {
-            std::fs::write(dir.path().join(name), b"caf\xe9\xa0").expect("written");
+        let cases: [(&str, &[u8], Option<&str>, usize); 4] = [
+            ("a.json", b"caf\xe9", Some("caf\u{fffd}"), 1),
+            ("a.hcl", b"caf\xe9", None, 1),
+            ("a.json", b"\xff\xfe\xe9\0", Some("é"), 0),
+            ("a.hcl", b"\xff\xfe\xe9\0", Some("é"), 0),
+        ];
+        for (name, content, text, message_count) in cases {
+            let path = dir.path().join(name);
+            std::fs::write(&path, content).expect("written");
+            let files = read(&[path.display().to_string()], None);
+            assert_eq!(files.documents.first().map(|it| it.text.as_str()), text, "{name}");
+            let messages = if text.is_some() { files.repaired } else { files.errors };
+            assert_eq!(messages.len(), message_count, "{name}");
+            assert!(messages.iter().all(|it| it.contains(name) && it.ends_with("save it as UTF-8")), "{messages:?}");
         }
-        let files = read(&[dir.path().display().to_string()], None);
-        assert_eq!(files.documents[0].text, "caf\u{fffd}\u{fffd}");
-        assert_eq!((files.documents.len(), files.repaired.len(), files.errors.len()), (1, 1, 1));
     }
 
     #[test]

@@ -342,7 +342,7 @@ fn read_at_most(name: &Path, bytes_max: u64) -> io::Result<Option<String>> {
     };
     let mut text = Vec::new();
     file.take(bytes_max).read_to_end(&mut text)?;
-    Ok(Some(String::from_utf8_lossy(&text).into_owned()))
+    Ok(Some(shared_text::encoding::decode_lossy(&text).text.into_owned()))
 }
 
 fn write_format(dir: &Path) -> io::Result<()> {

@@ -23,9 +23,7 @@ enum FormatError {
     #[error(transparent)]
     Memory(#[from] io::Error),
     #[error(transparent)]
-    Encoding(encoding::Error),
-    #[error("{}", t!("invalid UTF-16 text"))]
-    Utf16,
+    Encoding(#[from] encoding::Error),
     #[error("{}", t!("not a JSON list of keys, as `kv export` writes it: see line {line}", line = .0))]
     NoList(usize),
     #[error("{}", t!("entry {number} needs a key, numeric flags and a value in base64", number = .0))]
@@ -37,8 +35,6 @@ enum FormatError {
 impl From<Error> for FormatError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Utf16 => Self::Utf16,
-            Error::Encoding(error) => Self::Encoding(error),
             Error::NoList(error) => Self::NoList(error.line()),
             Error::Entry { number, .. } => Self::Entry(number),
             Error::Enterprise { key, .. } => Self::Enterprise(key),
@@ -55,7 +51,7 @@ pub fn read(path: &Path) -> Result<Wanted, JobError> {
         input::read_file(path, BYTES_MAX)
     };
     let data = read().map_err(|cause| JobError::File { path: shown.clone(), cause })?;
-    parse(data).map_err(|error| JobError::Refused(format!("{shown}: {error}")))
+    parse(&data).map_err(|error| JobError::Refused(format!("{shown}: {error}")))
 }
 
 /// Fails if this process lacks the memory for a plan of this many keys, and for this many bytes besides.
@@ -63,9 +59,10 @@ pub fn require_memory(keys: usize, bytes: u64) -> io::Result<()> {
     memory::require(keys as u64 * KEY_MEMORY_BYTES + bytes)
 }
 
-fn parse(data: Vec<u8>) -> Result<Wanted, FormatError> {
+fn parse(data: &[u8]) -> Result<Wanted, FormatError> {
     let bytes = data.len() as u64;
-    let export = Export::parse(data)?;
+    let text = encoding::decode(data)?;
+    let export = Export::parse(&text)?;
     require_memory(export.count(), bytes * MEMORY_PER_BYTE)?;
     (1..).zip(export.entries()).map(|(number, entry)| wanted(number, entry?)).collect()
 }
@@ -86,10 +83,10 @@ mod tests {
     #[test]
     fn exports_are_read_in_utf_8_and_utf_16() {
         let json = r#"[{"key":"é","flags":3,"value":"aG\nk="},{"Key":"b","Flags":null,"Value":null,"LockIndex":0}]"#;
-        let wide = format!("\u{feff}{json}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let wide: Vec<u8> = format!("\u{feff}{json}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let key = |key, text: &'static str, flags| (Name::key(key), Some(Content::Value { bytes: text.into(), flags }));
         for file in [json.into(), format!("\u{feff}{json}").into(), wide] {
-            assert_eq!(parse(file).unwrap(), [key("é", "hi", 3), key("b", "", 0)].into());
+            assert_eq!(parse(&file).unwrap(), [key("é", "hi", 3), key("b", "", 0)].into());
         }
     }
 
@@ -103,7 +100,7 @@ mod tests {
             ("[{}]", "entry 1"),
             (r#"[{"key":"a","Namespace":"x"}]"#, "a has a namespace"),
         ] {
-            let text = parse(file.into()).unwrap_err().to_string();
+            let text = parse(file.as_bytes()).unwrap_err().to_string();
             assert!(text.contains(reason) && !text.contains("hunter2"), "{text}");
         }
     }

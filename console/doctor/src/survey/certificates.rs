@@ -9,7 +9,7 @@ use serde_json::Value;
 use shared_api::top::{self, Top};
 use shared_diagnosis::AgentFacts;
 use shared_events::CertificateExpiry;
-use shared_files::input::read_file;
+use shared_files::input::read_pem;
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -78,8 +78,8 @@ fn in_file(contact: &Contact<'_>, file: Option<&str>) -> Vec<CertificateExpiry> 
     if contact.local_address().is_none() || !path.is_absolute() || !path.is_file() {
         return Vec::new();
     }
-    let pem = read_file(path, FILE_BYTES_MAX).unwrap_or_default();
-    in_pem(&pem).map(|until| CertificateExpiry { file: file.to_owned(), until }).collect()
+    let pem = read_pem(path, FILE_BYTES_MAX).unwrap_or_default();
+    in_pem(pem.as_bytes()).map(|until| CertificateExpiry { file: file.to_owned(), until }).collect()
 }
 
 fn in_pem(pem: &[u8]) -> impl Iterator<Item = WallTime> {

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use shared_i18n::t;
+use shared_text::encoding;
 
 use super::{Fields, ObjectType, fields, text_of};
 
@@ -46,8 +47,8 @@ pub fn parse(object: ObjectType, text: &str) -> Result<Fields, TextError> {
         shared_acl::validate(&numbered).map_err(|error| TextError::Rules(error.to_string()))?;
         return Ok(fields(json!({ "Rules": text.replace(EXAMPLE, "") })));
     }
-    // Editors on Windows may add a byte order mark.
-    let value = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+    // The editor returns its file unchanged, since that may be the value of a key.
+    let value = serde_json::from_str(&encoding::decode_lossy(text.as_bytes()).text);
     let Value::Object(document) = value.map_err(|error| TextError::Syntax(error.to_string()))? else {
         return Err(TextError::NoObject);
     };

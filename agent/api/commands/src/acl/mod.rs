@@ -88,9 +88,8 @@ async fn bootstrap(call: &Call) -> Result<Output, Output> {
     let secret = match call.flags.rest() {
         [] => None,
         [file] => {
-            let data = argument::load(&if file == "-" { file.clone() } else { format!("@{file}") });
-            let data = data.map_err(|error| Output::failure(format!("Error reading provided token: {error}")))?;
-            Some(String::from_utf8_lossy(&data).trim_start_matches('\u{feff}').trim().to_owned())
+            let source = if file == "-" { file.clone() } else { format!("@{file}") };
+            Some(argument::load_text(&source, "Error reading provided token")?.trim().to_owned())
         }
         more => return Err(Output::failure(format!("Error! Too many arguments: expected 1 got {}", more.len()))),
     };
@@ -129,13 +128,12 @@ async fn set_agent_token(call: &Call) -> Result<Output, Output> {
 fn translate_rules(call: &Call) -> Result<Output, Output> {
     let rules = match call.flags.rest() {
         [] => return Err(Output::failure("Error! Missing TRANSLATE argument")),
-        [rules] => argument::load(rules).map_err(|error| Output::failure(format!("Error! {error}")))?,
+        [rules] => argument::text(rules).map_err(|error| Output::failure(format!("Error! {error}")))?,
         more => {
             return Err(Output::failure(format!("Error! Too many arguments: expected 1 got {}", more.len())));
         }
     };
-    shared_files::memory::require_for_tree(&rules).map_err(|error| Output::failure(format!("Error! {error}")))?;
-    let translated = translate(&String::from_utf8_lossy(&rules));
+    let translated = translate(&rules);
     let failed = |error| Output::failure(format!("Error translating rules: Failed to parse rules: {error}"));
     Ok(Output::success(translated.map_err(failed)? + "\n"))
 }

@@ -87,9 +87,7 @@ const UPDATE: Command = Command {
 
 /// The text of `-rules`.
 fn rules(call: &Call) -> Result<String, Output> {
-    let loaded = argument::load(call.flags.text("rules"));
-    let loaded = loaded.map_err(|error| Output::failure(format!("Error loading rules: {error}")))?;
-    Ok(String::from_utf8_lossy(&loaded).into_owned())
+    argument::load_text(call.flags.text("rules"), "Error loading rules")
 }
 
 async fn create(call: &Call) -> Result<Output, Output> {

@@ -127,15 +127,18 @@ fn escape_like_go(json: &str) -> String {
 }
 
 async fn import(call: &Call) -> Result<Output, Output> {
-    let data = match call.flags.rest() {
+    let source = match call.flags.rest() {
         [] => return Err(Output::failure("Error! Missing DATA argument")),
         [data] if data.is_empty() => return Err(Output::failure("Error! Empty DATA argument")),
-        [data] => argument::load_up_to(data, BYTES_MAX).map_err(|error| Output::failure(format!("Error! {error}")))?,
+        [data] => data,
         more => return Err(Output::failure(format!("Error! Too many arguments (expected 1, got {})", more.len()))),
     };
+    let unreadable = |error: argument::LoadError| Output::failure(format!("Error! {error}"));
+    let bytes = argument::load_up_to(source, BYTES_MAX).map_err(unreadable)?;
+    let text = argument::decode(source, &bytes).map_err(unreadable)?;
     let client = call.client()?;
     let invalid = |reason: shared_kv_export::Error| Output::failure(format!("Cannot unmarshal data: {reason}"));
-    let export = Export::parse(data).map_err(invalid)?;
+    let export = Export::parse(&text).map_err(invalid)?;
     // An invalid entry is found before any key is written.
     export.entries().try_for_each(|entry| entry.map(drop)).map_err(invalid)?;
     let mut output = Output::default();

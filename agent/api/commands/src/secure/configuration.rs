@@ -1,7 +1,7 @@
 //! The texts of `secure.hcl` and `transition.hcl`, which depend on the settings that a host has already.
 
 use agent_config::{CERTIFICATES_DIR, Settings};
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_text};
 
 use super::{CA_FILE, CERT_FILE, KEY_FILE};
 use crate::service_user;
@@ -96,9 +96,9 @@ pub(super) fn gossip_key(existing: &Settings) -> Option<String> {
         }
         let data_dir = service_user::data_dir(existing)?;
         // The directory's owner reads the file, since it could have put a link there.
-        let read = || read_file(&data_dir.join("serf/local.keyring"), SETTINGS_BYTES_MAX).ok();
+        let read = || read_text(&data_dir.join("serf/local.keyring"), SETTINGS_BYTES_MAX).ok();
         let keyring = service_user::run_as(service_user::of_data(&data_dir).as_ref(), read).ok()??;
-        let keys: Vec<String> = serde_json::from_slice(&keyring).ok()?;
+        let keys: Vec<String> = serde_json::from_str(&keyring).ok()?;
         keys.into_iter().next()
     };
     of_keyring().or_else(|| text_of(existing, "encrypt").map(str::to_owned))

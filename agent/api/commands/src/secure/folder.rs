@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_pem, read_text};
 use shared_go::os::OpenError;
 use shared_time::WallTime;
 
@@ -35,10 +35,11 @@ pub(super) struct Authority {
 impl Authority {
     pub(super) fn read(directory: &Path, validity: Validity) -> Result<Self, Output> {
         let authority = directory.join(AUTHORITY);
-        let certificate = read_text(&authority.join(super::CA_FILE))?;
-        let ca = Pair { certificate, key: read_text(&authority.join(CA_KEY_FILE))? };
+        let certificate = pem(&authority.join(super::CA_FILE))?;
+        let ca = Pair { certificate, key: pem(&authority.join(CA_KEY_FILE))? };
         let path = directory.join(OPERATOR).join(ENVIRONMENT_FILE);
-        let environment = read_text(&path)?;
+        let environment =
+            read_text(&path, SETTINGS_BYTES_MAX).map_err(|cause| incomplete(&OpenError::new(&path, cause)))?;
         let names = environment.lines().find_map(|line| line.strip_prefix(SERVER_NAME_LINE)?.trim().split_once('.'));
         let (dc, domain) = names.ok_or_else(|| {
             Output::failure(format!("{} lacks the line {SERVER_NAME_LINE}DATACENTER.DOMAIN", path.display()))
@@ -84,9 +85,8 @@ pub(super) fn expiry(pair: &Pair) -> String {
     time.split('T').next().unwrap_or_default().to_owned()
 }
 
-fn read_text(path: &Path) -> Result<String, Output> {
-    let bytes = read_file(path, SETTINGS_BYTES_MAX).map_err(|cause| incomplete(&OpenError::new(path, cause)))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+fn pem(path: &Path) -> Result<String, Output> {
+    read_pem(path, SETTINGS_BYTES_MAX).map_err(|cause| incomplete(&OpenError::new(path, cause)))
 }
 
 pub(super) fn incomplete(reason: &dyn std::fmt::Display) -> Output {

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings, TRANSITION_FILE, contradictions};
 use agent_tls::pki::Pair;
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file, read_stream};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_pem, read_stream};
 use shared_go::flags::{Flag, Kind};
 
 use super::configuration::{self, Configuration, gossip_key, text_of};
@@ -46,9 +46,10 @@ pub(super) const INSTALL: Command = Command {
 fn read_and_install(call: &Call) -> Result<Output, Output> {
     call.no_arguments()?;
     let config_dir = quotable(call, "config-dir")?.trim_end_matches('/');
-    let input = read_stream(io::stdin().lock(), SETTINGS_BYTES_MAX).ok();
-    let issued = input.and_then(|input| serde_json::from_slice(&input).ok());
-    let issued = issued.ok_or_else(|| refusal("standard input is not the output of \"secure issue\""))?;
+    let wrong_input = || refusal("standard input is not the output of \"secure issue\"");
+    let input = read_stream(io::stdin().lock(), SETTINGS_BYTES_MAX).map_err(|_| wrong_input())?;
+    let text = shared_text::encoding::decode(&input).map_err(|error| refusal(&format!("standard input: {error}")))?;
+    let issued = serde_json::from_str(&text).map_err(|_| wrong_input())?;
     install(&issued, config_dir, call.flags.is_on("transition"))
 }
 
@@ -141,8 +142,7 @@ fn check_renewal(existing: &Settings, config_dir: &str, is_transition: bool) -> 
 
 /// Refuses the output for another cluster, which would cut this host off. Each round of a rotation keeps one CA.
 fn check_ca(path: &Path, issued: &str) -> Result<(), Output> {
-    let Ok(trusted) = read_file(path, SETTINGS_BYTES_MAX) else { return Ok(()) };
-    let trusted = String::from_utf8_lossy(&trusted);
+    let Ok(trusted) = read_pem(path, SETTINGS_BYTES_MAX) else { return Ok(()) };
     let mut certificates = issued.split_inclusive("-----END CERTIFICATE-----").map(str::trim);
     if certificates.any(|certificate| !certificate.is_empty() && trusted.contains(certificate)) {
         return Ok(());
@@ -176,7 +176,7 @@ fn secure_text(issued: &Issued, existing: &Settings, config_dir: &str) -> Result
 
 /// Reads the installed key and certificate as one text.
 pub(super) fn read_pair(certificates: &Path) -> Option<String> {
-    let read = |name| String::from_utf8(read_file(&certificates.join(name), SETTINGS_BYTES_MAX).ok()?).ok();
+    let read = |name| read_pem(&certificates.join(name), SETTINGS_BYTES_MAX).ok();
     let key = read(KEY_FILE)?;
     let certificate = read(CERT_FILE)?;
     // The two are equal after a crash between the steps of `pair_steps`.

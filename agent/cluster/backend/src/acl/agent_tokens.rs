@@ -237,7 +237,8 @@ fn read(path: &Path) -> io::Result<Map<String, Value>> {
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(io::Error::other("the file is too long")),
         _ => {}
     }
-    let text = shared_text::encoding::decode(std::fs::read(path)?).map_err(io::Error::other)?;
+    let bytes = std::fs::read(path)?;
+    let text = shared_text::encoding::decode(&bytes).map_err(io::Error::other)?;
     // Only the position of a syntax error is reported, because its text may quote a part of a token.
     serde_json::from_str(&text).map(Option::unwrap_or_default).map_err(|error| {
         io::Error::other(format!("invalid JSON or type at line {}, column {}", error.line(), error.column()))

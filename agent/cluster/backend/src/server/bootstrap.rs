@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use agent_store::command::{AclCommand, AclOutcome, Outcome, Secret, WriteId};
+use shared_text::encoding::decode_lossy;
 use uuid::Uuid;
 
 use crate::requests::writes::Written;
@@ -56,7 +57,7 @@ impl LocalServer {
 /// Reads the index in the reset file. Consul: a file without an index counts as missing, so that the error tells the
 /// caller the right index.
 async fn read_index(path: &Path) -> u64 {
-    let error = match tokio::fs::read(path).await.map(|bytes| first_number(&String::from_utf8_lossy(&bytes))) {
+    let error = match tokio::fs::read(path).await.map(|bytes| first_number(&decode_lossy(&bytes).text)) {
         Ok(Some(index)) => return index,
         Ok(None) => "it does not begin with an index".to_owned(),
         Err(error) if error.kind() == ErrorKind::NotFound => return 0,
@@ -85,7 +86,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(RESET_FILE);
         assert_eq!(read_index(&path).await, 0);
-        for (text, index) in [("12", 12), ("12\n13\n", 12), (" 12)\r\n", 12), ("", 0), ("-12", 0), ("index 12", 0)] {
+        for (text, index) in
+            [("12", 12), ("\u{feff}12", 12), ("12\n13\n", 12), (" 12)\r\n", 12), ("", 0), ("-12", 0), ("index 12", 0)]
+        {
             std::fs::write(&path, text).expect("a file");
             assert_eq!(read_index(&path).await, index, "{text:?}");
         }

@@ -75,8 +75,8 @@ impl Recovery {
         if bytes.len() as u64 > BYTES_MAX {
             return Err(refuse(dir, &format!("it has more than {BYTES_MAX} bytes")));
         }
-        let text = shared_text::encoding::decode(bytes).map_err(|error| refuse(dir, &error.to_string()))?;
-        Ok(Some(Self { dir: dir.to_owned(), text }))
+        let text = shared_text::encoding::decode(&bytes).map_err(|error| refuse(dir, &error.to_string()))?;
+        Ok(Some(Self { dir: dir.to_owned(), text: text.into_owned() }))
     }
 
     /// Makes the file the configuration of server `id`, whose name is `name`. Can be repeated after a crash.

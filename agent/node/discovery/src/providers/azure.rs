@@ -124,13 +124,15 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
             context.http.send(|| asserting(token.trim())).await?
         }
         (None, None, Some(path)) if is_application => {
-            let pem = file::read_bytes(path.as_ref()).await?;
+            let bytes = file::read_bytes(path.as_ref()).await?;
+            let pem = shared_text::encoding::decode_lossy(&bytes).text;
             let sends_chain = context.variable("AZURE_CLIENT_SEND_CERTIFICATE_CHAIN");
             let sends_chain = sends_chain.and_then(shared_go::strconv::to_bool).unwrap_or(false);
             let now = clock::wall().micros() / 1_000_000;
             let id = Uuid::new_v4().to_string();
             let claims = json!({ "aud": url, "iss": client, "sub": client, "jti": id, "nbf": now, "exp": now + 600 });
-            let token = assertion(&pem, &claims, sends_chain).map_err(|error| Error::invalid_file(path, error))?;
+            let token =
+                assertion(pem.as_bytes(), &claims, sends_chain).map_err(|error| Error::invalid_file(path, error))?;
             context.http.send(|| asserting(&token)).await?
         }
         _ => {

@@ -25,7 +25,9 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
 /// Reads a text file of limited size. Other providers use this for their credentials too.
 pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     let path = path.as_ref();
-    shared_text::encoding::decode(read_bytes(path).await?).map_err(|error| Error::invalid_file(path, error))
+    let bytes = read_bytes(path).await?;
+    let text = shared_text::encoding::decode(&bytes).map_err(|error| Error::invalid_file(path, error))?;
+    Ok(text.into_owned())
 }
 
 pub(super) async fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {

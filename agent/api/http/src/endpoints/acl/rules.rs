@@ -36,7 +36,7 @@ struct Decision {
 pub(crate) async fn translate(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_scope(Scope::Acl, Access::Read).await?;
     let body = request.take_json().await?;
-    let translated = shared_acl::translate(&String::from_utf8_lossy(&body));
+    let translated = shared_acl::translate(&shared_text::encoding::decode_lossy(&body).text);
     let text = translated.map_err(|error| Error::BadRequest(format!("Failed to parse rules: {error}")))?;
     Ok(response::text(StatusCode::OK, text))
 }
