@@ -210,7 +210,7 @@ def main() -> bool:
     parser.add_argument("names", nargs="*", help="only the drills of these names; recovery also takes sequences")
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
-    parser.add_argument("--earlier", type=programs.executable, help="manual, strangers: the agent before an upgrade")
+    parser.add_argument("--earlier", type=programs.executable, help="manual: the agent before an upgrade")
     parser.add_argument("--minutes", type=float, default=60, help="healthy, up: the duration")
     parser.add_argument("--days", type=float, default=365, help="soak: the simulated time")
     parser.add_argument("--churn", type=int, default=1, help="soak: a factor on the new names of each round")
@@ -286,8 +286,7 @@ def main() -> bool:
             sys.exit("rehearsal runs on Consul's agents: remove --kind")
         return rehearsal.run(makers["Consul"], args.names, args.times)
     if args.drill == "strangers":
-        earlier = {"earlier": args.earlier} if args.earlier else {}
-        return strangers.run_all(maker("Quorate"), agents | earlier, args.names, args.times, args.jobs)
+        return strangers.run_all(maker("Quorate"), agents, args.names, args.times, args.jobs)
     if args.drill == "healthy":
         return healthy.run_all(makers, args.nodes, args.minutes, args.every)
     if args.drill == "wan":

@@ -16,6 +16,7 @@ from lab.launcher import Settings, wait_for
 from .testbed import CLIENT, OPERATOR, SERVERS, Maker, Testbed
 
 HOST = OPERATOR
+AGENTS = (*SERVERS, CLIENT)
 CONSUL_CLIENT = "n6"
 KEYS = 20
 RULE = "server-of-another-cluster"
@@ -31,12 +32,6 @@ class Stranger:
     is_dev: bool = False
     has_our_node_id: bool = False
     has_our_name: bool = False
-    # n3 runs the earlier version and is down, so the cluster has no ID.
-    is_during_upgrade: bool = False
-
-    @property
-    def needs_earlier(self) -> bool:
-        return self.program == "earlier" or self.is_during_upgrade
 
 
 STRANGERS = [
@@ -47,9 +42,6 @@ STRANGERS = [
     Stranger("same-node-id", has_our_node_id=True),
     Stranger("consul", "Consul"),
     Stranger("consul-at-consul-client", "Consul", CONSUL_CLIENT),
-    Stranger("earlier-dev", "earlier", is_dev=True),
-    Stranger("earlier-at-consul-client", "earlier", CONSUL_CLIENT),
-    Stranger("earlier-during-upgrade", "earlier", is_during_upgrade=True),
 ]
 
 
@@ -70,21 +62,14 @@ class Drill:
         self.cluster = cluster
         self.stranger = stranger
         self.programs = programs
-        self.servers = SERVERS[:2] if stranger.is_during_upgrade else SERVERS
-        self.agents = (*self.servers, CLIENT)
         self.result = Result()
 
     def prepare(self) -> None:
         cluster = self.cluster
         settings: Settings = {"autopilot": {"cleanup_dead_servers": False, "server_stabilization_time": "1s"}}
-        if self.stranger.is_during_upgrade:
-            cluster.configure("n3", settings)
-            cluster.start("n3", agent=self.programs["earlier"])
         cluster.form(settings)
         for number in range(KEYS):
             cluster.ask(f"kv/kept/{number}", body=number)
-        if self.stranger.is_during_upgrade:
-            cluster.stop("n3")
         if self.stranger.joins == CONSUL_CLIENT:
             cluster.configure(CONSUL_CLIENT, {})
             cluster.start(CONSUL_CLIENT, agent=self.programs["Consul"])
@@ -119,7 +104,7 @@ class Drill:
 
     def refusal(self, name: str) -> tuple[str, str] | None:
         """Returns an agent that has logged its refusal of the stranger, and that line of its log."""
-        lines = ((host, line) for host in self.agents for line in self.cluster.log(host).splitlines())
+        lines = ((host, line) for host in AGENTS for line in self.cluster.log(host).splitlines())
         return next((it for it in lines if f"{MESSAGE}: server={name} " in it[1]), None)
 
     def has_keys(self, host: str) -> bool:
@@ -138,16 +123,16 @@ class Drill:
         finding = next((it for it in findings if (it["id"], it["subject"]) == (RULE, name)), None)
         if finding:
             self.result.doctor = f"{finding['severity']} {name}: {finding['evidence']}; {finding['fix']}"
-        if not self.stranger.is_during_upgrade and cluster.is_running("n3"):
+        if cluster.is_running("n3"):
             cluster.stop("n3")
             cluster.start("n3")
         mark = time.monotonic_ns()
-        wait_for("a write", lambda: cluster.ask("kv/mark", self.servers[-1], mark), LIMIT_S, 0.05)
+        wait_for("a write", lambda: cluster.ask("kv/mark", SERVERS[-1], mark), LIMIT_S, 0.05)
         raft = wait_for("the configuration", lambda: cluster.ask("operator/raft/configuration"), LIMIT_S, 0.05)
         held = (
-            all(map(cluster.is_running, self.agents)) and not cluster.crashes(*self.agents),
+            all(map(cluster.is_running, AGENTS)) and not cluster.crashes(*AGENTS),
             cluster.is_running(HOST),
-            all(self.has_keys(host) for host in self.agents),
+            all(self.has_keys(host) for host in AGENTS),
             cluster.ask("kv/mark?raw&consistent", CLIENT) == mark,
             sorted(it["Address"] for it in raft["Servers"]) == [f"{address(host)}:8300" for host in SERVERS],
             bool(line),
@@ -179,8 +164,6 @@ def run_all(make: Maker, programs: dict[str, str], names: Sequence[str], times: 
     if unknown := set(names) - set(known):
         sys.exit(f"no such stranger: {', '.join(unknown)}; there are: {', '.join(known)}")
     chosen = [it for it in STRANGERS if it.name in (names or known)]
-    if "earlier" not in programs and (lacking := [it.name for it in chosen if it.needs_earlier]):
-        sys.exit(f"give --earlier, an agent before 0.4.0, or name other strangers than {', '.join(lacking)}")
     with ThreadPoolExecutor(jobs) as pool:
         results = dict(zip((it.name for it in chosen), pool.map(run, chosen), strict=True))
     print(f"Runs out of {times} in which each claim held.\n")

@@ -1,4 +1,4 @@
-"""Checks that a build keeps the data and the interfaces of earlier releases."""
+"""Checks that a build keeps the data of all releases, and the interfaces of the newest."""
 
 import argparse
 import json
@@ -16,27 +16,32 @@ from upgrade.interfaces import interfaces, lost
 from upgrade.state import FIRST_RELEASE
 
 DATA = Path(__file__).resolve().parent / "data"
+# Only the newest release has this file.
+INTERFACES = "interfaces.json"
 
 
 def check(agent: str, console: str) -> Iterator[str | None]:
-    now = interfaces(agent, console)
+    [newest] = DATA.glob(f"*/{INTERFACES}")
+    gone = lost(json.loads(newest.read_text()), interfaces(agent, console), f"gone since {newest.parent.name}")
+    yield "\n".join(gone) or None
     for release in sorted(DATA.iterdir()):
         yield from (text and f"{release.name}: {text}" for text in storage.check(agent, console, release))
-        gone = lost(json.loads((release / "interfaces.json").read_text()), now, f"gone since {release.name}")
-        yield "\n".join(gone) or None
         if release.name != FIRST_RELEASE:
             yield storage.replay(console, release / "recording")
 
 
 def record(agent: str, console: str, out: Path) -> None:
+    replaced = list(out.parent.glob(f"*/{INTERFACES}"))
     out.mkdir()
     try:
         storage.record(agent, console, out)
-        (out / "interfaces.json").write_text(json.dumps(interfaces(agent, console), indent=1, sort_keys=True) + "\n")
+        (out / INTERFACES).write_text(json.dumps(interfaces(agent, console), indent=1, sort_keys=True) + "\n")
     except BaseException:
         # A failed recording is removed, because every directory in `data` counts as a release.
         shutil.rmtree(out)
         raise
+    for file in replaced:
+        file.unlink()
 
 
 def main() -> int:
@@ -46,17 +51,13 @@ def main() -> int:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--rolling-from", metavar="OLD", type=programs.executable, help="upgrade a running cluster")
     mode.add_argument("--record", metavar="COMMIT", help="store the data and interfaces of this build as a release")
-    releases = sorted(release.name for release in DATA.iterdir())
-    parser.add_argument("--release", choices=releases, help="the commit of OLD, if it is not the newest release")
     args = parser.parse_args()
     programs.require("ip", "tar", "xz", "openssl")
     isolate()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     agent = args.agent or programs.built("agent")
     if args.rolling_from:
-        results = list(storage.rolling(args.rolling_from, agent, args.release))
-        if not args.release:
-            results += reads.in_mixed_cluster(args.rolling_from, agent)
+        results = [*storage.rolling(args.rolling_from, agent), *reads.in_mixed_cluster(args.rolling_from, agent)]
     elif args.record:
         console, out = args.console or programs.built("console"), DATA / args.record
         if out.exists():

@@ -139,8 +139,7 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
             "console plan": sorted(
                 set(shape(json.loads(run(console, "plan", str(export), "--json", "--addr", f"{ADDR}:8500")[1])))
             ),
-            # Releases up to 0.5.0 recorded a verb only up to its first hyphen.
-            "console verbs": sorted({name for verb in helps for name in (verb, verb.split("-")[0])}),
+            "console verbs": sorted(helps),
             "console impact": sorted(
                 set(shape(json.loads(run(console, "impact", "one", "--json", "--addr", f"{ADDR}:8500")[1])))
             ),

@@ -67,7 +67,7 @@ class ReleaseCluster(Cluster):
     """Three servers and a client on loopback addresses; each may run another program."""
 
     def __init__(self, program: str, release: str | None = None) -> None:
-        """`release` limits the state to the kinds that this release has."""
+        """`release` limits the requests to the kinds that this release has."""
         super().__init__(program, HOSTS, [HOSTS[server] for server in SERVERS])
         self.programs = dict.fromkeys(HOSTS, program)
         self.is_first_release = release == FIRST_RELEASE
@@ -258,23 +258,19 @@ def fill_history(cluster: Cluster, part: str) -> None:
     cluster.put("kv-purge/kept/secret")
 
 
-def fill_by_release(cluster: ReleaseCluster, part: str) -> None:
+def fill_part(cluster: Cluster, part: str) -> None:
     """Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log."""
-    if not cluster.is_first_release:
-        fill_later_kinds(cluster, part)
-    if cluster.has_login:
-        fill_login(cluster, part)
-    if cluster.has_history:
-        fill_history(cluster, part)
+    fill_later_kinds(cluster, part)
+    fill_login(cluster, part)
+    fill_history(cluster, part)
 
 
 def fill(cluster: ReleaseCluster) -> None:
-    """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
+    """Writes every kind of state. TTLs must outlast the years until the data is opened."""
     # The leader registers a node without its addresses, and its agent may take until the next full sync to add them.
     cluster.eventually("each agent to write its node", cluster.has_synced_nodes, 150)
-    if cluster.has_cluster_id:
-        cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
-    fill_by_release(cluster, "snapshot")
+    cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
+    fill_part(cluster, "snapshot")
     for n in range(600):  # 600 writes are above `raft_snapshot_threshold`, so that the servers take a snapshot.
         cluster.put(f"kv/many/{n:04d}?flags={n}", f"value {n}".encode())
     for n in range(0, 600, 7):
@@ -321,4 +317,4 @@ def fill(cluster: ReleaseCluster) -> None:
     time.sleep(3)  # The servers take a snapshot in this time, so that the writes below are only in the log.
     for n in range(40):
         cluster.put(f"kv/late/{n}", b"late", host="two")
-    fill_by_release(cluster, "log")
+    fill_part(cluster, "log")

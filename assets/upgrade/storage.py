@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from lab.http_client import StatusError
 from upgrade import export
 from upgrade.counters import FOLDER, Counter
 from upgrade.replicas import mismatches
@@ -170,14 +169,6 @@ class Writer(threading.Thread):
         self.cluster.eventually("more writes", lambda: len(self.acknowledged) > count + 50)
 
 
-def enables_history(cluster: ReleaseCluster) -> bool:
-    try:
-        cluster.put("kv-history/roll/")
-    except StatusError:
-        return False
-    return True
-
-
 def depose_leader(cluster: ReleaseCluster) -> None:
     """Pauses the leader until there is another, which leaves the outcome of the writes in flight unknown."""
     cluster.settle()
@@ -187,14 +178,14 @@ def depose_leader(cluster: ReleaseCluster) -> None:
     cluster.processes[leader].send_signal(signal.SIGCONT)
 
 
-def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
+def rolling(old: str, new: str) -> Iterator[str | None]:
     """Moves a cluster from the old program to the new one, an agent at a time, under writes."""
-    with ReleaseCluster(old, release) as cluster:
+    with ReleaseCluster(old) as cluster:
         cluster.form()
         fill(cluster)
-        old_has_history = enables_history(cluster)
+        cluster.put("kv-history/roll/")
         before, writer = cluster.answers(), Writer(cluster)
-        old_id = cluster.agreed_cluster_id() if cluster.has_cluster_id else None
+        old_id = cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
         counters = [Counter(cluster, name) for name in HOSTS]
         writers: list[Writer | Counter] = [writer, *counters]
 
@@ -212,13 +203,8 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
             cluster.ready()
             wait_for_writes()
             print(f"{name} is upgraded; {len(writer.acknowledged)} writes acknowledged, {writer.refused} refused")
-            if old_id:
-                new_id = cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
-                yield None if new_id == old_id else f"the cluster ID {old_id} became {new_id} with {name}"
-            has_old_server = any(cluster.programs[server] == old for server in SERVERS)
-            if has_old_server and not old_has_history:
-                yield "the history of keys was enabled beside an old server" if enables_history(cluster) else None
-        cluster.eventually("the history of keys", lambda: enables_history(cluster))
+            new_id = cluster.eventually("one cluster ID", cluster.agreed_cluster_id)
+            yield None if new_id == old_id else f"the cluster ID {old_id} became {new_id} with {name}"
         # Only now are the formats of the new program in use.
         depose_leader(cluster)
         wait_for_writes()
@@ -231,9 +217,6 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
         after = cluster.answers()
     missing = set(writer.acknowledged) - kept
     yield f"{len(missing)} acknowledged writes are missing" if missing else None
-    # 0.2.0 answers with port 0 beside named ports.
-    for row in before.get("one /v1/catalog/service/ported", []):
-        row["ServicePort"] = next(port["Port"] for port in row["ServicePorts"] if port["Default"])
     every_key = "one /v1/kv/?recurse"
     after[every_key] = [entry for entry in after[every_key] if not entry["Key"].startswith("roll/")]
     yield from differences(before, after)

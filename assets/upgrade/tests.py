@@ -46,3 +46,13 @@ class Recording(unittest.TestCase):
             with tempfile.TemporaryDirectory() as data, mock.patch("upgrade.storage.record", side_effect=error):
                 self.assertRaises(error, record, "agent", "console", Path(data, "release"))
                 self.assertEqual(list(Path(data).iterdir()), [])
+
+    def test_only_the_newest_release_keeps_its_interfaces(self) -> None:
+        with (
+            tempfile.TemporaryDirectory() as data,
+            mock.patch("upgrade.storage.record"),
+            mock.patch("upgrade.__main__.interfaces", return_value={}),
+        ):
+            for release in "old", "new":
+                record("agent", "console", Path(data, release))
+            self.assertEqual(list(Path(data).glob("*/*")), [Path(data, "new/interfaces.json")])
