@@ -52,8 +52,7 @@ struct EventsRequest {
     since: Option<String>,
     /// Excludes events that the server itself relays.
     own_only: bool,
-    /// Whether the response includes the [`FREQUENT_KINDS`] of events. The field has this name because earlier versions
-    /// had only `replication` among them.
+    /// Whether the response includes the [`FREQUENT_KINDS`] of events.
     replication: bool,
     /// The ACL tokens of those who read the event stream at the requesting client agent.
     tokens: Vec<Secret>,
@@ -241,7 +240,6 @@ impl Relay {
         let mut reader_count = self.bus.watch_reader_count();
         let mut tokens = self.tokens.clone();
         let mut had_replication = false;
-        let mut takes_tokens = true;
         loop {
             let replication = *reader_count.borrow_and_update() > 0;
             if replication && !had_replication {
@@ -249,9 +247,7 @@ impl Relay {
                 *since = None;
             }
             had_replication = replication;
-            let secrets = tokens.borrow_and_update().clone();
-            let has_tokens = takes_tokens && !secrets.is_empty();
-            let sent = if has_tokens { secrets.into() } else { Vec::new() };
+            let sent = tokens.borrow_and_update().clone().into();
             let request = EventsRequest { since: since.clone(), own_only: self.server, replication, tokens: sent };
             let request = payload::encode(&request);
             let answer = tokio::select! {
@@ -261,13 +257,6 @@ impl Relay {
             };
             match answer {
                 Ok(frames) => self.import(&frames, since),
-                // A server of an earlier version refuses the field with the tokens. It sends all events anyway, so ask
-                // again without them.
-                Err(agent_rpc::Error::Refused { refusal, .. })
-                    if has_tokens && refusal.code == RefusalCode::Malformed =>
-                {
-                    takes_tokens = false;
-                }
                 Err(error) => {
                     tracing::debug!(target: "agent.events", server = %address, %error, "event request failed");
                     return;

@@ -128,14 +128,9 @@ async fn snapshot_has_the_raft_state_of_each_present_server() {
 
 #[test]
 fn request_encoding_is_stable() {
-    use agent_legacy::rpc::{downgrade_request, upgrade_request};
-    let check = |tokens, positional: &[u8]| {
-        let request = EventsRequest { since: Some("aa-2".to_owned()), own_only: true, replication: false, tokens };
-        let service = Service::Events as u8;
-        assert_eq!(downgrade_request(service, &payload::encode(&request)).expect("translated"), positional);
-        let (tagged, _) = upgrade_request(service, positional).expect("translated");
-        assert_eq!(payload::decode::<EventsRequest>(&tagged).expect("decodes"), request);
-    };
-    check(Vec::new(), b"\x01\x01\x04aa-2\x01\x00");
-    check(vec!["s".into()], b"\x02\x01\x04aa-2\x01\x00\x01\x01s");
+    let request =
+        EventsRequest { since: Some("aa-2".to_owned()), own_only: true, replication: false, tokens: vec!["s".into()] };
+    let bytes = b"\x84\xa5since\xa4aa-2\xa8own_only\xc3\xabreplication\xc2\xa6tokens\x91\xa1s";
+    assert_eq!(payload::encode(&request)[..], bytes[..]);
+    assert_eq!(payload::decode::<EventsRequest>(bytes).expect("decodes"), request);
 }
