@@ -78,7 +78,7 @@ impl<'a> ConsulServer<'a> {
         matches!(self.member.status, MemberStatus::Alive | MemberStatus::Suspect)
     }
 
-    /// False if the server announces that it has no Raft state. Consul, and Quorate before 0.4.0, announce nothing.
+    /// False if the server announces that it has no Raft state. Consul announces nothing.
     pub fn may_have_cluster(&self) -> bool {
         self.member.tags.get(CLUSTER_TAG).is_none_or(|id| !id.is_empty())
     }
@@ -140,14 +140,13 @@ impl<'a> ServerTags<'a> {
     }
 }
 
-/// Tags that Quorate adds to Consul's. Consul's API does not show them. Only earlier releases send the last three.
-pub const ADDED_TAGS: [&str; 10] =
-    ["impl", "state", ACL_MODE_TAG, SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, "moved_to", "awaits", "provisional"];
+/// Tags that Quorate adds to Consul's. Consul's API does not show them.
+pub const ADDED_TAGS: [&str; 7] = ["impl", "state", ACL_MODE_TAG, SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG];
 
 /// The tag with a server's [`AclMode`].
 pub const ACL_MODE_TAG: &str = "acl_mode";
 
-/// The tag with the ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
+/// The tag with the ID of a server's cluster. It is empty on a new server.
 pub const CLUSTER_TAG: &str = "cluster";
 
 /// The value of [`CLUSTER_TAG`] on a server that has started with state, but without an ID.
@@ -162,7 +161,7 @@ pub const JOINS_NONE: &str = "none";
 /// Its value after the cluster that had answered there has stopped.
 pub const JOINS_LOST: &str = "lost";
 
-/// Marks a `-dev` server. Before 0.5.0, only a `-dev` server without a data directory had this tag.
+/// Marks a `-dev` server.
 pub const DEV_TAG: &str = "in_memory";
 
 /// The message that gossip and Raft log about a server of another cluster. The doctor searches logs for this text.
@@ -194,18 +193,29 @@ pub fn is_quorate(tags: &Tags) -> bool {
 
 /// Whether the agent keeps conditions and tells them to the servers, as Quorate does since 0.5.0.
 pub fn keeps_conditions(tags: &Tags) -> bool {
-    is_quorate_since(tags, 0, 5)
+    release_of(tags) >= Some((0, 5))
 }
 
 /// Whether the server keeps the state that a restore replaces, as Quorate does since 0.8.0.
 pub fn keeps_replaced_state(tags: &Tags) -> bool {
-    is_quorate_since(tags, 0, 8)
+    release_of(tags) >= Some((0, 8))
 }
 
-fn is_quorate_since(tags: &Tags, major: u32, minor: u32) -> bool {
-    let Some(version) = tags.get("impl").and_then(|name| name.strip_prefix("quorate-")) else { return false };
-    let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0_u32));
-    (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
+/// The oldest release of Quorate whose agents can run in one datacenter with this one.
+pub const OLDEST_PEER: &str = "0.7.0";
+
+/// Whether the agent runs a release of Quorate before [`OLDEST_PEER`].
+pub fn is_too_old(tags: &Tags) -> bool {
+    release_of(tags).is_some_and(|release| release < major_minor(OLDEST_PEER))
+}
+
+fn release_of(tags: &Tags) -> Option<(u32, u32)> {
+    tags.get("impl")?.strip_prefix("quorate-").map(major_minor)
+}
+
+fn major_minor(version: &str) -> (u32, u32) {
+    let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
 /// The agent's program and its version: `Quorate 0.1.0`, `Consul 1.8.7`. None for members of other programs.
@@ -283,6 +293,12 @@ mod tests {
         check("role=node build=1.8.7:e43cb0a1", Some("Consul 1.8.7"));
         check("role=consul build=1.10.0+ent:3f1d8a2b", Some("Consul 1.10.0+ent"));
         check("role=web", None);
+    }
+
+    #[test]
+    fn releases_are_compared_by_their_numbers() {
+        let tags = ["impl=quorate-0.6.9", "impl=quorate-0.7.0", "impl=quorate-0.10.0", "impl=quorate-1.0.0", SERVER];
+        assert_eq!(tags.map(|tags| is_too_old(&member(tags).tags)), [true, false, false, false, false]);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Decides which nodes may be members: Consul's rules for merging pools, and the rule that the living servers of a
-//! datacenter are of one kind, HashiCorp's or ours.
+//! datacenter are of one kind, HashiCorp's or ours. Agents of a release that is too old are kept out too.
 //!
 //! The state machine applies the policy before it adds or updates a member, and `join` before the agent joins.
 //! A rejected member is reported once a minute and counted each time.
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use shared_events::consul_server::{ServerTags, is_client};
+use shared_events::consul_server::{OLDEST_PEER, ServerTags, is_client, is_too_old};
 use shared_events::{MemberEvent, MemberReport, Pool, Provenance};
 use shared_go::network::Network;
 use shared_time::Moment;
@@ -63,6 +63,12 @@ pub enum Rejection {
     )]
     ForeignServer { name: String, datacenter: String },
     #[error(
+        "Member '{name}' runs a release of Quorate before {oldest}: upgrade all agents to {oldest} first, or stop all \
+         agents and start them with the new release",
+        oldest = OLDEST_PEER
+    )]
+    TooOld { name: String },
+    #[error(
         "Member '{}' is a server of another cluster, and two clusters never merge: {}; to replace one cluster by the \
          other, stop all servers of the old one and run the command join on a new one with each client's address; to \
          add a server to the other cluster, move the contents of its data directory aside, and start it without \
@@ -104,8 +110,8 @@ impl AdmissionPolicy {
     }
 
     /// Checks one member against the policy, with the checks and texts of Consul's LAN and WAN merge delegates. Consul
-    /// 1.21 ignores case when it compares a name with its own. The rule about [`Rejection::ForeignServer`] is
-    /// Quorate's.
+    /// 1.21 ignores case when it compares a name with its own. The rules about [`Rejection::ForeignServer`] and
+    /// [`Rejection::TooOld`] are Quorate's.
     pub fn check(&self, name: &str, tags: &BTreeMap<String, String>) -> Result<(), Rejection> {
         let tag = |key: &str| tags.get(key).map_or("", String::as_str);
         let name = name.to_owned();
@@ -113,6 +119,10 @@ impl AdmissionPolicy {
         let server = ServerTags::parse(tags);
         if self.server && server.is_some_and(|server| !server.is_quorate) && datacenter == self.datacenter {
             return Err(Rejection::ForeignServer { name, datacenter });
+        }
+        // Other datacenters are called by Consul's RPC, so their release does not matter.
+        if is_too_old(tags) && datacenter == self.datacenter {
+            return Err(Rejection::TooOld { name });
         }
         if self.pool == Pool::Wan {
             return if server.is_some() { Ok(()) } else { Err(Rejection::NotAServer { name }) };
@@ -138,6 +148,8 @@ impl AdmissionPolicy {
                 // A HashiCorp server among the members does not cause the whole state to be rejected here: `strangers`
                 // decides which cluster the pool belongs to.
                 Err(Rejection::ForeignServer { .. }) => {}
+                // One forgotten agent must not prevent all joins, so it is only left out.
+                Err(Rejection::TooOld { .. }) => {}
                 // A dead member with this agent's node ID is this agent under an earlier name, or a stopped copy of it.
                 // It is refused only if it comes back.
                 Err(Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
@@ -207,6 +219,11 @@ impl Swim {
         liveness: Option<&Liveness>,
         out: &mut Output,
     ) -> Result<(), Rejection> {
+        if let Some(alive) = self.too_old_in(members) {
+            let rejection = Rejection::TooOld { name: alive.node.to_owned() };
+            self.reject(now, &alive, &rejection, out);
+            return Err(rejection);
+        }
         self.check_pool(members, exchange, liveness)?;
         let claim = self.check_claims(now, members, exchange, liveness, out);
         // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
@@ -222,6 +239,19 @@ impl Swim {
             }
         }
         outcome
+    }
+
+    /// A living member that is too old, if nothing else in this state shows the cluster of its pool: neither a server
+    /// nor this agent. After a stop of all agents, Consul's clients may still list them with their former release.
+    fn too_old_in<'a>(&self, members: &[(Alive<'a>, State)]) -> Option<Alive<'a>> {
+        let policy = self.admission.policy.as_ref()?;
+        let living = members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
+        let mut living = living.map(|(alive, _)| *alive);
+        let is_us = |alive: &Alive<'_>| alive.node == &*self.me && alive.address == self.config.address;
+        if living.clone().any(|alive| is_us(&alive) || self.server_of(&alive).is_some()) {
+            return None;
+        }
+        living.find(|alive| matches!(policy.check(alive.node, &to_tags(alive.meta)), Err(Rejection::TooOld { .. })))
     }
 
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
@@ -275,6 +305,7 @@ impl Rejection {
             | Self::WrongDatacenter { name, .. }
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }
+            | Self::TooOld { name }
             | Self::Original { name }
             | Self::OutOfReach { name }
             | Self::ForbiddenAddress { name, .. }
@@ -316,6 +347,18 @@ mod tests {
         }
         check(Pool::Lan, true, "role=node dc=dc1", "");
         check(Pool::Wan, true, "role=consul dc=dc2 port=8300 vsn=2 build=1.8.7:", "");
+    }
+
+    #[test]
+    fn a_release_is_too_old_only_in_the_own_datacenter() {
+        let old = "role=consul port=8300 vsn=2 build=1.8.7: impl=quorate-0.6.0";
+        check(
+            Pool::Lan,
+            true,
+            &format!("{old} dc=dc1"),
+            "before 0.7.0: upgrade all agents to 0.7.0 first, or stop all",
+        );
+        check(Pool::Wan, true, &format!("{old} dc=dc2"), "");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use shared_events::consul_server::{
-    CLUSTER_TAG, DEV_TAG, JOINS_NONE, JOINS_TAG, SNAPSHOT_TAG, ServerTags, UNASSIGNED_CLUSTER,
+    CLUSTER_TAG, DEV_TAG, JOINS_NONE, JOINS_TAG, SNAPSHOT_TAG, ServerTags, UNASSIGNED_CLUSTER, is_too_old,
 };
 
 use super::Swim;
@@ -18,8 +18,6 @@ use super::name::Name;
 pub enum Cluster {
     /// A server without Raft state, which every pool admits.
     New,
-    /// A server before 0.4.0, which announces no cluster. A cluster with an ID has no such server.
-    EarlierVersion,
     /// An upgraded server whose cluster has no ID yet, or that has not received it. Only Raft can tell its cluster.
     Unassigned,
     Consul,
@@ -43,9 +41,6 @@ impl fmt::Display for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::New => f.write_str("it is a -dev server"),
-            Self::EarlierVersion => {
-                f.write_str("it runs an earlier version without a cluster ID; if it belongs here, upgrade it")
-            }
             Self::Unassigned => f.write_str("its cluster has no ID yet"),
             Self::Consul => f.write_str("it is a HashiCorp Consul server"),
             Self::Id(id) => write!(f, "its cluster ID is {id}"),
@@ -54,17 +49,18 @@ impl fmt::Display for Cluster {
 }
 
 impl Swim {
-    /// The cluster that these tags announce. `None` for clients, and for servers of other datacenters.
+    /// The cluster that these tags announce. `None` for clients, for servers of other datacenters, and for those
+    /// that are too old.
     pub(super) fn cluster_of(&self, tags: &BTreeMap<String, String>) -> Option<Cluster> {
         let policy = self.admission.policy.as_ref()?;
         let server = ServerTags::parse(tags).filter(|server| server.datacenter == policy.datacenter)?;
-        Some(match tags.get(CLUSTER_TAG) {
-            _ if !server.is_quorate => Cluster::Consul,
-            None => Cluster::EarlierVersion,
-            Some(id) if id == UNASSIGNED_CLUSTER => Cluster::Unassigned,
-            Some(id) if id.is_empty() => Cluster::New,
-            Some(id) => Cluster::Id(id.clone()),
-        })
+        match tags.get(CLUSTER_TAG).map(String::as_str) {
+            _ if is_too_old(tags) => None,
+            _ if !server.is_quorate => Some(Cluster::Consul),
+            None | Some(UNASSIGNED_CLUSTER) => Some(Cluster::Unassigned),
+            Some("") => Some(Cluster::New),
+            Some(id) => Some(Cluster::Id(id.to_owned())),
+        }
     }
 
     pub(super) fn server_of(&self, alive: &Alive<'_>) -> Option<Server> {

@@ -83,7 +83,7 @@ impl Liveness {
 /// The end of a ping over TCP.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PingResponse<'a> {
-    /// An ack with its payload, which is empty from Consul and from versions before 0.5.0.
+    /// An ack with its payload, which is empty from Consul.
     Ack(&'a [u8]),
     /// An agent with another name has answered.
     OtherAgent,

@@ -194,7 +194,10 @@ impl Swim {
         out: &mut Output,
     ) -> Vec<u8> {
         if let Err(
-            stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster(_) | Rejection::OutOfReach { .. }),
+            stranger @ (Rejection::ForeignServer { .. }
+            | Rejection::OtherCluster(_)
+            | Rejection::OutOfReach { .. }
+            | Rejection::TooOld { .. }),
         ) = &outcome
         {
             // A joiner from another cluster gets an error instead of our state, since it would treat our servers as its

@@ -169,23 +169,19 @@ impl Swim {
             let Some(member) = self.members.get(&server.name).cloned() else { continue };
             let is_stranger = self.choice.is_stranger(&server);
             let known = self.strangers.get(&server);
-            // The cluster ID may arrive before the news of a server's upgrade, so the review asks that server first.
-            let is_certain =
-                server.cluster != Cluster::EarlierVersion || known.is_some_and(|it| it.reported_at.is_some());
             // A server without data does not wait until gossip has failed the dead servers of a former cluster.
             let is_candidate =
                 self.is_server() && !self.has_data() && ![Cluster::New, Cluster::Consul].contains(&server.cluster);
             if (is_stranger || is_candidate) && known.is_none() {
                 self.meet_stranger(now, &member.to_alive(), server.clone());
             }
-            let hides = is_stranger && (is_certain || member.is_hidden);
-            if hides == member.is_hidden {
+            if is_stranger == member.is_hidden {
                 continue;
             }
             // A hidden member causes no event, so only one of these two has an effect.
             let reason = Some(self.rejection(server.clone()).to_string());
             self.notify_member(&server.name, Provenance { reason, ..self.provenance(None) }, MemberEvent::Reaped, out);
-            self.members.insert(server.name.clone(), Member { is_hidden: hides, ..member });
+            self.members.insert(server.name.clone(), Member { is_hidden: is_stranger, ..member });
             self.notify_member(&server.name, self.provenance(None), MemberEvent::Joined, out);
             out.members_changed = true;
         }

@@ -10,19 +10,19 @@ use shared_time::Moment;
 
 use crate::admission::{AdmissionPolicy, Rejection};
 use crate::codec::{Alive, Message, State};
-use crate::identity::{Decision, Membership};
+use crate::identity::Membership;
 use crate::member::to_meta;
 use crate::stream::{self, StreamMessage};
 use crate::timing::Timing;
-use crate::{Config, Dial, Input, JoinCause, LogEvent, Notice, Operation, Output, PushPullError, Swim, VERSIONS};
+use crate::{Config, Dial, Input, JoinCause, Notice, Operation, Output, PushPullError, Swim, VERSIONS};
 
 const CLIENT: &str = "role=node";
 const CONSUL: &str = "";
-const EARLIER: &str = "impl=quorate";
 const NEW: &str = "impl=quorate cluster=";
 const UNASSIGNED: &str = "impl=quorate cluster=unassigned";
 const OURS: &str = "impl=quorate cluster=ours";
 const OTHER: &str = "impl=quorate cluster=other";
+const TOO_OLD: [&str; 3] = ["impl=quorate-0.3.0", "impl=quorate-0.6.0 cluster=ours", "role=node impl=quorate-0.6.0"];
 
 fn config(host: u8, tags: &str) -> Config {
     let tags = format!("role=consul dc=dc1 port=8300 vsn=2 build=1.8.7: id=id-{host} {tags}");
@@ -157,7 +157,7 @@ fn join_rejection(out: Output) -> Option<Rejection> {
 #[test]
 fn another_pool_is_refused_and_a_stranger_in_ours_is_left_out() {
     for own in [OURS, CLIENT] {
-        for stranger in [OTHER, EARLIER, CONSUL] {
+        for stranger in [OTHER, CONSUL] {
             let mut agent = Agent::new(own);
             assert!(agent.accepts(&[(1, OURS)]) && agent.accepts(&[(2, NEW)]));
             assert!(!agent.accepts(&[(8, CLIENT), (9, stranger)]), "{own}: {stranger}");
@@ -201,21 +201,37 @@ fn a_lost_client_follows_a_server_at_its_join_address_only_once_that_has_data() 
 #[test]
 fn a_dev_server_joins_only_its_like() {
     let mut dev = Agent::new(&format!("{NEW} in_memory=1"));
-    assert!(!dev.accepts(&[(1, OURS)]) && !dev.accepts(&[(1, EARLIER)]));
+    assert!(!dev.accepts(&[(1, OURS)]));
     assert!(dev.accepts(&[(1, &format!("{OURS} in_memory=1")), (2, OURS)]));
 }
 
 #[test]
-fn late_news_of_an_upgrade_makes_no_stranger() {
-    let mut agent = Agent::new(NEW);
-    agent.accepts(&[(1, EARLIER), (9, EARLIER)]);
-    agent.running.insert(1, OURS.to_owned());
-    let out = agent.handle(Input::Operation(Operation::AnnounceCluster("ours".to_owned())));
-    let reported = out.notices.iter().filter_map(|notice| match notice {
-        Notice::Log(LogEvent::Stranger { name, .. }) => Some(&**name),
-        _ => None,
-    });
-    assert_eq!((agent.hosts().as_str(), Vec::from_iter(reported)), ("01", vec!["9"]));
+fn a_pool_that_is_too_old_is_refused_and_such_an_agent_in_ours_is_left_out() {
+    for own in [OURS, CLIENT] {
+        for old in TOO_OLD {
+            let mut agent = Agent::new(own);
+            assert!(agent.accepts(&[(1, OURS), (9, old)]), "{own}: {old}");
+            assert!(!agent.accepts(&[(9, old)]) && !agent.accepts(&[(8, CLIENT), (9, old)]), "{own}: {old}");
+            assert_eq!(agent.hosts(), "01");
+        }
+    }
+}
+
+#[test]
+fn no_agent_joins_a_pool_that_is_too_old() {
+    for own in [OURS, NEW, CLIENT] {
+        for old in TOO_OLD {
+            let out = Agent::new(own).join_with_slow_tcp(&[(8, CLIENT), (9, old)]);
+            assert_eq!(join_rejection(out), Some(Rejection::TooOld { name: "9".to_owned() }), "{own}: {old}");
+        }
+    }
+}
+
+#[test]
+fn an_upgraded_server_accepts_a_client_that_still_lists_it_with_its_former_release() {
+    let mut server = Agent::new(OURS);
+    assert!(server.accepts_list(&[(8, CLIENT), (0, TOO_OLD[0]), (1, TOO_OLD[0])]));
+    assert_eq!(server.hosts(), "08");
 }
 
 #[test]
@@ -238,7 +254,7 @@ fn a_client_turns_to_as_many_other_servers_when_the_last_one_is_gone() {
 
 #[test]
 fn a_server_joins_a_pool_that_still_lists_its_stopped_predecessors() {
-    for predecessor in [OTHER, EARLIER, CONSUL] {
+    for predecessor in [OTHER, CONSUL] {
         let mut server = Agent::new(OURS);
         assert!(server.accepts_list(&[(8, CLIENT), (9, predecessor)]), "{predecessor}");
         assert_eq!(server.hosts(), "08");
@@ -321,12 +337,4 @@ fn a_new_server_takes_the_cluster_of_a_client_at_its_join_address_unless_an_oper
         server.accepts(&[(host, CLIENT), cluster]);
         assert_eq!(server.target_cluster(), Some(expected));
     }
-}
-
-#[test]
-fn the_tags_of_earlier_clients_have_no_effect() {
-    let mut server = Agent::start(&format!("{NEW} bootstrap=1"), true);
-    server.accepts_list(&[(5, &format!("{CLIENT} awaits=0 moved_to=other")), (1, &format!("{OURS} failed"))]);
-    server.handle(Input::Operation(Operation::EndJoinRound { addresses: Vec::new(), have_all_answered: true }));
-    assert_eq!(server.swim.identity().decision, Decision::Found);
 }

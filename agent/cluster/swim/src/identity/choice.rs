@@ -185,7 +185,7 @@ impl ClusterChoice {
             Cluster::Consul if self.is_server => false,
             Cluster::Consul | Cluster::Id(_) if self.own.is_some() => !self.is_own(server),
             Cluster::Consul | Cluster::Id(_) => self.may_join(server),
-            Cluster::EarlierVersion | Cluster::Unassigned => matches!(agent, Agent::EmptyServer { .. }),
+            Cluster::Unassigned => matches!(agent, Agent::EmptyServer { .. }),
             Cluster::New => false,
         }
     }
