@@ -109,6 +109,12 @@ impl BroadcastQueue {
         self.pending[class as usize]
     }
 
+    pub(super) fn assert_invariants(&self) {
+        let counted = self.pending.iter().sum::<usize>() + self.piggyback_count;
+        assert_eq!(counted, self.queue.len(), "each broadcast is counted once");
+        assert!(self.priorities.len() <= self.queue.len(), "a key ends with its broadcast");
+    }
+
     #[cfg(test)]
     fn len(&self) -> usize {
         self.queue.len()

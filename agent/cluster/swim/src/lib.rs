@@ -23,6 +23,7 @@ pub mod identity;
 mod indirect_probe;
 mod intent;
 mod internal_query;
+mod invariants;
 mod join;
 pub mod key_query;
 mod lamport;
@@ -604,6 +605,9 @@ impl Swim {
         }
         self.review_servers(now, out);
         self.schedule_timers(now, out);
+        if cfg!(debug_assertions) {
+            self.assert_invariants();
+        }
     }
 
     /// When the next [`Input::Wake`] is due; none while no timer is armed.
