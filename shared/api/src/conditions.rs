@@ -27,7 +27,7 @@ pub struct Conditions {
     /// The number of live agents that have not reported to the server yet, because the server or they have just
     /// started.
     pub pending: usize,
-    /// The number of live agents that keep no conditions: those of Consul, and of releases before 0.5.0.
+    /// The number of live agents that keep no conditions: those of Consul.
     pub unsupported: usize,
     /// ACLs have removed conditions, or their subjects and evidence.
     pub filtered: bool,

@@ -24,8 +24,7 @@ pub const SLOW: Duration = Duration::from_secs(1);
 #[serde(rename_all = "PascalCase", default)]
 pub struct SelfTest {
     pub node: String,
-    /// Whether the agent keeps [conditions](crate::conditions), and marks the log lines that they explain. True since
-    /// 0.5.0.
+    /// Whether the agent keeps [conditions](crate::conditions), and marks the log lines that they explain. Always true.
     pub keeps_conditions: bool,
     pub probes: Vec<Probe>,
     /// The number of live members beyond the limit of one test.

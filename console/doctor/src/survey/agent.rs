@@ -58,8 +58,9 @@ impl<'a> Contact<'a> {
         self.self_test.get_or_init(|| paths::self_test(&self.api)).await.as_ref()
     }
 
+    /// Whether the agent keeps conditions, as each one with a self-test does.
     pub(super) async fn keeps_conditions(&self) -> bool {
-        self.self_test().await.is_some_and(|test| test.keeps_conditions)
+        self.self_test().await.is_some()
     }
 
     pub(super) fn config(&self) -> &DebugConfig {

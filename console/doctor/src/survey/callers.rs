@@ -23,7 +23,7 @@ pub(super) async fn listed(here: &Contact<'_>) -> Option<Top> {
         response => api.or_omit(WHAT, "operator:read", response)?,
     };
     for server in &top.missing {
-        api.run.omit(WHAT, t!("no list of them came from"), server, t!("only Quorate since 0.4.0 keeps one"));
+        api.run.omit(WHAT, t!("no list of them came from"), server, t!("check that it runs, and answers on port 8300"));
     }
     Some(top)
 }

@@ -9,7 +9,7 @@ use console_ui::subjects::members::member::serf_status;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
-use shared_api::conditions::{Conditions, Kind};
+use shared_api::conditions::Conditions;
 use shared_api::top::Caller;
 use shared_client::{Error, Failure};
 use shared_diagnosis::{AgentFacts, Log, LogEntry, RaftView, Registrations};
@@ -93,13 +93,6 @@ async fn read_details(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     facts.log.has_conditions = contact.keeps_conditions().await;
     if !facts.log.has_conditions {
         read_counters(&metrics, &mut facts.log);
-        if let Some(test) = contact.self_test().await {
-            let files = test.changed_files.iter().map(|file| (file, t!("changed since the agent has read it")));
-            let settings = test.pending_restart.iter().map(|setting| (setting, t!("not in effect before a restart")));
-            for (subject, text) in files.chain(settings) {
-                facts.log.add_symptom(Kind::ConfigurationNotApplied, subject, clock::now(), text);
-            }
-        }
     }
     callers.extend(callers::from_metrics(&api.node, &metrics));
     Examined { facts, events, callers, lines: lines.unwrap_or_default(), conditions: None }
@@ -220,6 +213,6 @@ fn a_permissive_rate_limit_is_no_symptom() {
         let counter = serde_json::json!({"Name": "consul.rpc.rate_limit.exceeded", "Sum": 3, "Labels": {"mode": mode}});
         let mut log = Log::default();
         read_counters(&serde_json::json!({"Counters": [counter]}), &mut log);
-        assert_eq!(log.shows(Kind::RateLimit), is_symptom, "{mode}");
+        assert_eq!(log.shows(shared_api::conditions::Kind::RateLimit), is_symptom, "{mode}");
     }
 }

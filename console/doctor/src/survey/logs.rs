@@ -93,15 +93,10 @@ pub(super) async fn read(contact: &Contact<'_>) -> Option<Vec<LogEntry>> {
             WallTime::from_micros(asked.micros().saturating_sub_unsigned(line.age_milliseconds.saturating_mul(1_000)));
         LogEntry { at, level: Level::Warn, text: line.message.clone(), times: 1 }
     };
-    let warnings =
-        self_test.map(|test| test.log.iter().filter(|line| !line.is_explained).map(dated).collect::<Vec<_>>());
-    if contact.keeps_conditions().await {
-        let notices = lines.into_iter().flatten().filter(|line| line.level < Level::Warn);
-        return Some(notices.chain(warnings?).collect());
-    }
-    let mut lines = lines?;
-    prepend(warnings.unwrap_or_default(), &mut lines);
-    Some(lines)
+    let Some(test) = self_test else { return lines };
+    let notices = lines.into_iter().flatten().filter(|line| line.level < Level::Warn);
+    let warnings = test.log.iter().filter(|line| !line.is_explained).map(dated);
+    Some(notices.chain(warnings).collect())
 }
 
 async fn read_all_levels(contact @ Contact { api, .. }: &Contact<'_>) -> Option<Vec<LogEntry>> {
