@@ -1,13 +1,13 @@
-//! The log lines and counters that show a condition, in the wordings of Consul since 1.8 and of Quorate before 0.5.0.
+//! The log lines and counters that show a condition, in the wordings of Consul since 1.8. Quorate's agents report
+//! their conditions themselves.
 
 use std::net::SocketAddr;
 
 use shared_api::conditions::Kind::{
-    self, AgentToken, ConnectionLimit, Descriptors, DiskFull, DnsDenied, GossipKey, InstanceRemoved, JoinFailed,
-    MeshRequested, NodeIdConflict, NodeNameConflict, RateLimit, Recursor, Stranger, Tls, UdpBlocked, WrongAddress,
-    WrongDatacenter,
+    self, AgentToken, ConnectionLimit, Descriptors, DiskFull, GossipKey, InstanceRemoved, JoinFailed, NodeIdConflict,
+    NodeNameConflict, RateLimit, Recursor, Tls, UdpBlocked, WrongAddress, WrongDatacenter,
 };
-use shared_events::consul_server::{MESH_MESSAGE, REMOVAL_MESSAGES, STRANGER_MESSAGE};
+use shared_events::consul_server::CRITICAL_SERVICE_MESSAGE;
 
 use super::SECOND_US;
 
@@ -17,12 +17,10 @@ const OWN_JOIN: &str = "(LAN) couldn't join";
 const OWN_SYNC: &str = "failed to sync remote state";
 const MERGE: &str = "memberlist: Failed push/pull merge";
 /// Log lines that show a problem to be over, each with the kind of condition whose earlier symptoms it clears.
-const CURES: [(&str, Kind); 5] = [
+const CURES: [(&str, Kind); 3] = [
     ("automatically upgraded to TLS", AgentToken),
-    ("renewed the certificate", AgentToken),
     ("Synced node info", AgentToken),
     ("Updated agent's ACL token", AgentToken),
-    ("Updated agent's ACL token", DnsDenied),
 ];
 
 /// A known log line. The fields are: the kind of condition that it shows; its start, which must match because other
@@ -47,51 +45,31 @@ const LINES: &[Line] = &[
     Line(GossipKey, "memberlist: Decrypt packet failed", KEY, "from="),
     Line(WrongDatacenter, MERGE, &["wrong datacenter"], "Member "),
     Line(NodeIdConflict, MERGE, &["conflicting node id"], "Member "),
-    Line(Stranger, STRANGER_MESSAGE, ANY, "server="),
     Line(NodeNameConflict, "serf: Name conflict", ANY, " for "),
     Line(NodeNameConflict, "serf: Node name conflicts", ANY, ""),
     Line(UdpBlocked, "memberlist: Was able to connect", ANY, "connect to "),
     Line(WrongAddress, "memberlist: Got ping for unexpected", ANY, " node "),
-    Line(WrongAddress, "memberlist: Got ping from failed", ANY, " node "),
     Line(Tls, "Non-TLS connection attempted", ANY, "from="),
-    Line(Tls, "TLS handshake failed: port=rpc", CERTIFICATE, "from="),
     Line(Tls, "failed to read byte", CERTIFICATE, "from="),
-    Line(
-        Tls,
-        "RPC failed to server:",
-        &["x509:", "remote error: tls:", "peer's certificate", "peer refused"],
-        "server=",
-    ),
+    Line(Tls, "RPC failed to server:", &["x509:", "remote error: tls:"], "server="),
     Line(Tls, "failed to heartbeat to", CERTIFICATE, "peer="),
     Line(AgentToken, "AutoEncrypt.Sign RPC failed", REFUSED, ""),
-    Line(AgentToken, "refused the certificate request of a client", REFUSED, "node="),
     Line(AgentToken, OWN_SYNC, REFUSED, ""),
     Line(AgentToken, "Coordinate update error", REFUSED, ""),
-    Line(AgentToken, "failed to send the network coordinate", REFUSED, ""),
     Line(AgentToken, "Coordinate update blocked by ACLs", ANY, ""),
     Line(AgentToken, "Node info update blocked by ACLs", ANY, ""),
-    Line(ConnectionLimit, "connection refused: limits.http_max_conns_per_client", ANY, ""),
     Line(ConnectionLimit, "rejecting RPC conn", &["rpc_max_conns_per_client"], ""),
-    Line(DnsDenied, "ACLs hide all instances", ANY, ""),
-    Line(MeshRequested, MESH_MESSAGE, ANY, ""),
     Line(Recursor, "recurse failed", ANY, ""),
-    Line(Recursor, "a recursor sent the query back", ANY, ""),
-    Line(Descriptors, "cannot accept connections", NO_FILES, ""),
     Line(Descriptors, "memberlist: Error accepting", NO_FILES, ""),
     Line(Descriptors, "failed to accept RPC conn", NO_FILES, ""),
     Line(DiskFull, "serf: Failed to update snapshot", NO_SPACE, ""),
     Line(DiskFull, "failed to ", NO_SPACE, ""),
-    Line(InstanceRemoved, REMOVAL_MESSAGES[0], ANY, ""),
-    Line(InstanceRemoved, REMOVAL_MESSAGES[1], ANY, ""),
+    Line(InstanceRemoved, CRITICAL_SERVICE_MESSAGE, ANY, ""),
 ];
 
 /// The counters of an agent's metrics that show a condition. They are matched by the ends of their names, since the
 /// prefix is configurable.
-const COUNTERS: [(&str, Kind); 3] = [
-    (".client.rpc.exceeded", RateLimit),
-    (".rpc.rate_limit.exceeded", RateLimit),
-    (".http.over_client_limit", ConnectionLimit),
-];
+const COUNTERS: [(&str, Kind); 2] = [(".client.rpc.exceeded", RateLimit), (".rpc.rate_limit.exceeded", RateLimit)];
 
 /// The kind, the subject and an excerpt of a line, which may have its logger in front.
 pub(super) fn of_line(text: &str) -> Option<(Kind, String, String)> {
@@ -123,7 +101,7 @@ pub(super) fn happens_by_chance(kind: Kind) -> bool {
 /// The time within which a lasting problem is logged again. Joins are retried every 30 s, and some lines come once a
 /// minute.
 pub(super) fn returns_within_us(kind: Kind) -> u64 {
-    SECOND_US * if happens_by_chance(kind) || matches!(kind, ConnectionLimit | DnsDenied) { 30 } else { 100 }
+    SECOND_US * if happens_by_chance(kind) || kind == ConnectionLimit { 30 } else { 100 }
 }
 
 fn peer(message: &str, before_peer: &str) -> Option<String> {

@@ -164,18 +164,16 @@ pub const JOINS_LOST: &str = "lost";
 /// Marks a `-dev` server.
 pub const DEV_TAG: &str = "in_memory";
 
-/// The message that gossip and Raft log about a server of another cluster. The doctor searches logs for this text.
+/// The message that gossip and Raft log about a server of another cluster.
 pub const STRANGER_MESSAGE: &str = "shut out a server of another cluster";
 
-/// The log messages about service instances that were removed although nobody asked for that. The doctor searches logs
-/// for these texts.
-pub const REMOVAL_MESSAGES: [&str; 2] = [CRITICAL_SERVICE_MESSAGE, REPLACED_SERVICE_MESSAGE];
-/// Consul's log message for a service that `deregister_critical_service_after` has removed.
+/// Consul's log message for a service that `deregister_critical_service_after` has removed. The doctor searches logs for
+/// this text.
 pub const CRITICAL_SERVICE_MESSAGE: &str = "deregistered service with critical health due to exceeding health check's \
                                             'deregister_critical_service_after' timeout";
 pub const REPLACED_SERVICE_MESSAGE: &str = "a registration has replaced another instance with the same ID";
 
-/// The message about a request for the service mesh. The doctor searches logs for this text.
+/// The message about a request for the service mesh.
 pub const MESH_MESSAGE: &str = "the service mesh was asked for, and Quorate does not serve it";
 
 /// The tag with the fingerprint of the `bootstrap_snapshot` that a server has started from.

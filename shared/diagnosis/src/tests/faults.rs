@@ -35,10 +35,6 @@ fn known_lines_name_their_cause_and_its_node() {
     check_log(&[WRONG_KEY], "gossip-key-mismatch 10.0.0.9");
     check_log(&[&WRONG_KEY.replace("10.0.0.9", "[fd00::9]")], "gossip-key-mismatch fd00::9");
     check_log(&["memberlist: Failed push/pull merge: Member 'n6' part of wrong datacenter 'x'"], "wrong-datacenter n6");
-    check_log(
-        &["shut out a server of another cluster: server=n6 address=10.0.0.6:8301"],
-        "server-of-another-cluster n6",
-    );
     check_log(&["memberlist: Failed push/pull merge: Member 'a' has conflicting node ID 'b'"], "duplicate-identity a");
     check_log(
         &["memberlist: Was able to connect to web-1 over TCP but UDP probes failed"; 2],
@@ -49,15 +45,12 @@ fn known_lines_name_their_cause_and_its_node() {
     check_log(&["failed to accept RPC conn: error=\"accept4: too many open files\""], "descriptors-near-limit srv-1");
     check_log(&["serf: Failed to update snapshot: write: no space left on device"], "disk-nearly-full srv-1");
     check_log(&[NO_TOKEN], "agent-token-refused srv-1");
-    check_log(&[shared_events::consul_server::MESH_MESSAGE], "mesh-requested srv-1");
-    let refusal = |node| format!("refused the certificate request of a client: node={node} error=\"ACL not found\"");
-    check_log(&[&refusal("web-1"), &refusal("stranger")], "agent-token-refused web-1");
 }
 
 #[test]
 fn quoted_lines_port_scans_and_single_lost_packets_are_no_findings() {
     check_log(&[&format!("agent.http: Request error: method=GET url=/v1/kv/{WRONG_KEY}")], "");
-    check_log(&["TLS handshake failed: port=rpc from=10.0.0.9:1 error=\"the peer closed the connection\""], "");
+    check_log(&["failed to read byte: conn=from=10.0.0.9:1 error=\"connection reset by peer\""], "");
     check_log(&[&only_tcp("web-1")], "");
 }
 

@@ -223,14 +223,12 @@ fn a_notice_counts_only_if_it_repeats_word_for_word() {
 
 #[test]
 fn a_removal_that_nobody_asked_for_counts_once_it_has_happened() {
-    for message in shared_events::consul_server::REMOVAL_MESSAGES {
-        let log = |minutes_ago: i64| {
-            let line = format!("agent: {message}: service=web");
-            move |it: &mut Cluster| it.log_at(at(-minutes_ago * MINUTE_US), Level::Info, &line)
-        };
-        check("silent-removal", log(1), &[(Advice, "service=web")]);
-        check("silent-removal", log(20), &[]);
-    }
+    let log = |minutes_ago: i64| {
+        let line = format!("agent: {}: service=web", shared_events::consul_server::CRITICAL_SERVICE_MESSAGE);
+        move |it: &mut Cluster| it.log_at(at(-minutes_ago * MINUTE_US), Level::Info, &line)
+    };
+    check("silent-removal", log(1), &[(Advice, "service=web")]);
+    check("silent-removal", log(20), &[]);
 }
 
 #[test]
