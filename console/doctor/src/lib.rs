@@ -20,7 +20,7 @@ use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::member::{is_server, is_up};
 use shared_cluster::server::ServerRole;
 use shared_diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
-use shared_events::consul_server::keeps_conditions;
+use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -165,7 +165,7 @@ fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
 /// Adjusts the omissions by the conditions that the servers have collected. These stand in for agents that are out of
 /// reach; if they are missing, nothing shows that the agents are well.
 fn weigh_conditions(model: &Model, Surveyed { survey, omissions, .. }: &mut Surveyed) {
-    let reporting = || model.cluster.members.lan().map(|it| &it.state).filter(|state| keeps_conditions(&state.tags));
+    let reporting = || model.cluster.members.lan().map(|it| &it.state).filter(|state| is_quorate(&state.tags));
     let is_missing = match &survey.conditions {
         Some(all) if all.collector.is_empty() => reporting().any(|state| is_server(state) && is_up(state.status)),
         Some(_) => {

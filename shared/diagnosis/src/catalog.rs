@@ -6,7 +6,7 @@ use shared_api::conditions::Kind;
 use shared_cluster::change_request::quoted;
 use shared_cluster::health::SERVER_SERVICE;
 use shared_events::MemberStatus;
-use shared_events::consul_server::keeps_conditions;
+use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
 use shared_text::format;
 
@@ -66,7 +66,7 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     let has_acls = facts.members.iter().any(|it| it.state.tags.get("acls").is_some_and(|mode| mode != "0"));
     let is_collected = facts.survey.conditions.as_ref().is_some_and(|all| !all.collector.is_empty() && !all.filtered);
     let has_good_token = |name: &String| {
-        facts.member(name).is_some_and(|it| keeps_conditions(&it.tags)) && !facts.reports(name, &[Kind::AgentToken])
+        facts.member(name).is_some_and(|it| is_quorate(&it.tags)) && !facts.reports(name, &[Kind::AgentToken])
     };
     let fix = if is_collected && unregistered.names.iter().all(has_good_token) {
         t!("they report no refused token; if a program overwrites their nodes by `/v1/catalog/register`, let it use `/v1/agent/service` there").to_owned()

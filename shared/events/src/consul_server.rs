@@ -189,11 +189,6 @@ pub fn is_quorate(tags: &Tags) -> bool {
     tags.get("impl").is_some_and(|name| name.starts_with("quorate"))
 }
 
-/// Whether the agent keeps conditions and tells them to the servers, as Quorate does since 0.5.0.
-pub fn keeps_conditions(tags: &Tags) -> bool {
-    release_of(tags) >= Some((0, 5))
-}
-
 /// Whether the server keeps the state that a restore replaces, as Quorate does since 0.8.0.
 pub fn keeps_replaced_state(tags: &Tags) -> bool {
     release_of(tags) >= Some((0, 8))

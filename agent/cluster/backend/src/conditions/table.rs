@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use shared_acl::{Access, Authorizer, Resource};
 use shared_api::conditions::{Condition, Conditions, Kind};
-use shared_events::consul_server::keeps_conditions;
+use shared_events::consul_server::is_quorate;
 use shared_events::{MemberState, MemberStatus};
 use shared_time::{Moment, WallTime};
 
@@ -70,7 +70,7 @@ impl Table {
         let mut known = std::mem::take(&mut self.records);
         let is_live = |member: &&MemberState| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect);
         for member in members.iter().filter(is_live).filter(|member| member.name != self.own_name) {
-            let ip = if keeps_conditions(&member.tags) { member.address.parse().ok() } else { None };
+            let ip = if is_quorate(&member.tags) { member.address.parse().ok() } else { None };
             let address = ip.map(|ip| SocketAddr::new(ip, member.port));
             let same = known.remove_entry(member.name.as_str()).filter(|(_, record)| record.address == address);
             let new = || (member.name.as_str().into(), Record { address, nonce: new_nonce(), ..Record::default() });
@@ -361,7 +361,7 @@ mod tests {
     #[test]
     fn only_members_that_keep_conditions_are_polled_and_only_their_answers_count() {
         let mut table = Table::default();
-        table.follow(&[member(0, "quorate-0.10.1"), member(1, "quorate-0.4.0"), member(2, "")], || 7);
+        table.follow(&[member(0, "quorate-0.10.1"), member(1, ""), member(2, "")], || 7);
         let forged = |_, report| Some(with_conditions(Report { poll: Poll::default(), ..report }, &[Kind::Tls]));
         assert_eq!(run(&mut table, 0..6, forged), 2);
         assert!(!table.accept(
