@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(3);
 /// responses, and reporting each would fill the history and the recording.
 const UNREPORTED_POLLS_MAX: u32 = 9;
 
-/// Polls the conditions of a Quorate agent. An earlier release answers 404, which ends the polling.
+/// Polls the conditions of a Quorate agent.
 pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
     session.catalog_wanted().await;
     let mut timer = PollTimer::new(session, Source::Conditions, PERIOD);

@@ -15,7 +15,7 @@ const ROWS_MAX: usize = 20_000;
 pub(crate) async fn list(client: &Client, keys: &Selection, view: View) -> Result<History, JobError> {
     let request = select(client.get(&path(HISTORY_PATH, keys)?), keys).query("view", view).query("limit", ROWS_MAX);
     let not_offered = t!(
-        "This agent has no history of keys: it is HashiCorp's, or an earlier Quorate. Upgrade it and the servers; for earlier values, open a backup with `console --snapshot FILE`."
+        "This agent has no history of keys: it is HashiCorp's. For earlier values, open a backup with `console --snapshot FILE`."
     );
     request.json_if_found().await?.ok_or_else(|| JobError::Refused(not_offered.to_owned()))
 }

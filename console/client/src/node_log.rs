@@ -65,8 +65,8 @@ impl Follower {
         }
     }
 
-    /// Follows the log until no way is left. A way may lead to the agent and not to its log, as a relay of an earlier
-    /// release does.
+    /// Follows the log until no way is left. A way may lead to the agent and not to its log, as a relay at its limit
+    /// does.
     async fn follow_each_way(&self) -> Vec<Attempt> {
         let mut target = self.watch.agent.clone();
         let mut failures = Vec::new();

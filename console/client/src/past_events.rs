@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_client::Request;
 use shared_client::sse::{Item, Parser};
-use shared_events::{Event, SNAPSHOT_END};
+use shared_events::Event;
 
 use crate::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use crate::event_stream::{EVENT_BYTES_MAX, is_event_stream};
@@ -56,9 +56,7 @@ pub fn read<'a>(request: Request<'a>, kinds: &'a str) -> BoxFuture<'a, Option<Ve
             parser.feed(&chunk, &mut items);
             for item in items.drain(..) {
                 let Item::Frame(frame) = item else { continue };
-                // Earlier versions ignore the request for past events and open a live stream. The end of its snapshot
-                // shows that, and there is no result.
-                if frame.event == SNAPSHOT_END || events.len() > COUNT {
+                if events.len() > COUNT {
                     return None;
                 }
                 events.extend(serde_json::from_slice::<Event>(frame.data.as_bytes()).ok());

@@ -422,8 +422,8 @@ async fn past_health(session: &AgentSession) -> Result<(), ConnectionError> {
     session.report_polled(Polled::PastHealth(history.ok())).await
 }
 
-/// Reads how long each check has had its status. A failure is ignored, because HashiCorp's servers and earlier Quorate
-/// releases do not report these ages. The screens then show lower bounds.
+/// Reads how long each check has had its status. A failure is ignored, because HashiCorp's servers do not report these
+/// ages. The screens then show lower bounds.
 async fn check_ages(session: &AgentSession) -> Result<(), ConnectionError> {
     match session.fetch(session.get("/v1/changes/checks").query("stale", "")).await {
         Ok(ages) => session.report_polled(Polled::CheckAges(ages)).await,

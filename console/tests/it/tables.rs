@@ -135,19 +135,19 @@ fn events_begin_with_the_past_of_our_agent() {
         let member = r#""Type":"present","Pool":"lan","Name":"one","Address":"127.0.9.1","Port":8301,"Status":"alive","Incarnation":1,"Protocol":2,"Versions":[1,5,2,2,5,4],"Tags":{}"#;
         format!("{}id: ab-9\nevent: snapshot-end\ndata: {{}}\n\n", event(2, "member", member))
     };
-    for is_current_version in [true, false] {
+    for has_past in [true, false] {
         let fake = FakeAgent::new(move |request| match request.path() {
-            PAST_EVENTS if is_current_version => {
+            PAST_EVENTS if has_past => {
                 let of_leader =
                     event(2, "raft", r#""Type":"snapshot-restored","Index":5"#).replace(r#""ab""#, r#""cd""#);
                 Reply::ClosedStream(event(1, "raft", r#""Type":"snapshot-taken","Index":7"#) + &of_leader)
             }
-            PAST_EVENTS | "/v1/agent/events" => Reply::OpenStream(snapshot()),
+            "/v1/agent/events" => Reply::OpenStream(snapshot()),
             _ => hashicorp(request),
         });
         let (_, text) = run_without_terminal(&[], &["events", "--addr", &fake.address]);
         let parts = ["snapshot taken at 7", "reports no past events but elections"].map(|part| text.contains(part));
-        assert_eq!(parts, [is_current_version, !is_current_version], "{text}");
-        assert_eq!(text.contains("restored from a snapshot of index 5"), is_current_version, "{text}");
+        assert_eq!(parts, [has_past, !has_past], "{text}");
+        assert_eq!(text.contains("restored from a snapshot of index 5"), has_past, "{text}");
     }
 }

@@ -16,8 +16,7 @@ pub struct Trial {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
     pub node: String,
-    /// The server's node ID. Earlier consoles do not send it.
-    #[serde(default)]
+    /// The server's node ID, if its gossip tags have one.
     pub id: Option<String>,
     /// The number of servers that this server's replacement will wait for.
     pub expect: usize,

@@ -77,8 +77,7 @@ impl Stakes {
         distinct_part::of(&self.name, &names).to_owned()
     }
 
-    /// Also accepts this count as the typed confirmation. Release 0.4.0 asked for the count of the lost keys, and that
-    /// input keeps working.
+    /// Also accepts this count as the typed confirmation.
     pub(crate) fn or_count(self, count: usize) -> Self {
         Self { count: (count > 0).then(|| count.to_string()), ..self }
     }

@@ -88,7 +88,7 @@ fn cut_off(scenario: &mut Scenario, ms: i64) {
     scenario.tick(ms + 20_000);
 }
 
-/// srv-1 follows srv-3 again. Like an agent of an earlier release, it reports that the term has only begun now.
+/// srv-1 follows srv-3 again. It reports that the term has only begun now.
 fn heal(scenario: &mut Scenario, ms: i64) {
     state(scenario, 0, ms, 41, Some(2), ms);
     (1..3).for_each(|server| gossip(scenario, ms + 100, server, MemberStatus::Alive));
