@@ -244,7 +244,7 @@ pub(super) async fn answer<T: DeserializeOwned>(request: Request<'_>) -> Result<
     match answer.status() {
         200 => answer.json().await.map_err(&failed),
         400 | 409 => Err(Output::failure(format!("Error! {}", clean(answer.text().await.map_err(&failed)?.trim())))),
-        404 => Err(Output::failure("Error! This agent has no history of keys: ask a current agent of Quorate")),
+        404 => Err(Output::failure("Error! This agent has no history of keys: ask an agent of Quorate")),
         _ => Err(failed(answer.into_error().await)),
     }
 }

@@ -20,7 +20,7 @@ pub(crate) enum Failure {
     Refused,
     #[error("no response in time")]
     Timeout,
-    #[error("it runs HashiCorp's Consul or an earlier release: use its own HTTP address")]
+    #[error("it does not answer this request through another agent: use its own HTTP address")]
     Unsupported,
     #[error("{0} relayed requests are in progress, try again later")]
     OverLimit(usize),
@@ -61,11 +61,7 @@ impl From<agent_rpc::Error> for Failure {
             NeverSent { reason: Unsent::Dial(DialError::TimedOut(_)) | Unsent::Deadline, .. } | TimedOut(_) => {
                 Self::Timeout
             }
-            // A server of an earlier release either lacks the relay service, or the request cannot be translated to its
-            // positional format, which counts as malformed.
-            Refused { refusal, .. } if matches!(refusal.code, RefusalCode::NoService | RefusalCode::Malformed) => {
-                Self::Unsupported
-            }
+            Refused { refusal, .. } if refusal.code == RefusalCode::NoService => Self::Unsupported,
             _ => Self::Rpc(error),
         }
     }
@@ -91,7 +87,7 @@ mod tests {
             (dial(DialError::TimedOut(Duration::ZERO)), "timeout"),
             (TimedOut(address), "timeout"),
             (refusal(RefusalCode::NoService), "unsupported"),
-            (refusal(RefusalCode::Malformed), "unsupported"),
+            (refusal(RefusalCode::Malformed), "other"),
             (dial(DialError::Closed), "other"),
             (dial(DialError::Tls(String::new())), "other"),
             (Closed(address), "other"),
