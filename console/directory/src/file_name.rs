@@ -5,7 +5,6 @@
 //! - `%long-HASH` stands for a path that is too long. The manifest lists the logical path.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 
 use percent_encoding::percent_encode_byte;
 use sha2::{Digest, Sha256};
@@ -61,20 +60,13 @@ pub(crate) fn decode(path: &str) -> Option<String> {
 /// The file of a path that is too long, directly in the folder of its kind.
 pub(crate) fn long_name(path: &str) -> String {
     let (folder, _) = path.split_once('/').unwrap_or_default();
-    format!("{folder}/{LONG}{}", hex(&Sha256::digest(path)[..16]))
+    format!("{folder}/{LONG}{}", hex::encode(&Sha256::digest(path)[..16]))
 }
 
 /// Whether a file or folder is not part of an export, because its name shows that it belongs to git, an editor, the
 /// system or the user. An escaped name is never foreign.
 pub(crate) fn is_foreign(name: &str) -> bool {
     has_foreign_start(name) || has_foreign_ending(name)
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// The segments of a path, each paired with the path of its parent, including the final slash.

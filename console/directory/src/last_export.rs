@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use crate::error::{AtPath, Error, FileError};
 use crate::manifest::MANIFEST;
 use crate::tree::{self, Files, Tree};
-use crate::{file_name, git, layout};
+use crate::{git, layout};
 
 const RECORD: &str = ".quorate/last-export.json";
 const GIT_IGNORE: &str = ".quorate/.gitignore";
@@ -28,7 +28,7 @@ pub(crate) struct Record {
 }
 
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    file_name::hex(&Sha256::digest(bytes)[..16])
+    hex::encode(&Sha256::digest(bytes)[..16])
 }
 
 /// `None` in a fresh clone, and in a directory of 0.5.0.

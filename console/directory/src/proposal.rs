@@ -27,7 +27,7 @@ use crate::declaration::Declaration;
 use crate::error::{Error, ObjectError};
 use crate::scope::{is_acl, label, listed, noun};
 use crate::store::Objects;
-use crate::{difference, document, file_name};
+use crate::{difference, document};
 
 /// The most names that one line lists.
 const NAMED_MAX: usize = 5;
@@ -93,7 +93,7 @@ impl Proposal {
         for step in &self.plan.steps {
             let content = match (&step.after, step.change()) {
                 (Some(Content::Value { flags, .. }), Some(change)) => {
-                    format!("{flags} {}", file_name::hex(&Sha256::digest(shown_part(change, reveals))))
+                    format!("{flags} {}", hex::encode(Sha256::digest(shown_part(change, reveals))))
                 }
                 (Some(content), _) => document_of(content).to_string(),
                 (None, _) => self
@@ -104,7 +104,7 @@ impl Proposal {
             };
             hash.update(format!("\n{:?} {} {content}", label(&step.name), step.expected_index()));
         }
-        file_name::hex(&hash.finalize()[..6])
+        hex::encode(&hash.finalize()[..6])
     }
 
     /// Whether the plan is dangerous enough to be confirmed by a typed name instead of a key.

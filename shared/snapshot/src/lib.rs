@@ -261,12 +261,8 @@ fn check_sums(lines: &[u8], files: &[(&str, String)]) -> Result<(), IntegrityErr
     }
 }
 
-fn hex(sum: &[u8]) -> String {
-    sum.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn sum_of_nothing() -> String {
-    hex(&Sha256::new().finalize())
+    hex::encode(Sha256::new().finalize())
 }
 
 /// Reads one file of the archive, computes its checksum, and enforces its size limit.
@@ -306,7 +302,7 @@ impl<R: Read> File<R> {
     }
 
     fn sum(self) -> String {
-        hex(&self.hasher.finalize())
+        hex::encode(self.hasher.finalize())
     }
 }
 
@@ -336,7 +332,11 @@ pub fn write(
     metadata.size = measured.length;
     let mut text = serde_json::to_vec(&metadata)?;
     text.push(b'\n');
-    let sums = format!("{}  {METADATA}\n{}  {STATE}\n", hex(&Sha256::digest(&text)), hex(&measured.hasher.finalize()));
+    let sums = format!(
+        "{}  {METADATA}\n{}  {STATE}\n",
+        hex::encode(Sha256::digest(&text)),
+        hex::encode(measured.hasher.finalize())
+    );
     // Writes are buffered, because the gzip encoder clears its whole output buffer at each write.
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, GzEncoder::new(out, Compression::fast()));
     write_file(&mut out, METADATA, text.len() as u64, at, |out| out.write_all(&text))?;

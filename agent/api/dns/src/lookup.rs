@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use hex::FromHex;
 use hickory_proto::rr::RecordType;
 
 use super::domain::{Label, Name};
@@ -257,24 +258,11 @@ fn labels(text: &str) -> Vec<String> {
 fn address(parts: &[Label<'_>]) -> Option<Lookup> {
     let [digits] = parts else { return None };
     let ip = match digits.len() / 2 {
-        4 => IpAddr::from(parse_hex::<4>(digits)?),
-        16 => IpAddr::from(parse_hex::<16>(digits)?),
+        4 => IpAddr::from(<[u8; 4]>::from_hex(digits.as_bytes()).ok()?),
+        16 => IpAddr::from(<[u8; 16]>::from_hex(digits.as_bytes()).ok()?),
         _ => return None,
     };
     Some(Lookup::Address(ip))
-}
-
-fn parse_hex<const N: usize>(digits: &str) -> Option<[u8; N]> {
-    let mut out = [0; N];
-    if digits.len() != 2 * N {
-        return None;
-    }
-    for (byte, pair) in out.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
-        let high = char::from(pair[0]).to_digit(16)?;
-        let low = char::from(pair[1]).to_digit(16)?;
-        *byte = u8::try_from(high << 4 | low).ok()?;
-    }
-    Some(out)
 }
 
 /// Whether a name under `arpa` is the start of addresses in a reverse tree, as `0.10.in-addr.arpa` is.
@@ -310,7 +298,7 @@ fn reverse_address(labels: &[Label<'_>]) -> Option<IpAddr> {
                 return None;
             }
             let digits: String = digits.iter().rev().map(|label| &**label).collect();
-            let ip = Ipv6Addr::from(u128::from_be_bytes(parse_hex(&digits)?));
+            let ip = Ipv6Addr::from(<[u8; 16]>::from_hex(digits).ok()?);
             // A mapped IPv4 address has its name in `in-addr.arpa`.
             ip.to_ipv4_mapped().is_none().then_some(IpAddr::V6(ip))
         }

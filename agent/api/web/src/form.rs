@@ -22,7 +22,7 @@ impl Token {
     pub(super) fn random(node: &str) -> Self {
         let mut bytes = [0; 16];
         rand::rngs::OsRng.unwrap_err().fill_bytes(&mut bytes);
-        Self { secret: bytes.iter().map(|byte| format!("{byte:02x}")).collect(), node: node.to_owned() }
+        Self { secret: hex::encode(bytes), node: node.to_owned() }
     }
 
     /// The hidden fields of a form.

@@ -181,7 +181,7 @@ impl Lines {
 
     fn meta(&mut self, hash: &str, create_index: u64, modify_index: u64) {
         let bytes = shared_go::base64::decode(hash.as_bytes()).unwrap_or_default();
-        self.add("Hash:", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+        self.add("Hash:", hex::encode(bytes));
         self.indexes(create_index, modify_index);
     }
 

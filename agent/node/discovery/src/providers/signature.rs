@@ -6,12 +6,8 @@ use sha2::{Digest, Sha256};
 
 use super::http::Request;
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 pub(super) fn sha256(text: &str) -> String {
-    hex(&Sha256::digest(text))
+    hex::encode(Sha256::digest(text))
 }
 
 /// Signs the first part with the secret, and each further part with the signature of the one before it.

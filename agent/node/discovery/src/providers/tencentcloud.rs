@@ -78,7 +78,7 @@ fn sign(credentials: &Credentials, request: Request, at: WallTime) -> Request {
     let scope = format!("{date}/cvm/tc3_request");
     let text = format!("TC3-HMAC-SHA256\n{time}\n{scope}\n{}", signature::sha256(&canonical));
     let parts = [&*date, "cvm", "tc3_request", &*text];
-    let signature = signature::hex(&signature::chain(&format!("TC3{}", credentials.secret), &parts));
+    let signature = hex::encode(signature::chain(&format!("TC3{}", credentials.secret), &parts));
     let credential = format!("Credential={}/{scope}", credentials.key_id);
     let request = request.header("x-tc-timestamp", time).header(
         "authorization",

@@ -130,8 +130,7 @@ impl Signer {
         let scope = format!("{date}/{}/{service}/aws4_request", self.region);
         let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", signature::sha256(&canonical));
         let secret = format!("AWS4{secret}");
-        let signature =
-            signature::hex(&signature::chain(&secret, &[&date, &self.region, service, "aws4_request", &text]));
+        let signature = hex::encode(signature::chain(&secret, &[&date, &self.region, service, "aws4_request", &text]));
         let credential = format!("Credential={key_id}/{scope}");
         request.header(
             "authorization",
