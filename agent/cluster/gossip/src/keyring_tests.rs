@@ -20,9 +20,7 @@ fn lines(of: &str) -> impl Iterator<Item = &'static str> {
 }
 
 fn sealed(on: &str) -> Vec<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).expect("a hexadecimal digit") as u8;
-    let bytes = |text: &str| text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect();
-    lines(on).map(bytes).collect()
+    lines(on).map(|digits| hex::decode(digits).expect("hexadecimal")).collect()
 }
 
 fn keyring() -> Arc<Keyring> {

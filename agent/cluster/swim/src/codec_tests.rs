@@ -8,11 +8,6 @@ use super::stream::{self, Scan, StreamMessage};
 /// Joins, probes, leaves and failures; and user events, queries and their responses, relayed ones included.
 const CAPTURED: [&str; 2] = [include_str!("golden/serf-0.9.4.txt"), include_str!("golden/serf-0.9.4-user.txt")];
 
-fn from_hex(text: &str) -> Vec<u8> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).expect("a hexadecimal digit") as u8;
-    text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
-}
-
 /// Captured from three members while user events were fired and queries sent.
 pub(super) fn captured_events(carrier: &str) -> Vec<Vec<u8>> {
     read(include_str!("golden/serf-0.9.4-events.txt"), carrier)
@@ -24,7 +19,7 @@ pub(super) fn captured(carrier: &str) -> Vec<Vec<u8>> {
 
 fn read(text: &str, carrier: &str) -> Vec<Vec<u8>> {
     let lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.filter(|(on, _)| *on == carrier).map(|(_, hex)| from_hex(hex)).collect()
+    lines.filter(|(on, _)| *on == carrier).map(|(_, digits)| hex::decode(digits).expect("hexadecimal")).collect()
 }
 
 #[test]

@@ -94,9 +94,7 @@ mod tests {
     fn captured_consul_events_survive_a_round_trip() {
         let mut seen = 0;
         for line in CAPTURED.lines() {
-            let bytes: Vec<u8> = (0..line.len() / 2)
-                .map(|at| u8::from_str_radix(&line[2 * at..2 * at + 2], 16).expect("hexadecimal"))
-                .collect();
+            let bytes = hex::decode(line).expect("hexadecimal");
             let event = ConsulEvent::read(&bytes).expect("an event");
             assert_eq!(event.to_bytes(), bytes, "{event:?}");
             assert_eq!((event.version, event.id.len()), (1, 36));

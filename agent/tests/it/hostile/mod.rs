@@ -11,10 +11,8 @@ const CAPTURED: [&str; 3] = [
 ];
 
 fn captured() -> Vec<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).expect("a hexadecimal digit") as u8;
-    let bytes = |hex: &str| hex.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect();
     let lines = CAPTURED.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
-    lines.filter(|(on, _)| *on != "key").map(|(_, hex)| bytes(hex)).collect()
+    lines.filter(|(on, _)| *on != "key").map(|(_, digits)| hex::decode(digits).expect("hexadecimal")).collect()
 }
 
 /// The valid inputs with which libFuzzer starts a target.

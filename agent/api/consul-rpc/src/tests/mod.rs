@@ -141,8 +141,7 @@ impl Fixture {
 
 fn bytes(hex: &str) -> Vec<u8> {
     let digits: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let pair = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal");
-    digits.chunks(2).map(pair).collect()
+    hex::decode(digits).expect("hexadecimal")
 }
 
 /// Sends bytes, and returns the given number of bytes of the answer; fewer if the connection ends.
