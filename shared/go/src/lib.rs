@@ -7,7 +7,6 @@ pub mod base64;
 pub mod duration;
 pub mod flags;
 pub mod json;
-pub mod network;
 pub mod os;
 pub mod quote;
 pub mod strconv;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use ipnet::IpNet;
 use shared_events::consul_server::{OLDEST_PEER, ServerTags, is_client, is_too_old};
 use shared_events::{MemberEvent, MemberReport, Pool, Provenance};
-use shared_go::network::Network;
 use shared_time::Moment;
 
 use super::cluster::{Cluster, Server};
@@ -34,7 +34,7 @@ pub struct AdmissionPolicy {
     pub datacenter: String,
     pub server: bool,
     /// Networks whose nodes may be members. Empty: all.
-    pub allowed: Vec<Network>,
+    pub allowed: Vec<IpNet>,
 }
 
 /// Why a node may not be a member.
@@ -106,7 +106,7 @@ pub(super) enum Exchange {
 
 impl AdmissionPolicy {
     fn allows(&self, address: IpAddr) -> bool {
-        self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address.to_canonical()))
+        self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
     /// Checks one member against the policy, with the checks and texts of Consul's LAN and WAN merge delegates. Consul
@@ -422,7 +422,7 @@ mod tests {
         let name = "me".to_owned();
         let node_id = String::new();
         let datacenter = "dc1".to_owned();
-        let allowed = allowed.iter().filter_map(|text| Network::parse(text)).collect();
+        let allowed = allowed.iter().map(|text| text.parse().expect("a network")).collect();
         let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: true, allowed };
         swim.set_admission_policy(policy);
         swim.start_identity(START, None, false, &mut Output::default());

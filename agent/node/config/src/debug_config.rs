@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_tls::settings::TlsInterface;
+use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 use shared_go::duration;
-use shared_go::network::Network;
 
 use super::key::{Key, Kind};
 use super::table::KEYS;
@@ -93,7 +93,7 @@ fn tcp(addr: impl Into<Option<SocketAddr>>) -> Value {
     json!(addr.into().map_or(String::new(), |addr| format!("tcp://{addr}")))
 }
 
-fn cidrs(networks: &[Network]) -> Value {
+fn cidrs(networks: &[IpNet]) -> Value {
     json!(networks.iter().map(ToString::to_string).collect::<Vec<_>>())
 }
 

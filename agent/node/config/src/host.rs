@@ -18,7 +18,9 @@ pub fn host() -> Host {
     let read = |one| {
         let name = name(one)?;
         let addr = ip(one.address.as_ref()?)?;
-        let prefix = one.netmask.as_ref().and_then(ip).map_or(if addr.is_ipv4() { 32 } else { 128 }, prefix_length);
+        let mask = one.netmask.as_ref().and_then(ip);
+        let prefix = mask.and_then(|mask| ipnet::ip_mask_to_prefix(mask).ok());
+        let prefix = prefix.unwrap_or(if addr.is_ipv4() { 32 } else { 128 });
         let default_route = default.filter(|(index, _)| if_nametoindex(&*name) == Ok(*index)).map(|(_, kind)| kind);
         Some(Interface { name, addr, prefix, flags: one.flags.bits().cast_unsigned(), default_route })
     };
@@ -31,14 +33,6 @@ pub fn host() -> Host {
 fn ip(addr: &SockaddrStorage) -> Option<IpAddr> {
     let v4 = addr.as_sockaddr_in().map(|addr| IpAddr::V4(addr.ip()));
     v4.or_else(|| addr.as_sockaddr_in6().map(|addr| IpAddr::V6(addr.ip())))
-}
-
-fn prefix_length(mask: IpAddr) -> u8 {
-    let count = match mask {
-        IpAddr::V4(mask) => mask.to_bits().count_ones(),
-        IpAddr::V6(mask) => mask.to_bits().count_ones(),
-    };
-    u8::try_from(count).unwrap_or(u8::MAX)
 }
 
 #[cfg(test)]

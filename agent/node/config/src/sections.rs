@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use shared_go::network::Network;
+use ipnet::IpNet;
 
 use super::JoinTarget;
 
@@ -35,7 +35,7 @@ pub struct Join {
     /// The most attempts to join; 0 means no limit.
     pub retry_max: u32,
     /// Networks whose nodes may be members. Empty: all.
-    pub allowed: Vec<Network>,
+    pub allowed: Vec<IpNet>,
 }
 
 /// Owner and mode of Unix sockets, as configured. Empty: those of the process.
@@ -143,7 +143,7 @@ pub struct Http {
     pub allowed_hosts: Vec<String>,
     pub response_headers: BTreeMap<String, String>,
     /// Networks that may send write requests. Empty: all.
-    pub allow_write_http_from: Vec<Network>,
+    pub allow_write_http_from: Vec<IpNet>,
     pub use_cache: bool,
     pub disable_unprintable_char_filter: bool,
     pub disable_kv_key_validation: bool,

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use serde_json::Value;
 use shared_go::duration;
-use shared_go::network::Network;
 
 use super::errors::{Form, Problem};
 use super::join_target::without_secrets;
@@ -304,9 +304,12 @@ impl<'a> Values<'a> {
     }
 
     /// Reads the networks whose nodes may be members of a gossip pool. Invalid entries are refused with Consul's text.
-    pub(super) fn member_networks(&mut self, key: &str) -> Vec<Network> {
-        let (networks, invalid): (Vec<_>, Vec<_>) =
-            self.texts(key).into_iter().map(|text| Network::parse(text.trim()).ok_or(text)).partition(Result::is_ok);
+    pub(super) fn member_networks(&mut self, key: &str) -> Vec<IpNet> {
+        let (networks, invalid): (Vec<_>, Vec<_>) = self
+            .texts(key)
+            .into_iter()
+            .map(|text| text.trim().parse::<IpNet>().ok().ok_or(text))
+            .partition(Result::is_ok);
         let invalid: Vec<_> = invalid.into_iter().filter_map(Result::err).collect();
         if !invalid.is_empty() {
             let count = if invalid.len() == 1 { "1 error".to_owned() } else { format!("{} errors", invalid.len()) };
@@ -316,12 +319,12 @@ impl<'a> Values<'a> {
         networks.into_iter().flatten().collect()
     }
 
-    pub(super) fn networks(&mut self, key: &str) -> Vec<Network> {
+    pub(super) fn networks(&mut self, key: &str) -> Vec<IpNet> {
         let mut networks = Vec::new();
         for text in self.texts(key) {
-            match Network::parse(text.trim()) {
-                Some(network) => networks.push(network),
-                None => {
+            match text.trim().parse() {
+                Ok(network) => networks.push(network),
+                Err(_) => {
                     let name = key.rsplit('.').next().unwrap_or(key);
                     self.refuse_listed(key, format!("{name}: invalid cidr: {text}"));
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
-use shared_go::network::Network;
+use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
 use crate::handler::context::Context;
@@ -24,7 +24,7 @@ pub struct Api {
     /// `http_config.response_headers`.
     pub response_headers: Vec<(HeaderName, HeaderValue)>,
     /// The networks of `http_config.allow_write_http_from`. Empty: no restriction.
-    pub allow_write_from: Vec<Network>,
+    pub allow_write_from: Vec<IpNet>,
     /// `http_config.allowed_hosts`, in lower case.
     pub allowed_hosts: Vec<String>,
     pub routes: Routes,

@@ -15,9 +15,9 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
+use ipnet::IpNet;
 use parking_lot::Mutex;
 use shared_events::consul_server::MESH_MESSAGE;
-use shared_go::network::Network;
 use shared_time::Moment;
 
 use super::api::Api;
@@ -206,8 +206,8 @@ fn has_meta(path: &str) -> bool {
 }
 
 /// Whether `allow_write_http_from` permits the request. Every method except GET counts as a write.
-fn may_write(allowed: &[Network], method: &Method, peer: SocketAddr) -> bool {
-    let is_from = |network: &Network| network.contains(peer.ip().to_canonical());
+fn may_write(allowed: &[IpNet], method: &Method, peer: SocketAddr) -> bool {
+    let is_from = |network: &IpNet| network.contains(&peer.ip().to_canonical());
     allowed.is_empty() || *method == Method::GET || allowed.iter().any(is_from)
 }
 

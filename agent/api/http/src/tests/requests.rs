@@ -5,7 +5,6 @@ use std::time::Duration;
 use agent_backend::{AccessControl, Backend, ServerPool};
 use axum::http::Method;
 use serde_json::{Value, json};
-use shared_go::network::Network;
 
 use super::test_server::{NODE_ID, TestServer, get, put, refused};
 use crate::endpoints::table::ENDPOINTS;
@@ -361,7 +360,7 @@ async fn local_services_and_checks_have_consuls_fields() {
 #[tokio::test]
 async fn writes_from_other_networks_are_refused_at_every_endpoint() {
     let mut server = TestServer::new().await;
-    server.api_mut().allow_write_from.extend(Network::parse("10.0.0.0/8"));
+    server.api_mut().allow_write_from.push("10.0.0.0/8".parse().expect("a network"));
     server.context_mut().requests.block_endpoints.clear();
     for endpoint in ENDPOINTS {
         for method in endpoint.methods.iter().filter(|method| *method != Method::GET) {

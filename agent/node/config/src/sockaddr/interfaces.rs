@@ -5,8 +5,8 @@
 use std::cmp::Ordering;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use ipnet::IpNet;
 use regex_lite::Regex;
-use shared_go::network::Network;
 
 use super::error::FunctionError;
 use crate::{Host, Interface};
@@ -65,7 +65,7 @@ const FLAGS: &[(&str, u32)] =
 const MULTICAST: u32 = if cfg!(target_os = "macos") { 0x8000 } else { 0x1000 };
 
 fn is_in(blocks: &str, addr: IpAddr) -> bool {
-    blocks.split(' ').filter_map(Network::parse).any(|block| block.contains(addr))
+    blocks.split(' ').flat_map(str::parse::<IpNet>).any(|block| block.contains(&addr))
 }
 
 pub(super) fn is_forwardable(addr: IpAddr) -> bool {
@@ -179,12 +179,12 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, FunctionEr
             Ok(Box::new(move |one| has(one) || scopes.iter().any(|scope| is_of_scope(one, scope))))
         }
         "network" => {
-            let whole = |text: &str| format!("{text}/{}", if text.contains(':') { 128 } else { 32 });
-            let block = |text: &str| Network::parse(text).or_else(|| Network::parse(&whole(text)));
+            let single = |text: &str| text.parse::<IpAddr>().ok().map(IpNet::from);
+            let block = |text: &str| text.parse::<IpNet>().ok().or_else(|| single(text));
             let blocks: Result<Vec<_>, _> =
                 each().map(|text| block(text).ok_or_else(|| FunctionError::InvalidNetwork(text.to_owned()))).collect();
             let blocks = blocks?;
-            Ok(Box::new(move |one| blocks.iter().any(|block| block.contains(one.addr))))
+            Ok(Box::new(move |one| blocks.iter().any(|block| block.contains(&one.addr))))
         }
         "port" => {
             let is_any = value == "0";
