@@ -18,16 +18,19 @@ const BASE64_CHUNK_BYTES: usize = 768;
 
 /// Encodes the bytes that Consul sends. Pretty output is indented and ends in a line feed.
 pub fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> serde_json::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(BYTES_EXPECTED);
     if pretty {
-        value.serialize(&mut Serializer::with_formatter(
-            &mut bytes,
-            GoFormatter(PrettyFormatter::with_indent(b"    ")),
-        ))?;
-        bytes.push(b'\n');
-    } else {
-        value.serialize(&mut Serializer::with_formatter(&mut bytes, GoFormatter(CompactFormatter)))?;
+        return encode_indented(value, b"    ");
     }
+    let mut bytes = Vec::with_capacity(BYTES_EXPECTED);
+    value.serialize(&mut Serializer::with_formatter(&mut bytes, GoFormatter(CompactFormatter)))?;
+    Ok(bytes)
+}
+
+/// Encodes with `indent` for each level, and a final line feed.
+pub fn encode_indented<T: Serialize + ?Sized>(value: &T, indent: &[u8]) -> serde_json::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(BYTES_EXPECTED);
+    value.serialize(&mut Serializer::with_formatter(&mut bytes, GoFormatter(PrettyFormatter::with_indent(indent))))?;
+    bytes.push(b'\n');
     Ok(bytes)
 }
 

@@ -2,7 +2,6 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serialize;
 use serde_json::{Value, json};
 use shared_api::kv::KvPair;
 use shared_api::query::{DEFAULT_ACL_POLICY, FILTERED_BY_ACLS};
@@ -57,13 +56,7 @@ async fn export(call: &Call) -> Result<Output, Output> {
         let value = Some(STANDARD.encode(&pair.value));
         entries.push(Entry { key: pair.key, flags: Some(pair.flags), value });
     }
-    let mut text = Vec::new();
-    let style = serde_json::ser::PrettyFormatter::with_indent(b"\t");
-    entries
-        .serialize(&mut serde_json::Serializer::with_formatter(&mut text, style))
-        .expect("plain data, written to memory");
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let stdout = (escape_like_go(&text) + "\n").into_bytes();
+    let stdout = shared_go::json::encode_indented(&entries, b"\t").expect("plain data, written to memory");
     if is_complete || call.flags.is_on("partial") {
         return Ok(Output::success(stdout));
     }
@@ -114,18 +107,6 @@ async fn has_token(call: &Call, client: &Client) -> Result<bool, Error> {
     }
 }
 
-/// Escapes the characters that Go escapes for HTML. In JSON they only occur inside strings.
-fn escape_like_go(json: &str) -> String {
-    let mut text = String::with_capacity(json.len());
-    for letter in json.chars() {
-        match letter {
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => text += &format!("\\u{:04x}", u32::from(letter)),
-            letter => text.push(letter),
-        }
-    }
-    text
-}
-
 async fn import(call: &Call) -> Result<Output, Output> {
     let source = match call.flags.rest() {
         [] => return Err(Output::failure("Error! Missing DATA argument")),
@@ -159,14 +140,4 @@ async fn import(call: &Call) -> Result<Output, Output> {
         }
     }
     Ok(output)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn json_is_escaped_like_in_go() {
-        assert_eq!(escape_like_go("[\"<a&b>é\"]"), "[\"\\u003ca\\u0026b\\u003eé\"]");
-    }
 }
