@@ -164,7 +164,7 @@ def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -
 
     if args.kind:
         sys.exit("manual takes no --kind: each procedure chooses its programs")
-    programs.require("nft", "jq", "setpriv", "/usr/bin/python3")
+    programs.require("jq", "setpriv", "/usr/bin/python3")
     cases = [manual.Case(it, it.kinds[0]) for it in manual.choose(args.names, args.quick)]
     return all(manual.run_all(make, cases, args.pause, args.jobs, args.verbose).values())
 

@@ -29,7 +29,6 @@ ANOTHER_DISK = "backups#on-another-disk"
 AUTOPILOT = "operations#what-autopilot-does"
 DOWNGRADE_ALL = "upgrades#downgrade-a-cluster"
 DOWNGRADE_ONE = "upgrades#downgrade-one-server"
-EARLIER_VERSION = "upgrades#restore-with-an-earlier-version"
 FROM_OUTSIDE = "backups#from-outside"
 INSPECT = "operations#operations"
 METRICS = "operations#metrics"
@@ -66,21 +65,7 @@ def upgrade(reader: Reader) -> None:
     until("each server has a vote", lambda: cluster.raft_voters(CLIENT) == set(SERVERS))
 
 
-def restore_behind_fence(reader: Reader) -> None:
-    token = reader.cluster.management_token()
-    reader.follow(EARLIER_VERSION, before="join CLIENT")
-    reader.cluster.leader()
-    if reader.is_secured:
-        reader.quote(EARLIER_VERSION, "agent acl bootstrap")
-        reader.use_token(reader.words["SECRETID"])
-    reader.follow(EARLIER_VERSION, "join CLIENT", before="snapshot restore")
-    # A person is slower than a script, so the applications get time to find the empty cluster.
-    time.sleep(3)
-    reader.follow(EARLIER_VERSION, "snapshot restore")
-    reader.use_token(token)
-
-
-@procedure(DOWNGRADE_ALL, EARLIER_VERSION)
+@procedure(DOWNGRADE_ALL)
 def downgrade(reader: Reader) -> None:
     form(reader)
     reader.find_leader()
@@ -90,17 +75,9 @@ def downgrade(reader: Reader) -> None:
         reader.shell(host, f"rm -rf {reader.data_dir(host)}/{{format,registrations}}")
     reader.cluster.install_version(is_earlier=True)
     reader.places["the host with the snapshot"] = reader.places["the leader"]
-    restore_behind_fence(reader)
-
-
-@procedure(EARLIER_VERSION)
-def lose_cluster(reader: Reader) -> None:
-    form(reader)
-    lose_servers(reader)
-    reader.follow(NEW_SERVERS, before="bootstrap.snap")
-    reader.shell(OPERATOR, "scp backup.snap root@n1:")
-    reader.places["the host with the snapshot"] = ["n1"]
-    restore_behind_fence(reader)
+    reader.places["each new server"] = []
+    reader.follow(NEW_SERVERS)
+    expect_registration(reader, "n2")
 
 
 @procedure(NEW_SERVERS)
