@@ -67,7 +67,7 @@ fn sheet((names, rows): Sheet, format: Format) -> String {
     let head = || names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     match format {
         Format::Text => {
-            let head = names.iter().map(|name| name.to_uppercase()).collect();
+            let head: Vec<String> = names.iter().map(|name| name.to_uppercase()).collect();
             let cells = |row: Vec<String>| row.iter().map(|cell| clean(cell)).collect();
             text_width::table(&std::iter::once(head).chain(rows.into_iter().map(cells)).collect::<Vec<_>>())
         }
