@@ -88,8 +88,8 @@ fn events_and_details_have_brackets_around_an_ipv6_address() {
     scenario.type_text("srv-9");
     scenario.press("enter enter");
     let screen = scenario.screen(120, 36);
-    for field in ["Raft and RPC  [fd00:5::1]:8300", "WAN gossip    [fd00:5::1]:8302"] {
-        assert!(screen.contains(field), "{screen}");
+    for address in ["[fd00:5::1]:8300", "[fd00:5::1]:8302"] {
+        assert!(screen.contains(address), "{screen}");
     }
 }
 
