@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use self::alias_feed::Feeds;
 pub use self::probes::alias::NodeChecks;
 use self::probes::clients::Clients;
+use self::probes::http::proxy::Proxies;
 use self::status::{TtlTimer, truncate};
 
 /// Receives the results: the check's ID, its status and its output.
@@ -105,7 +106,8 @@ struct CheckTask {
 impl Checks {
     pub fn new(settings: Settings, tasks: &Tasks) -> Self {
         let running = Mutex::new(RunningChecks::default());
-        let clients = Clients::new(settings.certificates.clone());
+        let proxies = Proxies::new(|name| std::env::var(name).ok());
+        let clients = Clients::new(settings.certificates.clone(), proxies);
         Self(Arc::new(Inner { settings, clients, feeds: Feeds::default(), tasks: tasks.clone(), running }))
     }
 

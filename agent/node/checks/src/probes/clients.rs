@@ -1,4 +1,4 @@
-//! The TLS configurations of all checks, built when first needed. No connection is kept.
+//! The proxies of HTTP checks, and the TLS configurations of all checks, built when first needed. No connection is kept.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
@@ -10,9 +10,11 @@ use rustls::{CertificateError, ClientConfig, InvalidMessage};
 use shared_client::Failure;
 use shared_x509::verifier::Verifier;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::connect;
+use super::http::proxy::{Proxies, Proxy};
 #[cfg(feature = "legacy-tls")]
 use super::legacy_tls::LegacyTls;
 use super::tls_error::TlsError;
@@ -22,6 +24,7 @@ use super::tls_error::TlsError;
 #[derive(Default)]
 pub(crate) struct Clients {
     agent: Certificates,
+    pub(super) proxies: Proxies,
     tls: [OnceLock<Arc<ClientConfig>>; 2],
     #[cfg(feature = "legacy-tls")]
     legacy_tls: [OnceLock<Result<LegacyTls, Arc<s2n_tls::error::Error>>>; 2],
@@ -32,8 +35,8 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Clients {
-    pub(crate) fn new(agent: Certificates) -> Self {
-        Self { agent, ..Self::default() }
+    pub(crate) fn new(agent: Certificates, proxies: Proxies) -> Self {
+        Self { agent, proxies, ..Self::default() }
     }
 
     fn tls(&self, skip_verify: bool) -> Arc<ClientConfig> {
@@ -58,11 +61,16 @@ impl Clients {
         Ok(Box::new(stream.map_err(|error| TlsError::Handshake(Failure::from_handshake(&error)))?))
     }
 
-    pub(super) async fn connect_tls(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
+    pub(super) async fn connect_tls(
+        &self,
+        address: &str,
+        proxy: Option<&Proxy>,
+        tls: &Tls,
+    ) -> Result<Box<dyn Stream>, TlsError> {
         let name = server_name(address, tls)?;
         let skip_verify = tls.skip_verify;
         let connector = TlsConnector::from(self.tls(skip_verify));
-        let error = match connector.connect(name.clone(), connect::open(address).await?).await {
+        let error = match connector.connect(name.clone(), open(address, proxy).await?).await {
             Ok(stream) => return Ok(Box::new(stream)),
             Err(error) => error,
         };
@@ -71,7 +79,7 @@ impl Clients {
         if has_agent_versions || !may_be_legacy(&error) {
             return Err(TlsError::Handshake(reason));
         }
-        self.connect_legacy_tls(address, &name, skip_verify, reason).await
+        self.connect_legacy_tls(address, proxy, &name, skip_verify, reason).await
     }
 
     /// Connects with an old version of TLS. `reason` is why the handshake with newer versions failed.
@@ -79,6 +87,7 @@ impl Clients {
     async fn connect_legacy_tls(
         &self,
         address: &str,
+        proxy: Option<&Proxy>,
         name: &ServerName<'static>,
         skip_verify: bool,
         reason: Failure,
@@ -87,8 +96,8 @@ impl Clients {
             let trusted = (!skip_verify).then(shared_x509::host_roots::load);
             LegacyTls::new(trusted).map_err(Arc::new)
         });
-        let stream =
-            client.as_ref().map_err(|error| TlsError::LegacyClient(Arc::clone(error)))?.connect(address, name).await?;
+        let client = client.as_ref().map_err(|error| TlsError::LegacyClient(Arc::clone(error)))?;
+        let stream = client.connect(address, proxy, name).await?;
         Ok(Box::new(stream.ok_or(TlsError::Handshake(reason))?))
     }
 
@@ -96,11 +105,20 @@ impl Clients {
     async fn connect_legacy_tls(
         &self,
         _: &str,
+        _: Option<&Proxy>,
         _: &ServerName<'static>,
         _: bool,
         reason: Failure,
     ) -> Result<Box<dyn Stream>, TlsError> {
         Err(TlsError::LegacyDisabled(reason))
+    }
+}
+
+/// Opens the connection for a TLS handshake, directly or through a proxy.
+pub(super) async fn open(address: &str, proxy: Option<&Proxy>) -> Result<TcpStream, TlsError> {
+    match proxy {
+        Some(proxy) => Ok(proxy.tunnel(address).await?),
+        None => Ok(connect::open(address).await?),
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn tcp(address: &str, limit: Duration) -> (CheckStatus, String)
 /// Checks a TCP connection with TLS. The check passes only if the handshake succeeds too.
 pub(crate) async fn tls(clients: &Clients, address: &str, tls: &Tls, limit: Duration) -> (CheckStatus, String) {
     let timed_out = |_| Err(DialError::Timeout { network: "tcp", address: address.to_owned() }.into());
-    match timeout(limit, clients.connect_tls(address, tls)).await.unwrap_or_else(timed_out) {
+    match timeout(limit, clients.connect_tls(address, None, tls)).await.unwrap_or_else(timed_out) {
         Ok(_) => (Passing, format!("TCP+TLS connect {address}: Success")),
         Err(error) => (Critical, error.to_string()),
     }

@@ -16,7 +16,8 @@ use shared_client::Failure;
 use shared_x509::verifier::Verifier;
 use tokio::net::TcpStream;
 
-use super::connect;
+use super::clients;
+use super::http::proxy::Proxy;
 use super::tls_error::TlsError;
 
 /// The s2n-tls security policies to try in turn: the first has P-521, the second 3DES. Policies with both also offer
@@ -60,6 +61,7 @@ impl LegacyTls {
     pub(super) async fn connect(
         &self,
         address: &str,
+        proxy: Option<&Proxy>,
         name: &ServerName<'_>,
     ) -> Result<Option<TlsStream<TcpStream>>, TlsError> {
         // Server name indication has no IP addresses.
@@ -68,7 +70,7 @@ impl LegacyTls {
             let builder = ModifiedBuilder::new(self.config.clone(), |connection| {
                 connection.set_security_policy(&Policy::from_version(policy)?)
             });
-            let stream = connect::open(address).await?;
+            let stream = clients::open(address, proxy).await?;
             match TlsConnector::new(builder).connect(host, stream).await {
                 Ok(stream) => return self.verify(&stream, name).map(|()| Some(stream)),
                 Err(error) if REFUSALS.contains(&error.kind()) => {}
@@ -119,7 +121,8 @@ mod tests {
         let trusted = trusted.map(|path| vec![CertificateDer::from_pem_file(path).expect("a certificate")]);
         let client = LegacyTls::new(trusted).expect("a client");
         let name = ServerName::try_from(name).expect("a name");
-        let mut stream = client.connect(address, &name).await.map_err(|error| error.to_string())?.ok_or("refused")?;
+        let mut stream =
+            client.connect(address, None, &name).await.map_err(|error| error.to_string())?.ok_or("refused")?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.expect("a reader");
         let mut answer = Vec::new();
         // The read error is ignored, because this server closes the connection without a TLS alert.

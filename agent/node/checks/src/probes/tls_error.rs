@@ -3,11 +3,14 @@
 use shared_client::Failure;
 
 use super::connect::DialError;
+use super::http::proxy::ProxyError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TlsError {
     #[error(transparent)]
     Dial(#[from] DialError),
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
     #[error("x509: {0:?} is not a valid server name")]
     InvalidName(String),
     /// The TLS handshake failed, which includes a certificate that is not trusted.

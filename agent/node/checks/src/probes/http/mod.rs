@@ -4,6 +4,7 @@
 //! healthy and yet no proper HTTP server.
 
 mod output;
+pub(crate) mod proxy;
 mod response;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
 use self::output::Output;
+use self::proxy::{Proxy, ProxyError};
 use self::response::{Head, ResponseError, read_body, read_head};
 use self::url::{Url, UrlError};
 use super::clients::{Clients, Stream};
@@ -91,6 +93,8 @@ enum HttpError {
     InvalidHeaderValue(String),
     #[error(transparent)]
     Dial(#[from] DialError),
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
@@ -186,10 +190,14 @@ impl<'a> Request<'a> {
         if self.url.host.is_empty() {
             return Err(HttpError::NoHost);
         }
-        let request = self.encode()?;
+        let proxy = clients.proxies.choose(&self.url);
+        // With TLS the proxy only opens a tunnel, and the request is the same as without it.
+        let request = self.encode(if is_tls { None } else { proxy })?;
         let address = self.url.address();
         let stream: Box<dyn Stream> = if is_tls {
-            clients.connect_tls(&address, &self.check.tls).await?
+            clients.connect_tls(&address, proxy, &self.check.tls).await?
+        } else if let Some(proxy) = proxy {
+            Box::new(proxy.open().await?)
         } else {
             Box::new(connect::open(&address).await?)
         };
@@ -197,14 +205,15 @@ impl<'a> Request<'a> {
     }
 
     /// Encodes the request's head and body, with the headers in Go's order. Consul: header names are case-sensitive
-    /// here.
-    fn encode(&self) -> Result<Vec<u8>, HttpError> {
+    /// here. A request to a `proxy` has the whole URL, and the proxy's login.
+    fn encode(&self, proxy: Option<&Proxy>) -> Result<Vec<u8>, HttpError> {
         let own = |name: &str| {
             let value = self.headers.get(name).and_then(|values| values.first());
             value.map(|value| value.trim()).filter(|value| !value.is_empty())
         };
         let host = own("Host").map_or_else(|| self.url.host_header(), str::to_owned);
-        let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.url.target());
+        let origin = if proxy.is_some() { format!("http://{host}") } else { String::new() };
+        let mut head = format!("{} {origin}{} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.url.target());
         let mut add = |name: &str, value: &str| head.extend([name, ": ", value, "\r\n"]);
         add("User-Agent", own("User-Agent").unwrap_or("Consul Health Check"));
         if !self.body.is_empty() || ["POST", "PUT", "PATCH"].contains(&self.method.as_str()) {
@@ -235,6 +244,7 @@ impl<'a> Request<'a> {
             add("Accept-Encoding", "gzip");
         }
         add("Connection", "close");
+        head.extend(proxy.map(Proxy::authorization));
         Ok([head.as_bytes(), b"\r\n", self.body.as_bytes()].concat())
     }
 }

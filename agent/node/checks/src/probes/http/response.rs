@@ -19,7 +19,7 @@ const KNOWN_HEADERS: [&str; 4] = ["content-encoding", "content-length", "locatio
 
 /// Why there is no response.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ResponseError {
+pub(in crate::probes) enum ResponseError {
     /// The server closed the connection without a byte.
     #[error("EOF")]
     Closed,
@@ -31,7 +31,7 @@ pub(super) enum ResponseError {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum HeadError {
+pub(in crate::probes) enum HeadError {
     #[error("{}", os::error_text(.0))]
     Read(io::Error),
     #[error("unexpected EOF")]

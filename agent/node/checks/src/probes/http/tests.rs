@@ -1,11 +1,13 @@
-//! HTTP checks against a server of the test: requests, early responses, redirects, compressed bodies.
+//! HTTP checks against a server of the test: requests, early responses, redirects, compressed bodies, proxies.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use agent_tls::Certificates;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
+use super::proxy::Proxies;
 use super::*;
 
 const LONG: Duration = Duration::from_secs(30);
@@ -17,7 +19,7 @@ fn get(url: &str) -> Http {
 /// Compares the lines of the request with those of Consul 1.8.7.
 #[track_caller]
 fn sends(check: &Http, first: &str, others: &[&str]) {
-    let request = Request::new(check).and_then(|request| request.encode()).expect("a request");
+    let request = Request::new(check).and_then(|request| request.encode(None)).expect("a request");
     let request = String::from_utf8(request).expect("text");
     let expected = format!("{first} HTTP/1.1\r\n{}\r\n\r\n{}", others.join("\r\n"), check.body);
     assert_eq!(request, expected);
@@ -55,8 +57,9 @@ fn headers_of_a_check_are_sent_unchanged() {
         ("Content-Length", &["9"]),
     ]);
     sends(&own, "GET /", &["Host: other", AGENT, ACCEPT, "Range: bytes=0-", "X-b: 1", "X-b: gr\u{fc}n", CLOSE]);
-    let refused =
-        |check: &Http| Request::new(check).and_then(|request| request.encode()).expect_err("no request").to_string();
+    let refused = |check: &Http| {
+        Request::new(check).and_then(|request| request.encode(None)).expect_err("no request").to_string()
+    };
     assert_eq!(refused(&with(&[("X A", &["b"])])), "net/http: invalid header field name \"X A\"");
     let problem = "net/http: invalid header field value for \"X-A\"";
     assert_eq!(refused(&with(&[("X-A", &["a\nb"])])), problem);
@@ -77,7 +80,7 @@ fn a_redirect_keeps_the_host_header_unless_its_location_has_a_scheme() {
     ] {
         let mut request = Request::new(&check).expect("a request");
         request.redirect(location, false).expect(location);
-        let sent = String::from_utf8(request.encode().expect(location)).expect("text");
+        let sent = String::from_utf8(request.encode(None).expect(location)).expect("text");
         assert!(sent.contains(&format!("\r\nHost: {host}\r\n")), "{location}: {sent}");
     }
 }
@@ -85,6 +88,11 @@ fn a_redirect_keeps_the_host_header_unless_its_location_has_a_scheme() {
 /// Runs a check against a server that reads `reads` bytes of each connection, sends the next of `answers` and closes.
 /// Returns the status, the output and what the server has read.
 async fn run_check(check: &Http, answers: &[&[u8]], reads: usize) -> (CheckStatus, String, String) {
+    run_with_proxy("", check, answers, reads).await
+}
+
+/// Like [`run_check`], with this `HTTP_PROXY` and `HTTPS_PROXY`. `HOST` in it is the server.
+async fn run_with_proxy(proxy: &str, check: &Http, answers: &[&[u8]], reads: usize) -> (CheckStatus, String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     let mut requests = Vec::new();
@@ -99,7 +107,8 @@ async fn run_check(check: &Http, answers: &[&[u8]], reads: usize) -> (CheckStatu
         std::future::pending().await
     };
     let check = Http { url: check.url.replace("HOST", &address), ..check.clone() };
-    let clients = Clients::default();
+    let proxies = Proxies::new(|name| name.starts_with("HTTP").then(|| proxy.replace("HOST", &address)));
+    let clients = Clients::new(Certificates::default(), proxies);
     let (status, output) = tokio::select! {
         result = run("web", &clients, &check, LONG, 100) => result,
         never = serve => never,
@@ -176,4 +185,55 @@ async fn a_compressed_body_is_readable() {
     }
     let (status, output, _) = run_check(&get("http://HOST/"), &[&[head, &b"plain"[..]].concat()], 4096).await;
     assert_eq!((status, output.as_str()), (CheckStatus::Passing, "HTTP GET http://HOST/: 200 OK Output: "));
+}
+
+#[tokio::test]
+async fn a_proxy_gets_the_whole_url_and_its_login_except_for_loopback() {
+    let (status, _, request) = run_with_proxy("http://u:p@HOST", &get("http://web.test:8/x?y"), &[OK], 4096).await;
+    let login = "Proxy-Authorization: Basic dTpw";
+    let expected =
+        ["GET http://web.test:8/x?y HTTP/1.1", "Host: web.test:8", AGENT, ACCEPT, GZIP, CLOSE, login, "\r\n"];
+    assert_eq!((status, request), (CheckStatus::Passing, expected.join("\r\n")));
+    let (status, _, request) = run_with_proxy("http://u:p@127.0.0.1:1", &get("http://HOST/x"), &[OK], 4096).await;
+    assert_eq!(status, CheckStatus::Passing);
+    assert!(request.starts_with("GET /x ") && !request.contains(login), "{request}");
+}
+
+#[tokio::test]
+async fn a_failure_of_the_proxy_is_the_output() {
+    for (proxy, expected) in [
+        ("u:p@HOST", "Forbidden"),
+        ("u:p@127.0.0.1:1", "proxyconnect tcp: dial tcp 127.0.0.1:1: connect: connection refused"),
+        ("socks5://HOST", "proxyconnect tcp: unsupported proxy scheme \"socks5\""),
+    ] {
+        let refusal = b"HTTP/1.1 403 Forbidden\r\n\r\n";
+        let (status, output, _) = run_with_proxy(proxy, &get("https://web.test/"), &[refusal], 4096).await;
+        assert_eq!(status, CheckStatus::Critical);
+        assert!(output.starts_with(&format!("Get \"https://web.test/\": {expected}")), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn an_https_check_begins_its_handshake_in_a_tunnel() {
+    const CONNECT: &str = "CONNECT web.test:443 HTTP/1.1\r\nHost: web.test:443\r\nUser-Agent: Go-http-client/1.1\r\n\
+                           Proxy-Authorization: Basic dTpw\r\n\r\n";
+    const TLS_HANDSHAKE: u8 = 22;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let proxies = Proxies::new(|name| (name == "HTTPS_PROXY").then(|| format!("u:p@{address}")));
+    let clients = Clients::new(Certificates::default(), proxies);
+    let serve = async {
+        let (mut stream, _) = listener.accept().await.expect("a client");
+        let mut request = vec![0; CONNECT.len()];
+        stream.read_exact(&mut request).await.expect("a request");
+        assert_eq!(String::from_utf8_lossy(&request), CONNECT);
+        stream.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n").await.expect("a reader");
+        stream.read_u8().await.expect("a record")
+    };
+    let check = get("https://web.test/");
+    tokio::select! {
+        biased;
+        first_byte = serve => assert_eq!(first_byte, TLS_HANDSHAKE),
+        result = run("web", &clients, &check, LONG, 100) => panic!("the check has ended: {result:?}"),
+    }
 }
