@@ -112,7 +112,7 @@ pub(super) fn start(
     control: Control,
 ) -> Result<Edges, StartError> {
     let config = &start.config;
-    let backend = &backend.clone().translating(config.translate_wan_addrs);
+    let backend = &backend.clone().for_own_ports().translating(config.translate_wan_addrs);
     let prepared_queries = prepared_queries(config, backend, lan);
     let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
     let cache = &start.cache;

@@ -89,6 +89,18 @@ fn a_client_sends_no_more_requests_than_it_may() {
 }
 
 #[test]
+fn the_rpc_rate_of_a_server_limits_its_own_port_and_not_its_clients() {
+    let dir = scratch();
+    let other = scratch();
+    let server = server(dir.path(), &["-hcl=limits { rpc_rate = 0.001 rpc_max_burst = 20 }"]);
+    let client = client(other.path(), &server, &[]);
+    let answer = eventually("the limit", || server.get("/v1/kv/a"), |answer| answer.status == 429);
+    assert_eq!(answer.body, "RPC rate limit exceeded");
+    assert_eq!(client.put("/v1/kv/a", "b").status, 200);
+    assert_eq!(server.get("/v1/operator/raft/configuration").status, 200);
+}
+
+#[test]
 fn a_server_refuses_requests_beyond_its_limits() {
     let dir = scratch();
     let other = scratch();

@@ -315,7 +315,7 @@ pub(super) const KEYS: &[Key] = &[
     works("limits.rpc_max_conns_per_client", Int, "100",
         "Maximum RPC connections from one address; 0 for no limit.").reloadable(),
     works("limits.rpc_rate", Float, "(no limit)",
-        "Requests per second that a client may send to servers.").reloadable(),
+        "Requests per second that an agent may send to servers.").reloadable(),
     works("limits.txn_max_req_len", Uint64, "524288", "Maximum bytes in the body of a transaction, up to 66060288."),
     works("locality.region", Text, "", "Region of this node, shown in the catalog."),
     works("locality.zone", Text, "", "Zone of this node within its region."),

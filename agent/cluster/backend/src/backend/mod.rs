@@ -129,6 +129,13 @@ impl Backend {
         self
     }
 
+    /// Returns a backend for the requests at this agent's HTTP and DNS ports.
+    #[must_use]
+    pub fn for_own_ports(mut self) -> Self {
+        self.router.serves_own_port = true;
+        self
+    }
+
     /// Returns a backend for the requests of the console.
     #[must_use]
     pub fn for_console(mut self) -> Self {
@@ -152,12 +159,9 @@ impl Backend {
         &self.router.options
     }
 
-    /// Limits the requests that a client sends to servers from now on. Servers have no limit; Consul limits the
-    /// requests at their own HTTP and DNS ports too.
+    /// Limits the requests that a client sends to servers from now on. Consul: a server limits those at its own ports.
     pub fn set_rate_limit(&self, limit: RateLimit) {
-        if self.local_server().is_none() {
-            self.servers().set_rate_limit(limit);
-        }
+        self.servers().set_rate_limit(limit);
     }
 
     /// Extends a time limit that was chosen for a quick network, according to the latency of this agent's calls.

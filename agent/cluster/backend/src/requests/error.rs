@@ -53,7 +53,7 @@ pub enum Error {
     /// more than `ACL not found`.
     #[error("{}", .0.as_deref().unwrap_or(ACL_NOT_FOUND))]
     AclNotFound(Option<Box<str>>),
-    /// This client has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.
+    /// This agent has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.
     #[error("RPC rate limit exceeded")]
     RateExceeded,
     /// A server has taken as many requests as it may (`limits.request_limits`). Nothing changed.

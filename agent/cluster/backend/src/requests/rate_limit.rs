@@ -1,4 +1,4 @@
-//! PURE: the limit on the requests that a client agent sends to servers (`limits.rpc_rate`), a token bucket.
+//! PURE: the limit on an agent's requests to the servers (`limits.rpc_rate`), a token bucket.
 
 use shared_time::Moment;
 

@@ -62,6 +62,9 @@ impl Router {
         let kind = exchange.kind();
         let caller = if kind == RequestKind::Write { presence::current() } else { None };
         let is_limited = !self.is_agent() && exchange.is_limited();
+        if is_limited && self.serves_own_port && self.is_server() {
+            self.servers().count_request()?;
+        }
         let remote = match self.remote_datacenter(exchange.answered_by())? {
             Some(datacenter) => Some(CrossDcCall::begin(self, datacenter, exchange.wait().is_some()).boxed().await?),
             None => None,

@@ -42,6 +42,8 @@ pub struct Router {
     pub(crate) is_translating: bool,
     /// Whether the requests come from another agent, which can turn to another server if this server refuses them.
     pub(crate) serves_other_agent: bool,
+    /// Whether the requests come from this agent's HTTP or DNS port. A server applies `limits.rpc_rate` only to these.
+    pub(crate) serves_own_port: bool,
     /// The cluster of the other agent that has sent the request. No other cluster may execute it.
     pub(crate) senders_cluster: Option<Uuid>,
     /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
@@ -83,6 +85,7 @@ impl Router {
             other_datacenter: None,
             is_translating: false,
             serves_other_agent: false,
+            serves_own_port: false,
             senders_cluster: None,
             serves_console: false,
             waiter: Waiter::Caller,
