@@ -271,7 +271,7 @@ impl Check {
     }
 
     /// Returns how the check is performed. If fields of several types are given, the first in the order below wins.
-    /// Consul has the same order, except that `args` comes before `h2ping`.
+    /// Consul has the same order.
     pub fn probe(&self) -> Probe {
         let tls = || Tls { server_name: self.tls_server_name.clone(), skip_verify: self.tls_skip_verify };
         if !self.ttl.is_zero() {
@@ -291,13 +291,13 @@ impl Check {
             Probe::Udp { address: self.udp.clone() }
         } else if !self.grpc.is_empty() {
             Probe::Grpc { target: self.grpc.clone(), tls: self.grpc_use_tls.then(tls) }
-        } else if !self.h2ping.is_empty() {
-            Probe::H2Ping { address: self.h2ping.clone(), tls: (!self.h2ping_is_plain).then(tls) }
         } else if self.is_script() {
             match self.docker_container_id.clone() {
                 container if container.is_empty() => Probe::Script { args: self.args.clone() },
                 container => Probe::Docker { container, args: self.args.clone() },
             }
+        } else if !self.h2ping.is_empty() {
+            Probe::H2Ping { address: self.h2ping.clone(), tls: (!self.h2ping_is_plain).then(tls) }
         } else if self.is_alias() {
             Probe::Alias { node: self.alias_node.clone(), service: self.alias_service.clone() }
         } else {
@@ -456,6 +456,13 @@ mod tests {
         check(&Check { output_max_size: -1, ..ttl }, "ttl", Some("MaxOutputMaxSize must be positive"));
         let docker = Check { docker_container_id: "c".to_owned(), ..script() };
         check(&docker, "docker", None);
+    }
+
+    #[test]
+    fn a_script_comes_before_an_http2_ping() {
+        let both = Check { h2ping: "a:1".to_owned(), ..script() };
+        check(&both, "script", None);
+        check(&Check { args: Vec::new(), ..both }, "h2ping", None);
     }
 
     #[test]
