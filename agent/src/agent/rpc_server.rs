@@ -43,8 +43,8 @@ pub(super) fn serve(
     connections
 }
 
-/// Starts the gRPC ports. Earlier releases started without binding them, so they are bound after all other ports, and a
-/// failure is not fatal.
+/// Starts the gRPC ports. They are bound after all other ports, and a failure is not fatal, because a voter that does
+/// not start could cost the quorum.
 fn serve_grpc(config: &Config, context: &agent_consul_rpc::Context, connections: &ConnectionLimit, tasks: &Tasks) {
     let performance = &config.performance;
     let keepalive =
