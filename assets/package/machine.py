@@ -14,7 +14,7 @@ from pathlib import Path
 from lab.launcher import Launcher, wait_for
 
 PACKAGES = (
-    "systemd-sysv,dbus,sudo,ca-certificates,iproute2,python3,jq,curl,openssl,nftables,openssh-server,"
+    "systemd-sysv,dbus,sudo,ca-certificates,iproute2,python3,jq,curl,openssl,openssh-server,"
     "bind9-dnsutils,systemd-resolved,unbound,dns-root-data,dnsmasq"
 )
 ENV = {
